@@ -209,7 +209,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/read-index.ts',
-        search: '&& isQuorumWith(core, asker.peer)',
+        search: '&& isQuorumWith(core, requester.peer)',
         replace: '&& isQuorumWith.length > 0',
       },
     ],

@@ -25,8 +25,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: APPEND,
-        search: 'out.sendWhenDurable(from, { ...answer(core, request), success: true, matchIndex }, replyId);',
-        replace: 'out.send(from, { ...answer(core, request), success: true, matchIndex }, replyId);',
+        search: 'out.sendWhenDurable(from, { ...responseTo(core, request), success: true, matchIndex }, replyId);',
+        replace: 'out.send(from, { ...responseTo(core, request), success: true, matchIndex }, replyId);',
       },
     ],
     pinned: [24, 20, 16],
@@ -78,9 +78,9 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       {
         file: 'packages/consensus/src/core/handler/heartbeat.ts',
         search:
-          'export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {',
+          'export function rejectHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {',
         replace:
-          'export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {\n' +
+          'export function rejectHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {\n' +
           '  commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],

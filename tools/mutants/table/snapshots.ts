@@ -11,8 +11,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: SNAPSHOT,
-        search: 'const isUseless = offer.meta.lastLogId.index <= core.state.commitIndex;',
-        replace: 'const isUseless = offer.meta.lastLogId.index <= core.state.snapshot.index;',
+        search: 'const isObsolete = offer.meta.lastLogId.index <= core.state.commitIndex;',
+        replace: 'const isObsolete = offer.meta.lastLogId.index <= core.state.snapshot.index;',
       },
       {
         file: SNAPSHOT,

@@ -1,20 +1,20 @@
 /**
- * The id of a cluster. One that took over another's data (`recoverQuorum`, `restoreBackup`) names its predecessors, so
- * that its members can recognise them:
+ * Cluster IDs. The ID of a cluster that took over another cluster's data (`recoverQuorum`, `restoreBackup`) lists its
+ * predecessors, so that its members can recognize nodes of those clusters:
  *
  *   STORE/UNIQUE after FORMER after FORMER ...
  */
 
 const AFTER = ' after ';
 
-/** Keeps the id short enough to send. */
+/** The maximum number of predecessors in an ID, which bounds its length. */
 const FORMER_MAX = 4;
 
 export interface ClusterOrigin {
-  /** The store in which the id is made. */
+  /** The instance ID of the store that creates the cluster ID. */
   readonly instanceId: string;
   readonly uniqueId: string;
-  /** The cluster whose data it takes over; `null` when it starts empty. */
+  /** The cluster whose data the new cluster takes over; `null` if it starts empty. */
   readonly formerId: string | null;
 }
 
@@ -23,7 +23,7 @@ export function makeClusterId({ instanceId, uniqueId, formerId }: ClusterOrigin)
   return [`${instanceId}/${uniqueId}`, ...former].join(AFTER);
 }
 
-/** Has this cluster taken over the data of the other one? */
+/** True if `otherId` is a predecessor of `clusterId`. */
 export function hasTakenOver(clusterId: string, otherId: string): boolean {
   const [other] = otherId.split(AFTER);
   return clusterId

@@ -1,16 +1,18 @@
-/** Writes integers, strings and bytes one after the other, little-endian, into a buffer that grows. */
+/** Little-endian binary encoding and decoding of the primitive values in messages and stored metadata. */
 
 import { type ConsensusError, CorruptionError, ProtocolError } from '../base/errors.ts';
 import { isCounter, isNodeId, type LogId, logId, type NodeId } from '../core/ids.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 
-/** A value that does not fit its field is a `RangeError`: it is a fault of the caller, never written as something else. */
+/**
+ * Appends values to a growing buffer. A value that does not fit its field throws a `RangeError`; it is never truncated.
+ */
 export class ByteWriter {
   #bytes: Buffer;
   #length = 0;
 
-  /** `capacity` is a guess; a good one saves copies. */
+  /** `capacity` is the initial size of the buffer in bytes. A good estimate avoids copying. */
   constructor(capacity = 256) {
     this.#bytes = Buffer.allocUnsafe(capacity);
   }
@@ -38,7 +40,7 @@ export class ByteWriter {
     putU32(this.#bytes, at, value);
   }
 
-  /** A safe integer that is not negative, as u64. */
+  /** Writes a non-negative safe integer as a u64. */
   counter(value: number): void {
     const at = this.#take(8);
     putCounter(this.#bytes, at, value);
@@ -46,7 +48,7 @@ export class ByteWriter {
 
   nodeId(id: NodeId): void {
     if (!isNodeId(id)) {
-      throw new RangeError(`${id} is not a node id, a positive safe integer`);
+      throw new RangeError(`${id} is not a node id: it must be a positive safe integer`);
     }
     this.counter(id);
   }
@@ -56,13 +58,13 @@ export class ByteWriter {
     this.counter(index);
   }
 
-  /** A finite number that is not negative. */
+  /** Writes a finite, non-negative number as a 64-bit float. */
   duration(value: number): void {
     if (!(Number.isFinite(value) && value >= 0)) {
       throw new RangeError(`${value} is not a duration`);
     }
     const at = this.#take(8);
-    // Adding 0 takes the sign off a negative zero: equal values have equal bytes.
+    // Adding 0 turns -0 into 0, so that equal values have equal encodings.
     this.#bytes.writeDoubleLE(value + 0, at);
   }
 
@@ -70,7 +72,7 @@ export class ByteWriter {
     this.u8(value ? 1 : 0);
   }
 
-  /** Copies the bytes, behind their length. */
+  /** Writes the length as a u32, followed by a copy of the bytes. */
   bytes(value: Uint8Array): void {
     this.u32(value.byteLength);
     const at = this.#take(value.byteLength);
@@ -79,7 +81,7 @@ export class ByteWriter {
 
   string(value: string): void {
     if (!value.isWellFormed()) {
-      throw new RangeError(`${JSON.stringify(value)} holds half of a surrogate pair, which UTF-8 can't represent`);
+      throw new RangeError(`${JSON.stringify(value)} contains a lone surrogate, which UTF-8 cannot represent`);
     }
     const length = Buffer.byteLength(value);
     this.u32(length);
@@ -87,7 +89,7 @@ export class ByteWriter {
     this.#bytes.write(value, at);
   }
 
-  /** A mark, and the value if there is one. */
+  /** Writes a presence flag, followed by the value unless it is `null`. */
   optional<T>(value: T | null, write: (value: T) => void): void {
     this.boolean(value !== null);
     if (value !== null) {
@@ -95,7 +97,7 @@ export class ByteWriter {
     }
   }
 
-  /** What was written, without a copy; the writer must not be used any more. */
+  /** Returns the written bytes without copying them. The writer must not be used afterwards. */
   finish(): Uint8Array {
     return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset, this.#length);
   }
@@ -113,7 +115,7 @@ export class ByteWriter {
   }
 }
 
-/** Writes the lower 32 bits of an integer. */
+/** Writes the lower 32 bits of an integer in little-endian order. */
 export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
@@ -121,10 +123,10 @@ export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** Writes a safe integer that is not negative, as u64. */
+/** Writes a non-negative safe integer as a little-endian u64. */
 export function putCounter(bytes: Uint8Array, at: number, value: number): void {
   if (!isCounter(value)) {
-    throw new RangeError(`${value} is not a safe integer of 0 or more`);
+    throw new RangeError(`${value} is not a non-negative safe integer`);
   }
   putU32(bytes, at, value);
   putU32(bytes, at + 4, Math.floor(value / TWO_TO_32));
@@ -136,31 +138,32 @@ function requireUint(value: number, max: number): void {
   }
 }
 
-/** Reads what `ByteWriter` wrote, and trusts nothing: every length and every value is checked before it is used. */
-
 const UTF_8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Reads what `putU32` wrote. */
+/** Reads a little-endian unsigned 32-bit integer. */
 export function u32At(bytes: Uint8Array, at: number): number {
   const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8);
   return (low | ((bytes[at + 2] ?? 0) << 16) | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
 }
 
-/** Throws what `makeError` makes, and nothing else, whatever the bytes are. */
+/**
+ * Reads the output of `ByteWriter` from untrusted bytes. Every length and value is validated before use, and invalid
+ * input only ever throws an error from `makeError`.
+ */
 export class ByteReader {
   readonly #bytes: Uint8Array;
   readonly #makeError: MakeError;
   readonly #counterMax: number;
   #offset = 0;
 
-  /** `counterMax` is `COUNTER_MAX` for peers. Disks get a higher limit, so that their data can be repaired. */
+  /** `counterMax` is `COUNTER_MAX` for messages. Stored data has a higher limit, so that it can be read for repair. */
   constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
     this.#counterMax = counterMax;
     this.#bytes = bytes;
     this.#makeError = makeError;
   }
 
-  /** Bytes that were not read yet. */
+  /** The number of unread bytes. */
   get remaining(): number {
     return this.#bytes.byteLength - this.#offset;
   }
@@ -206,18 +209,18 @@ export class ByteReader {
   boolean(): boolean {
     const value = this.u8();
     if (value > 1) {
-      throw this.problem(`${value} is neither true nor false`);
+      throw this.problem(`invalid boolean ${value}`);
     }
     return value === 1;
   }
 
-  /** A view, not a copy. */
+  /** Reads length-prefixed bytes. Returns a view, not a copy. */
   bytes(): Uint8Array {
     const length = this.u32();
     return this.raw(length);
   }
 
-  /** A view of the next `length` bytes. */
+  /** Returns a view of the next `length` bytes. */
   raw(length: number): Uint8Array {
     const at = this.#skip(length);
     return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + at, length);
@@ -228,7 +231,7 @@ export class ByteReader {
     try {
       return UTF_8.decode(bytes);
     } catch (error) {
-      throw this.problem('text that is not UTF-8', error);
+      throw this.problem('invalid UTF-8', error);
     }
   }
 
@@ -236,23 +239,23 @@ export class ByteReader {
     return this.boolean() ? read() : null;
   }
 
-  /** Reads a count of elements, and refuses it at once if they can't fit in the remaining bytes. */
+  /** Reads an element count, and rejects it if that many elements cannot fit in the remaining bytes. */
   count(elementBytesMin: number): number {
     const count = this.u32();
     if (count * elementBytesMin > this.remaining) {
-      throw this.problem(`${count} elements announced, but only ${this.remaining} bytes follow`);
+      throw this.problem(`element count ${count} does not fit in the remaining ${this.remaining} bytes`);
     }
     return count;
   }
 
-  /** Everything must have been read. */
+  /** Throws if any bytes are unread. */
   end(): void {
     if (this.remaining > 0) {
-      throw this.problem(`${this.remaining} bytes too many`);
+      throw this.problem(`${this.remaining} unexpected trailing bytes`);
     }
   }
 
-  /** The error for a value that was read well but can't be right. */
+  /** Creates the error for invalid input. */
   problem(what: string, cause?: unknown): Error {
     return this.#makeError(what, cause);
   }
@@ -261,7 +264,7 @@ export class ByteReader {
     const at = this.#skip(8);
     const value = u32At(this.#bytes, at + 4) * TWO_TO_32 + u32At(this.#bytes, at);
     if (value > max) {
-      throw this.problem(`the integer at ${at} is beyond ${max}`);
+      throw this.problem(`the integer at offset ${at} exceeds ${max}`);
     }
     return value;
   }
@@ -269,24 +272,22 @@ export class ByteReader {
   #skip(count: number): number {
     const at = this.#offset;
     if (count > this.remaining) {
-      throw this.problem(`${count} bytes needed at ${at}, but only ${this.remaining} are left`);
+      throw this.problem(`truncated: ${count} bytes needed at offset ${at}, but only ${this.remaining} remain`);
     }
     this.#offset = at + count;
     return at;
   }
 }
 
-/** Which error bad bytes become: the same decoders read what peers sent and what the disk kept. */
-
-/** Makes the error for bytes that are not what they should be. */
+/** Creates the error for invalid bytes. Decoders take it as a parameter, because they serve both peers and disks. */
 export type MakeError = (problem: string, cause?: unknown) => ConsensusError;
 
-/** For bytes from a peer. */
+/** Reports invalid bytes from a peer as a `ProtocolError`. */
 export function protocolErrorIn(what: string): MakeError {
   return (problem, cause) => new ProtocolError(`invalid ${what}: ${problem}`, cause);
 }
 
-/** For bytes from the disk. */
+/** Reports invalid bytes from a disk as a `CorruptionError`. */
 export function corruptionErrorIn(what: string): MakeError {
-  return (problem, cause) => new CorruptionError(`damaged ${what}: ${problem}`, cause);
+  return (problem, cause) => new CorruptionError(`corrupt ${what}: ${problem}`, cause);
 }

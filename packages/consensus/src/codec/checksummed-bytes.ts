@@ -1,19 +1,19 @@
 /**
- * The wrapping of everything that is encoded as a whole:
+ * The common header of messages, stored metadata and backup blocks:
  *
  * ```text
- *   CRC-32 of all that follows : u32 | what it is : u8 | format version : u8 | content ...
+ *   CRC-32 of all that follows : u32 | kind : u8 | format version : u8 | content ...
  * ```
  *
- * The checksum detects damage; the other two fields detect mix-ups. The first six bytes mean this in all versions, for
- * ever, so that bytes of another version are recognised as such.
+ * The checksum detects corruption; the kind and version detect valid bytes of the wrong format. The layout of these six
+ * bytes must never change, so that every release can recognize the formats of other releases.
  */
 
 import type { MakeError } from './bytes.ts';
 import { ByteReader, ByteWriter, putU32 } from './bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
 
-/** What can be sealed, and the version of its format. A number is never reused. */
+/** The number and current version of each format. A number is never reused. */
 export const CHECKSUMMED_FORMATS = {
   message: { number: 1, version: 1 },
   envelope: { number: 2, version: 1 },
@@ -37,7 +37,7 @@ export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;
 const CRC_BYTES = 4;
 export const CHECKSUM_HEADER_BYTES = 6;
 
-/** Begins something sealed: write the content, then call `seal`. */
+/** Returns a writer that contains the header. Write the content, then call `finishChecksummed`. */
 export function beginChecksummed(kind: ChecksummedKind, capacity = 256): ByteWriter {
   const writer = new ByteWriter(capacity);
   writer.u32(0);
@@ -46,14 +46,14 @@ export function beginChecksummed(kind: ChecksummedKind, capacity = 256): ByteWri
   return writer;
 }
 
-/** Fills in the checksum over what was written and over `tail`, which follows it but is not copied. */
+/** Fills in the checksum and returns the bytes. The checksum also covers `tail`, which the caller sends after them. */
 export function finishChecksummed(writer: ByteWriter, tail: readonly Uint8Array[] = []): Uint8Array {
   const head = writer.finish();
   putU32(head, 0, crcOf(tail, crcIn(head, CRC_BYTES, head.length)));
   return head;
 }
 
-/** Checks everything about the wrapping; the reader stands at the content. `counterMax`: as for `ByteReader`. */
+/** Verifies the header and returns a reader that is positioned at the content. For `counterMax`, see `ByteReader`. */
 export function openChecksummed(
   kind: ChecksummedKind,
   bytes: Uint8Array,
@@ -67,10 +67,10 @@ export function openChecksummed(
   const foundVersion = reader.u8();
   const crc = crcIn(bytes, CRC_BYTES, bytes.length);
   if (crc !== expectedCrc) {
-    throw makeError(`the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw makeError(`checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
   }
   if (foundNumber !== number) {
-    throw makeError(`it is of kind ${foundNumber}, not ${number}`);
+    throw makeError(`wrong kind ${foundNumber}, expected ${number}`);
   }
   if (foundVersion !== version) {
     throw makeError(`format version ${foundVersion}, but this release reads only version ${version}`);
@@ -78,7 +78,7 @@ export function openChecksummed(
   return reader;
 }
 
-/** A checksum as it is shown in messages. */
+/** Formats a checksum for error messages. */
 export function hex(crc: number): string {
   return `0x${crc.toString(16).padStart(8, '0')}`;
 }

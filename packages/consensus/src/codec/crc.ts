@@ -1,29 +1,29 @@
-/** CRC-32 (the one of zlib and Ethernet) over several pieces of memory. */
+/** CRC-32, as used by zlib and Ethernet, over byte ranges and lists of chunks. */
 import { crc32 } from 'node:zlib';
 
-/** Up to this length, JavaScript is faster than making a view and a native call. */
+/** Up to this length, a JavaScript loop is faster than creating a view and calling into native code. */
 const SHORT_BYTES = 128;
 
-/** The remainder of each byte (RFC 1952, §8). */
+/** The lookup table for byte-wise CRC computation (RFC 1952, §8). */
 const REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => ~crc32(Uint8Array.of(byte), 0xffff_ffff));
 
 const POLYNOMIAL = 0xedb8_8320;
 
-/** What a checksum is multiplied with when 1, 2, 4 ... bytes follow: x^8, x^16, x^32 ... */
+/** The factors that advance a checksum over 1, 2, 4, ... bytes: x^8, x^16, x^32, ... modulo the polynomial. */
 const SHIFTS = new Int32Array(32).fill(0x80_0000);
 for (let bit = 1; bit < SHIFTS.length; bit += 1) {
   SHIFTS[bit] = multiply(SHIFTS[bit - 1] ?? 0, SHIFTS[bit - 1] ?? 0);
 }
 
-/** Fewer bytes are read faster than they are looked up. */
-const NOTED_BYTES_MIN = 4096;
+/** Below this size, computing a checksum is faster than looking up a cached one. */
+const CACHED_BYTES_MIN = 4096;
 
-/** A `WeakMap` would keep the bytes alive for longer. */
-const NOTED: unique symbol = Symbol('crc');
+/** The cached checksum is stored on the bytes, because a `WeakMap` would keep them alive longer. */
+const CACHED: unique symbol = Symbol('crc');
 
-type Piece = Uint8Array & { readonly [NOTED]?: () => number };
+type Chunk = Uint8Array & { readonly [CACHED]?: () => number };
 
-/** The checksum of the bytes from `start` to before `end`; `previous` is that of what came before them. */
+/** Returns the checksum of `[start, end)`. `previous` is the checksum of the preceding data. */
 export function crcIn(bytes: Uint8Array, start: number, end: number, previous = 0): number {
   if (end - start > SHORT_BYTES) {
     return crc32(end - start === bytes.length ? bytes : bytes.subarray(start, end), previous);
@@ -35,29 +35,29 @@ export function crcIn(bytes: Uint8Array, start: number, end: number, previous = 
   return ~crc >>> 0;
 }
 
-/** The checksum of the pieces as if they were one; `previous` is that of what came before them. */
-export function crcOf(pieces: readonly Piece[], previous = 0): number {
+/** Returns the checksum of the concatenated chunks. `previous` is the checksum of the preceding data. */
+export function crcOf(chunks: readonly Chunk[], previous = 0): number {
   let crc = previous;
-  for (const piece of pieces) {
-    const own = piece.length < NOTED_BYTES_MIN ? undefined : piece[NOTED];
-    crc = own === undefined ? crcIn(piece, 0, piece.length, crc) : combineCrcs(crc, own(), piece.length);
+  for (const chunk of chunks) {
+    const own = chunk.length < CACHED_BYTES_MIN ? undefined : chunk[CACHED];
+    crc = own === undefined ? crcIn(chunk, 0, chunk.length, crc) : combineCrcs(crc, own(), chunk.length);
   }
   return crc;
 }
 
-/** Bytes that never change are read no more by `crcOf`, however often they are sent: `find` is asked once instead. */
-export function cacheCrc(bytes: Uint8Array, find: (bytes: Uint8Array) => number): void {
-  if (bytes.length >= NOTED_BYTES_MIN) {
+/** Caches the checksum of immutable bytes. `crcOf` then calls `compute` once, however often the bytes are sent. */
+export function cacheCrc(bytes: Uint8Array, compute: (bytes: Uint8Array) => number): void {
+  if (bytes.length >= CACHED_BYTES_MIN) {
     let crc: number | null = null;
     const value = (): number => {
-      crc ??= find(bytes);
+      crc ??= compute(bytes);
       return crc;
     };
-    Reflect.defineProperty(bytes, NOTED, { value });
+    Reflect.defineProperty(bytes, CACHED, { value });
   }
 }
 
-/** The checksum of two pieces as if they were one, from that of each (zlib's `crc32_combine`). */
+/** Returns the checksum of two concatenated chunks from the checksum of each (zlib's `crc32_combine`). */
 export function combineCrcs(first: number, second: number, secondBytes: number): number {
   let moved = first;
   for (let rest = secondBytes, bit = 0; rest > 0; rest >>>= 1, bit += 1) {
@@ -66,7 +66,7 @@ export function combineCrcs(first: number, second: number, secondBytes: number):
   return (moved ^ second) >>> 0;
 }
 
-/** Of polynomials, modulo that of the checksum. The highest bit is x^0. */
+/** Multiplies two polynomials modulo the CRC polynomial. The highest bit is the coefficient of x^0. */
 function multiply(left: number, right: number): number {
   let product = 0;
   for (let a = left | 0, b = right | 0; a !== 0; a <<= 1) {

@@ -1,5 +1,5 @@
 /**
- * A cluster configuration as bytes, in canonical order: equal memberships have equal bytes, on every node.
+ * The encoding of a cluster configuration. It is canonical: equal memberships have equal bytes on every node.
  *
  * ```text
  *   configs: u8, each  voters: u32, each  id: u64      ascending
@@ -17,10 +17,10 @@ import { ByteReader, ByteWriter } from './bytes.ts';
 const CONFIGS_MAX = 2;
 const ID_BYTES = 8;
 
-/** An id, two empty texts and a mark. */
+/** The smallest encoded node: an ID, two empty strings and a presence flag. */
 const NODE_BYTES_MIN = ID_BYTES + 4 + 4 + 1;
 
-/** The bytes belong to the caller. */
+/** Encodes a membership. The caller owns the result. */
 export function encodeMembership(membership: Membership): Uint8Array {
   const writer = new ByteWriter();
   writeMembership(writer, membership);
@@ -35,12 +35,12 @@ export function decodeMembership(bytes: Uint8Array, makeError: MakeError): Membe
 }
 
 /**
- * The nodes as they come back from the bytes.
- * @throws SerializationError when they don't
+ * Encodes and decodes the nodes, so that the caller holds the same values that other nodes will read from the log.
+ * @throws SerializationError if the encoded nodes cannot be decoded
  */
 export function roundTripNodes(nodes: ReadonlyMap<NodeId, BasicNode>): ReadonlyMap<NodeId, BasicNode> {
   const unreadable = (problem: string, cause?: unknown): SerializationError =>
-    new SerializationError(`what is said of the members can't be stored: ${problem}`, cause);
+    new SerializationError(`cannot store the members' addresses and metadata: ${problem}`, cause);
   return decodeMembership(encodeMembership({ configs: [], nodes, retainRemoved: false }), unreadable).nodes;
 }
 
@@ -70,7 +70,7 @@ function writeMembership(writer: ByteWriter, membership: Membership): void {
 function readMembership(reader: ByteReader): Membership {
   const configCount = reader.u8();
   if (configCount > CONFIGS_MAX) {
-    throw reader.problem(`a membership of ${configCount} configs`);
+    throw reader.problem(`a membership has at most ${CONFIGS_MAX} configs, not ${configCount}`);
   }
   const configs: NodeId[][] = [];
   for (let i = 0; i < configCount; i++) {
@@ -110,11 +110,11 @@ function readNodes(reader: ByteReader): Map<NodeId, BasicNode> {
   return nodes;
 }
 
-/** Another order, or an id twice, is not what `writeMembership` writes. */
+/** Reads a node ID. The encoding is canonical, so IDs must be strictly ascending. */
 function readNextId(reader: ByteReader, previous: number): NodeId {
   const id = reader.nodeId();
   if (id <= previous) {
-    throw reader.problem(`node ${id} after node ${previous}`);
+    throw reader.problem(`node ids are not ascending: ${id} follows ${previous}`);
   }
   return id;
 }
@@ -135,12 +135,12 @@ function readNode(reader: ByteReader): BasicNode {
 function readMetadata(reader: ByteReader): JsonValue {
   const metadata = readJson(reader);
   if (metadata === null) {
-    throw reader.problem('metadata that is marked as present, but is null');
+    throw reader.problem('metadata is marked as present, but is null');
   }
   return metadata;
 }
 
-/** A JSON value as text. */
+/** Writes a JSON value as a string. */
 export function writeJson(writer: ByteWriter, value: JsonValue): void {
   const text: string | undefined = JSON.stringify(value);
   if (text === undefined) {
@@ -149,7 +149,7 @@ export function writeJson(writer: ByteWriter, value: JsonValue): void {
   writer.string(text);
 }
 
-/** Accepts only canonical text, so that the value read equals the value written. */
+/** Reads a JSON value. Accepts only the output of `JSON.stringify`, so that encoding it again gives the same bytes. */
 export function readJson(reader: ByteReader): JsonValue {
   const text = reader.string();
   let value: JsonValue;
@@ -158,10 +158,10 @@ export function readJson(reader: ByteReader): JsonValue {
     value = JSON.parse(text);
     again = JSON.stringify(value);
   } catch (error) {
-    throw reader.problem('text that is not JSON', error);
+    throw reader.problem('invalid JSON', error);
   }
   if (again !== text) {
-    throw reader.problem('JSON that is not in canonical form');
+    throw reader.problem('JSON is not in canonical form');
   }
   return value;
 }
@@ -170,7 +170,7 @@ function ascending(ids: readonly NodeId[]): readonly NodeId[] {
   const sorted = [...ids].sort((a, b) => a - b);
   for (const [i, id] of sorted.entries()) {
     if (!isNodeId(id) || id === sorted[i - 1]) {
-      throw new RangeError(`${ids.join(', ')}: node ids are positive safe integers, each once`);
+      throw new RangeError(`node ids must be unique positive safe integers: ${ids.join(', ')}`);
     }
   }
   return sorted;

@@ -1,7 +1,7 @@
 /**
- * What nodes say to each other, as bytes: sealed (`sealed-bytes.ts`), then the type and its fields in a fixed order.
- * The entries of an append are log records, as they are on the disk; they carry checksums of their own, so the seal
- * ends before them.
+ * The encoding of Raft messages: a checksummed header (see `checksummed-bytes.ts`), the message type, and the fields in
+ * a fixed order. The entries of an append use the log's record format. Each record has its own checksum, so the message
+ * checksum does not cover the entries.
  */
 import type { Entry } from '../core/entry.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
@@ -12,7 +12,7 @@ import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksu
 import { crcIn } from './crc.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
 
-/** A number is never reused. */
+/** The wire number of each message type. A number is never reused. */
 export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
   'pre-vote-request': 1,
   'pre-vote-response': 2,
@@ -26,17 +26,17 @@ export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
   'snapshot-response': 10,
 };
 
-/** The fields of an append request before its entries: type, six counters, how many entries, in how many bytes. */
+/** The size of an append request without its entries: header, type, six counters, entry count and entry bytes. */
 const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
-/** No message without entries is longer. */
+/** The initial buffer size for a message, excluding its entries. */
 const MESSAGE_BYTES_MAX = 96;
 
 const invalid = protocolErrorIn('message');
 
 /**
- * The chunks of the message, in order: a few fields, and for an append the entries, which are encoded once for an array
- * and not copied (`encodeEntries`). The chunks must not be changed.
+ * Encodes a message as a list of chunks, which must not be modified. The entries of an append are a separate chunk,
+ * which `encodeEntries` caches so that it is shared between peers and the log.
  */
 export function encodeMessage(message: Message): Uint8Array[] {
   const writer = beginChecksummed('message', MESSAGE_BYTES_MAX);
@@ -49,20 +49,20 @@ export function encodeMessage(message: Message): Uint8Array[] {
 }
 
 /**
- * Payloads of entries are views of `bytes`, which must not change while they are in use.
- * @throws ProtocolError for anything but a whole, undamaged message whose fields fit together
+ * Decodes a message. Entry payloads are views of `bytes`, which must not be modified while they are in use.
+ * @throws ProtocolError if the message is truncated or corrupt, or its fields are inconsistent
  */
 export function decodeMessage(bytes: Uint8Array): Message {
   const isAppend = bytes[CHECKSUM_HEADER_BYTES] === MESSAGE_TYPES['append-request'];
-  const sealed = isAppend ? bytes.subarray(0, APPEND_HEADER_BYTES) : bytes;
-  const reader = openChecksummed('message', sealed, invalid, COUNTER_MAX);
+  const checksummed = isAppend ? bytes.subarray(0, APPEND_HEADER_BYTES) : bytes;
+  const reader = openChecksummed('message', checksummed, invalid, COUNTER_MAX);
   const type = reader.u8();
   const message = isAppend ? readAppendRequest(reader, bytes) : readOther(type, reader);
   reader.end();
   return message;
 }
 
-/** As `crcIn`, for bytes that `decodeMessage` accepts. */
+/** Equals `crcIn` over a valid message, but reuses the checksums of its records. */
 export function crcOfMessage(bytes: Uint8Array, previous: number): number {
   if (bytes[CHECKSUM_HEADER_BYTES] !== MESSAGE_TYPES['append-request'] || bytes.length <= APPEND_HEADER_BYTES) {
     return crcIn(bytes, 0, bytes.length, previous);
@@ -71,7 +71,7 @@ export function crcOfMessage(bytes: Uint8Array, previous: number): number {
   return crcOfRecords(bytes.subarray(APPEND_HEADER_BYTES), u32At(bytes, APPEND_HEADER_BYTES - 8), crc);
 }
 
-/** Everything after the term. */
+/** Writes the fields that follow the term. */
 function writeFields(writer: ByteWriter, message: Message): void {
   switch (message.type) {
     case 'pre-vote-request':
@@ -151,7 +151,7 @@ function readOther(type: number, reader: ByteReader): Message {
     case MESSAGE_TYPES['snapshot-response']:
       return { type: 'snapshot-response', term, epoch: reader.counter(), matchIndex: reader.counter() };
     default:
-      throw invalid(`of unknown type ${type}`);
+      throw invalid(`unknown type ${type}`);
   }
 }
 
@@ -215,30 +215,30 @@ function readAppendRequest(reader: ByteReader, bytes: Uint8Array): AppendRequest
   const count = reader.u32();
   const entriesBytes = reader.u32();
   const entries = readEntries(bytes, count, entriesBytes);
-  requireSuccession(term, prevLogId, entries);
+  requireContiguous(term, prevLogId, entries);
   return { type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex };
 }
 
 function readEntries(bytes: Uint8Array, count: number, entriesBytes: number): readonly Entry[] {
   const found = bytes.byteLength - APPEND_HEADER_BYTES;
   if (found !== entriesBytes) {
-    throw invalid(`${entriesBytes} bytes of entries announced, but ${found} follow`);
+    throw invalid(`the header declares ${entriesBytes} bytes of entries, but ${found} follow`);
   }
   const view = new Uint8Array(bytes.buffer, bytes.byteOffset + APPEND_HEADER_BYTES, entriesBytes);
   return decodeEntries(view, count, invalidEntries);
 }
 
-const invalidEntries: MakeError = protocolErrorIn('entries of an append');
+const invalidEntries: MakeError = protocolErrorIn('entries in append request');
 
-/** Entries follow each other and `prevLogId` without a hole, in terms that never go back nor beyond the leader's. */
-function requireSuccession(term: number, prevLogId: LogId, entries: readonly Entry[]): void {
+/** Checks that the entries follow `prevLogId` without gaps, and that terms never decrease or exceed the leader's. */
+function requireContiguous(term: number, prevLogId: LogId, entries: readonly Entry[]): void {
   let previous = prevLogId;
   for (const { logId, timeMs } of entries) {
     if (timeMs > COUNTER_MAX) {
-      throw invalidEntries(`the time of entry ${show(logId)} is beyond ${COUNTER_MAX}`);
+      throw invalidEntries(`the timestamp of entry ${show(logId)} exceeds ${COUNTER_MAX}`);
     }
     if (logId.index !== previous.index + 1 || logId.term < previous.term || logId.term > term) {
-      throw invalidEntries(`entry ${show(logId)} after ${show(previous)} in an append of term ${term}`);
+      throw invalidEntries(`entry ${show(logId)} cannot follow ${show(previous)} in an append of term ${term}`);
     }
     previous = logId;
   }

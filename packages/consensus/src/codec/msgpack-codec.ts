@@ -1,30 +1,34 @@
-/** The default codec: for requests and responses that are plain data. */
+/** The default codec, for requests and responses that are plain data. */
 import { SerializationError } from '../base/errors.ts';
 import type { Codec } from '../ports/codec.ts';
 import { REQUEST_RULES, VALUE_RULES, type ValueRules } from './value-format.ts';
 import { ValueReader } from './value-reader.ts';
 import { ValueFault, ValueWriter } from './value-writer.ts';
 
-/** The first byte of all that is encoded. */
+/** The format version, which is the first byte of every encoded value. */
 const FORMAT = 1;
 
-/** A larger buffer is not kept for the next value. */
-const KEPT_BYTES_MAX = 1024 * 1024;
+/** After encoding a larger value, the codec releases its buffer instead of reusing it. */
+const REUSED_BYTES_MAX = 1024 * 1024;
 
 /**
- * Encodes plain data: `null`, `undefined`, booleans, numbers, bigints, strings, arrays, plain objects, `Map`, `Set`,
- * `Date`, `ArrayBuffer`, `DataView`, typed arrays and `Buffer`, nested at will. Values come back unchanged, including
- * negative zeros, holes in arrays, objects without a prototype, lone surrogates, and shared references. Binary data
- * comes back with memory of its own. Each value is encoded by itself: no bytes are needed to read others.
+ * Creates the default codec, which is based on MessagePack.
  *
- * A `SerializationError` names the path of anything else: functions, symbols, class instances, symbol keys, and
- * collections with extra properties, such as the result of `match`. Requests may nest 256 levels deep and have no
- * `__proto__` field; other values may nest 512. Getters become plain values, and nothing stays frozen.
+ * It encodes plain data: `null`, `undefined`, booleans, numbers, bigints, strings, arrays, plain objects, `Map`, `Set`,
+ * `Date`, `ArrayBuffer`, `DataView`, typed arrays and `Buffer`, in any nesting. Values are decoded unchanged, including
+ * negative zero, holes in arrays, objects without a prototype, lone surrogates and shared references. Decoded binary
+ * data is a copy. Each value is encoded independently of all others.
  *
- * A response may also be an `Error`: its name, message and own properties arrive, but not its class or stack.
+ * Any other value throws a `SerializationError` that gives its path: functions, symbols, class instances, symbol keys,
+ * and collections with extra properties, such as the result of `match`. Requests may nest 256 levels deep and must not
+ * have a `__proto__` field; responses may nest 512 levels deep. Getters become plain values, and decoded values are not
+ * frozen.
  *
- * Encoded values of up to 1 KiB lie next to each other in slabs of 4 KiB, requests apart from responses; they are never
- * written again. Larger ones have their memory to themselves.
+ * A response may also be an `Error`. Its name, message and own properties are preserved, but its class and stack are
+ * not.
+ *
+ * Encoded values of up to 1 KiB share 4 KiB slabs, with separate slabs for requests and responses, and are never
+ * overwritten. Larger values have their own buffer.
  *
  * @example
  * ```ts
@@ -38,7 +42,7 @@ export function msgpackCodec<Request, Response>(): Codec<Request, Response> {
   const codec: Codec<Request, Response> = {
     id: 'msgpack/1',
     encodeRequest: (request) => requests.encode(request),
-    // What was encoded as a request is one: the type can't be checked any further.
+    // The types of decoded values cannot be checked at run time; they are assumed to match what was encoded.
     decodeRequest: (bytes) => requests.decode(bytes) as Request,
     encodeResponse(response) {
       if (!(response instanceof Error)) {
@@ -57,10 +61,10 @@ export function msgpackCodec<Request, Response>(): Codec<Request, Response> {
   return codec;
 }
 
-/** Keyed by identity: a codec derived from one may override its methods. */
+/** Keyed by object identity, because a codec that is derived from `msgpackCodec` may override its methods. */
 const requestCodecs = new WeakMap<object, ValueCodec>();
 
-/** What encodes the requests of `msgpackCodec`, also behind a head; `null` for other codecs. */
+/** Returns the request encoder of a `msgpackCodec`, which can reserve space for a header; `null` for other codecs. */
 export function requestCodecOf(codec: object): ValueCodec | null {
   return requestCodecs.get(codec) ?? null;
 }
@@ -68,12 +72,12 @@ export function requestCodecOf(codec: object): ValueCodec | null {
 /** Marks a response that is an `Error`; no value format uses this byte. */
 const ERROR_MARK = new Uint8Array([0xff]);
 
-/** Encodes values of one sort, named `what` in errors, as `msgpackCodec` does. */
+/** Encodes and decodes values in the format of `msgpackCodec`. `what` names the values in error messages. */
 export class ValueCodec {
   readonly #what: string;
   readonly #rules: ValueRules;
   readonly #reader: ValueReader;
-  /** `null` while it writes: a getter in a value may encode another one. */
+  /** `null` during `encode`, which must be reentrant because a getter in the value may encode another value. */
   #writer: ValueWriter | null;
   readonly #slabs = new ByteSlabs();
 
@@ -84,62 +88,63 @@ export class ValueCodec {
     this.#writer = new ValueWriter(rules);
   }
 
-  /** `headBytes` are left free before the value, for the caller to fill in. */
+  /** Encodes `value`, and reserves `headBytes` before it for the caller to fill in. */
   encode(value: unknown, headBytes: number = 0): Uint8Array {
     let writer = this.#writer ?? new ValueWriter(this.#rules);
     this.#writer = null;
     try {
       const written = writer.encode(value, 1);
       written[0] = FORMAT;
-      if (written.byteLength > KEPT_BYTES_MAX) {
+      if (written.byteLength > REUSED_BYTES_MAX) {
         writer = new ValueWriter(this.#rules);
       }
-      // What was written lies in a buffer that is used again.
+      // Copy the result, because the writer reuses its buffer.
       const copy = this.#slabs.take(headBytes + written.byteLength);
       copy.set(written, headBytes);
       return copy;
     } catch (error) {
       if (!(error instanceof ValueFault)) {
-        throw new SerializationError(`the ${this.#what} can't be encoded`, error);
+        throw new SerializationError(`cannot encode the ${this.#what}`, error);
       }
       const { path, message } = error;
-      throw new SerializationError(`${this.#what}${path} can't be encoded: ${message}; use plain data`);
+      throw new SerializationError(`cannot encode ${this.#what}${path}: ${message}; use plain data`);
     } finally {
       this.#writer = writer;
     }
   }
 
-  /** `headBytes`: as for `encode`. */
+  /** Decodes the value that starts after the first `headBytes`. */
   decode(bytes: Uint8Array, headBytes: number = 0): unknown {
     const format = bytes[headBytes];
     if (format !== FORMAT) {
-      throw new SerializationError(`${bytes.byteLength} bytes are no ${this.#what}: unknown format ${format}`);
+      throw new SerializationError(
+        `cannot decode ${this.#what} (${bytes.byteLength} bytes): unknown format version ${format}`,
+      );
     }
     try {
       return this.#reader.decode(bytes, headBytes + 1);
     } catch (error) {
-      throw new SerializationError(`${bytes.byteLength} bytes can't be decoded as a ${this.#what}`, error);
+      throw new SerializationError(`cannot decode ${this.#what} (${bytes.byteLength} bytes)`, error);
     }
   }
 }
 
-/** An `Error` that a state machine returned, as plain data. The stack is omitted, as it differs between nodes. */
-
+/** An `Error` that a state machine returned, as plain data. The stack is omitted because it differs between nodes. */
 interface ErrorFields {
   readonly name: string;
   readonly message: string;
-  /** Its own properties, such as `code`. */
+  /** The error's own enumerable properties, such as `code`. */
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-export function fieldsOfError(error: Error): ErrorFields {
+function fieldsOfError(error: Error): ErrorFields {
   const { name, message } = error;
   return { name: String(name), message: String(message), fields: { ...error } };
 }
 
-/** An `Error` with this name, whatever class it was of. */
-export function errorOfFields(parts: unknown): Error {
-  // Made by `fieldsOfError`, on this node or another one.
+/** Rebuilds an error as a plain `Error` with the original name. The original class is not restored. */
+function errorOfFields(parts: unknown): Error {
+  // The value comes from `fieldsOfError`, possibly on another node, and is checked below.
   const { name, message, fields } = (parts ?? {}) as Partial<ErrorFields>;
   if (typeof name !== 'string' || typeof message !== 'string') {
     throw new SerializationError('the response is marked as an error, but has no name and message');
@@ -151,17 +156,16 @@ export function errorOfFields(parts: unknown): Error {
   return Object.assign(error, fields);
 }
 
-/** Shared memory for small write-once byte arrays, for which separate buffers would cost too much. */
-
-/** Pieces of up to a quarter of a slab share one. */
+/** Allocations of up to a quarter of this size share a slab. */
 const SLAB_BYTES = 4096;
 const SHARED_BYTES_MAX = SLAB_BYTES / 4;
 
-export class ByteSlabs {
+/** Allocates small write-once byte arrays from shared slabs, because a separate `ArrayBuffer` for each is expensive. */
+class ByteSlabs {
   #slab = new ArrayBuffer(0);
   #used = 0;
 
-  /** Returns zeroed bytes that belong to the caller. */
+  /** Returns zeroed bytes that the caller owns. */
   take(size: number): Uint8Array {
     if (size > SHARED_BYTES_MAX) {
       return new Uint8Array(size);

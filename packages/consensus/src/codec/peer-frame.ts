@@ -1,9 +1,9 @@
 /**
- * The unit of the byte stream between two peers:
+ * The framing of the byte stream between two peers:
  *
  * ```text
  *    0  magic : u8 | frame version : u8 | type : u8 | flags : u8 (0)
- *    4  id : u32        tells streams and requests of one connection apart
+ *    4  id : u32        identifies a stream or request within the connection
  *    8  body bytes : u32
  *   12  group : u16 (0) | check of the bytes before : u16
  *   16  CRC-32 of the bytes before and of the body : u32
@@ -16,7 +16,7 @@ import { hex } from './checksummed-bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
 import { crcOfMessage } from './message-bytes.ts';
 
-/** The network adapter decides who sends which type. A number is never reused. */
+/** The wire number of each frame type. A number is never reused. The network adapter defines who sends which type. */
 export const FRAME_TYPES = {
   hello: 1,
   'hello-ack': 2,
@@ -33,7 +33,7 @@ export type FrameType = keyof typeof FRAME_TYPES;
 export interface Frame {
   readonly type: FrameType;
   readonly id: number;
-  /** A view of the received bytes; keeping it keeps them in memory. */
+  /** A view of the received bytes. Retaining it keeps their whole buffer in memory. */
   readonly body: Uint8Array;
 }
 
@@ -49,20 +49,20 @@ export const FRAME_HEADER_BYTES = 20;
 
 const FRAME_MAGIC = 0x5a;
 const FRAME_VERSION = 1;
-/** The group is always 0 so far. */
+/** The offset of the Raft group, which is reserved and always 0. */
 const GROUP_AT = 12;
 const CHECK_AT = 14;
 const CRC_AT = 16;
 const U32_MAX = 0xffff_ffff;
 
-/** Leading chunks up to this size travel in one piece with the header: a copy costs less than one more write. */
+/** Leading chunks up to this total size are copied into the header's buffer, which is cheaper than another write. */
 const JOINED_BYTES_MAX = 1024;
 
-/** Memory for an announced frame is reserved in steps of this size, which covers most frames. */
-const PIECE_BYTES = 2 * 1024 * 1024;
+/** Memory for an incomplete frame is allocated in steps of this size, which is enough for most frames. */
+const PART_BYTES = 2 * 1024 * 1024;
 
-/** Of a longer frame, chunks of this size are kept as they come. A copy would leave as much garbage as there is frame. */
-const KEPT_CHUNK_BYTES_MIN = 32 * 1024;
+/** In a longer frame, chunks of at least this size are retained, not copied. Copying would double the garbage. */
+const RETAINED_CHUNK_BYTES_MIN = 32 * 1024;
 
 const NO_BYTES: Uint8Array = new Uint8Array();
 
@@ -70,16 +70,16 @@ const typesByNumber: ReadonlyMap<number, FrameType> = new Map(
   Object.entries(FRAME_TYPES).map(([type, number]) => [number, type as FrameType]),
 );
 
-/** What a frame with this body takes on the wire. */
+/** Returns the size on the wire of a frame with this body. */
 export function frameBytes(body: readonly Uint8Array[]): number {
   return body.reduce((sum, chunk) => sum + chunk.byteLength, FRAME_HEADER_BYTES);
 }
 
-/** The chunks to write, in order. Large chunks of the body are among them as they are, and must not change any more. */
+/** Returns the chunks to write, in order. Large body chunks are not copied, and must not be modified afterwards. */
 export function encodeFrame({ type, id, body }: OutgoingFrame): Uint8Array[] {
   const bodyBytes = frameBytes(body) - FRAME_HEADER_BYTES;
   if (!Number.isInteger(id) || id < 0 || id > U32_MAX || bodyBytes > U32_MAX) {
-    throw new RangeError(`a frame with id ${id} and a body of ${bodyBytes} bytes`);
+    throw new RangeError(`frame id ${id} and body size ${bodyBytes} must be unsigned 32-bit integers`);
   }
   const { joinedChunks, joinedBytes } = countJoined(body);
   const head = Buffer.allocUnsafe(FRAME_HEADER_BYTES + joinedBytes);
@@ -121,14 +121,14 @@ function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joine
 
 /** @internal */
 export interface FrameReaderOptions {
-  /** Header and body; a longer frame is refused as soon as it is announced. */
+  /** The maximum size of header and body. A longer frame is rejected as soon as its header arrives. */
   readonly maxFrameBytes: number;
-  /** Is given back each chunk that was copied as a whole, so that nothing refers to it. */
+  /** Called with each chunk that was copied completely. The reader no longer refers to it, so it can be released. */
   readonly onCopied?: (chunk: Uint8Array) => void;
 }
 
 /**
- * Makes frames of a stream of bytes, however these are cut into chunks. One per connection.
+ * Reassembles frames from a byte stream, regardless of chunk boundaries. Use one reader per connection.
  * @internal
  */
 export class FrameReader {
@@ -136,14 +136,14 @@ export class FrameReader {
   readonly #onCopied: FrameReaderOptions['onCopied'];
   /** The header of an incomplete frame. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
-  /** What is here of its body, and how much of the last piece is still empty. */
-  #pieces: Uint8Array[] = [];
-  #roomBytes = 0;
-  #keptBytes = 0;
-  /** What came last, and how much of it was read. */
+  /** The received parts of the incomplete frame's body, and the free space in the last part. */
+  #parts: Uint8Array[] = [];
+  #partFreeBytes = 0;
+  #receivedBytes = 0;
+  /** The latest chunk, and the read position in it. */
   #chunk = NO_BYTES;
   #offset = 0;
-  /** Is a part of it in use without a copy? */
+  /** True if a frame body refers to the latest chunk instead of a copy. */
   #isViewed = false;
   #failure: Error | null = null;
 
@@ -152,12 +152,14 @@ export class FrameReader {
     this.#onCopied = onCopied;
   }
 
-  /** The memory that an incomplete frame will need, as far as is known. */
+  /** The full size of the incomplete frame once its body has begun; until then, the bytes received so far. */
   get bufferedBytes(): number {
-    return this.#pieces.length === 0 ? this.#keptBytes : FRAME_HEADER_BYTES + u32At(this.#header, 8);
+    return this.#parts.length === 0 ? this.#receivedBytes : FRAME_HEADER_BYTES + u32At(this.#header, 8);
   }
 
-  /** Takes the next bytes, when `next` has returned `null`. Bodies may be views of them: they must not change any more. */
+  /**
+   * Adds the next chunk; call it only after `next` returns `null`. Bodies may be views of the chunk: do not modify it.
+   */
   add(chunk: Uint8Array): void {
     this.#chunk = chunk;
     this.#offset = 0;
@@ -165,9 +167,9 @@ export class FrameReader {
   }
 
   /**
-   * The next frame; `null` when more bytes are needed.
-   * @throws ProtocolError when the stream is damaged or a frame too long. It can't be read any further: later calls
-   * throw the same, and the connection should be closed.
+   * Returns the next frame, or `null` if more bytes are needed.
+   * @throws ProtocolError if the stream is corrupt or a frame is too long. Later calls throw the same error, and the
+   * caller should close the connection.
    */
   next(): Frame | null {
     if (this.#failure !== null) {
@@ -181,7 +183,7 @@ export class FrameReader {
     }
   }
 
-  /** All frames that these bytes complete. */
+  /** Adds a chunk and returns all frames that it completes. */
   push(chunk: Uint8Array): Frame[] {
     this.add(chunk);
     const frames: Frame[] = [];
@@ -196,17 +198,17 @@ export class FrameReader {
     while (this.#offset < chunk.length) {
       const at = this.#offset;
       const left = chunk.length - at;
-      const size = this.#keptBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, at) : null;
+      const size = this.#receivedBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, at) : null;
       if (size !== null && size <= left) {
         this.#offset += size;
         this.#isViewed = true;
         return toFrame(chunk, at, viewOf(chunk, at + FRAME_HEADER_BYTES, at + size));
       }
-      const taken = this.#keep(chunk.subarray(at));
+      const taken = this.#buffer(chunk.subarray(at));
       this.#offset += taken;
-      this.#keptBytes += taken;
-      if (this.#keptBytes >= FRAME_HEADER_BYTES && this.#keptBytes === this.#frameBytes(this.#header, 0)) {
-        return this.#takeKept();
+      this.#receivedBytes += taken;
+      if (this.#receivedBytes >= FRAME_HEADER_BYTES && this.#receivedBytes === this.#frameBytes(this.#header, 0)) {
+        return this.#takeBuffered();
       }
     }
     if (!this.#isViewed && chunk.length > 0) {
@@ -216,78 +218,78 @@ export class FrameReader {
     return null;
   }
 
-  /** Adds bytes to the frame that is not whole, as many as fit into one piece; returns their number. */
-  #keep(bytes: Uint8Array): number {
-    if (this.#keptBytes < FRAME_HEADER_BYTES) {
-      const part = bytes.subarray(0, FRAME_HEADER_BYTES - this.#keptBytes);
-      this.#header.set(part, this.#keptBytes);
+  /** Adds bytes to the incomplete frame, up to the end of its header or current part. Returns how many it consumed. */
+  #buffer(bytes: Uint8Array): number {
+    if (this.#receivedBytes < FRAME_HEADER_BYTES) {
+      const part = bytes.subarray(0, FRAME_HEADER_BYTES - this.#receivedBytes);
+      this.#header.set(part, this.#receivedBytes);
       return part.byteLength;
     }
-    if (this.#roomBytes === 0) {
-      const leftBytes = this.#frameBytes(this.#header, 0) - this.#keptBytes;
-      const isLarge = bytes.byteLength >= Math.max(KEPT_CHUNK_BYTES_MIN, bytes.buffer.byteLength / 2);
-      if (isLarge && leftBytes > Math.max(PIECE_BYTES, bytes.byteLength)) {
-        this.#pieces.push(bytes);
+    if (this.#partFreeBytes === 0) {
+      const leftBytes = this.#frameBytes(this.#header, 0) - this.#receivedBytes;
+      const isLarge = bytes.byteLength >= Math.max(RETAINED_CHUNK_BYTES_MIN, bytes.buffer.byteLength / 2);
+      if (isLarge && leftBytes > Math.max(PART_BYTES, bytes.byteLength)) {
+        this.#parts.push(bytes);
         this.#isViewed = true;
         return bytes.byteLength;
       }
-      this.#roomBytes = Math.min(leftBytes, PIECE_BYTES);
-      this.#pieces.push(Buffer.allocUnsafeSlow(this.#roomBytes));
+      this.#partFreeBytes = Math.min(leftBytes, PART_BYTES);
+      this.#parts.push(Buffer.allocUnsafeSlow(this.#partFreeBytes));
     }
-    const piece = this.#pieces.at(-1) ?? NO_BYTES;
-    const part = bytes.subarray(0, this.#roomBytes);
-    piece.set(part, piece.byteLength - this.#roomBytes);
-    this.#roomBytes -= part.byteLength;
+    const last = this.#parts.at(-1) ?? NO_BYTES;
+    const part = bytes.subarray(0, this.#partFreeBytes);
+    last.set(part, last.byteLength - this.#partFreeBytes);
+    this.#partFreeBytes -= part.byteLength;
     return part.byteLength;
   }
 
-  #takeKept(): Frame {
-    const [first = Buffer.alloc(0), ...more] = this.#pieces;
-    this.#pieces = [];
-    this.#keptBytes = 0;
+  #takeBuffered(): Frame {
+    const [first = Buffer.alloc(0), ...more] = this.#parts;
+    this.#parts = [];
+    this.#receivedBytes = 0;
     return toFrame(this.#header, 0, viewOf(more.length === 0 ? first : Buffer.concat([first, ...more])));
   }
 
-  /** The length of the frame that begins at `at`, whose header is there. */
+  /** Validates the complete header at `at`, and returns the size of its frame. */
   #frameBytes(bytes: Uint8Array, at: number): number {
     const magic = bytes[at];
     const version = bytes[at + 1];
     const type = bytes[at + 2];
     const flags = bytes[at + 3];
     if (magic !== FRAME_MAGIC) {
-      throw new ProtocolError(`not a frame: it begins with ${magic}`);
+      throw new ProtocolError(`not a frame: invalid magic byte ${magic}`);
     }
     if (version !== FRAME_VERSION) {
-      throw new ProtocolError(`a frame of version ${version}, but this release reads only version ${FRAME_VERSION}`);
+      throw new ProtocolError(`frame version ${version}, but this release reads only version ${FRAME_VERSION}`);
     }
     const check = u32At(bytes, at + GROUP_AT) >>> 16;
     if (check !== headerCheck(bytes, at)) {
-      throw new ProtocolError('a damaged frame: its header fails its check');
+      throw new ProtocolError('corrupt frame: header checksum mismatch');
     }
     if (type === undefined || !typesByNumber.has(type) || flags !== 0) {
-      throw new ProtocolError(`a frame of unknown type ${type} or with unknown flags ${flags}`);
+      throw new ProtocolError(`frame has unknown type ${type} or unknown flags ${flags}`);
     }
     const group = u32At(bytes, at + GROUP_AT) & 0xffff;
     if (group !== 0) {
-      throw new ProtocolError(`a frame for group ${group}, but this release has only group 0`);
+      throw new ProtocolError(`frame is for group ${group}, but this release supports only group 0`);
     }
     const size = FRAME_HEADER_BYTES + u32At(bytes, at + 8);
     if (size > this.#maxFrameBytes) {
-      throw new ProtocolError(`a frame of ${size} bytes, but at most ${this.#maxFrameBytes} are allowed`);
+      throw new ProtocolError(`frame of ${size} bytes exceeds the limit of ${this.#maxFrameBytes} bytes`);
     }
     return size;
   }
 }
 
-/** Its header lies in `bytes`, from `at` on. */
+/** Verifies the checksum of a frame whose header is at `at` in `bytes`, and returns the frame. */
 function toFrame(bytes: Uint8Array, at: number, body: Uint8Array): Frame {
   const expectedCrc = u32At(bytes, at + CRC_AT);
   const type = typesByNumber.get(bytes[at + 2] ?? 0);
   const headCrc = crcIn(bytes, at, at + CRC_AT);
-  // Only this checksum ties the records of an append to its head, and to each other.
+  // Only this checksum binds the records of an append to its header and to each other.
   const crc = type === 'message' ? crcOfMessage(body, headCrc) : crcIn(body, 0, body.length, headCrc);
   if (crc !== expectedCrc || type === undefined) {
-    throw new ProtocolError(`a damaged frame: the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+    throw new ProtocolError(`corrupt frame: checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
   }
   return { type, id: u32At(bytes, at + 4), body };
 }

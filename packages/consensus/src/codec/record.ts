@@ -1,5 +1,5 @@
 /**
- * One log entry as bytes: the same on the disk and on the wire, so that it is encoded once.
+ * The encoding of a log entry. The log and the wire use the same format, so that each entry is encoded only once.
  *
  * ```text
  *    0  CRC-32 of all that follows : u32
@@ -9,7 +9,7 @@
  *   36  payload: the request, or the membership
  * ```
  *
- * The first five bytes mean this in all versions, for ever. The checksum comes first so that it is one call over one
+ * The layout of the first five bytes must never change. The checksum comes first so that it covers one contiguous
  * range.
  */
 import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, sourceListsOf } from '../core/entry.ts';
@@ -21,16 +21,16 @@ import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 
 export const RECORD_HEADER_BYTES = 36;
 
-/** The longest record; a longer one is never written, and refused before anything is read of it. */
+/** The maximum size of a record. A longer record is never written, and is rejected before its payload is read. */
 export const MAX_RECORD_BYTES: number = 256 * 1024 * 1024;
 
 const RECORD_FORMAT_VERSION = 1;
 
-/** A number is never reused. */
+/** The stored number of each entry kind. A number is never reused. */
 const KIND_NUMBERS: Readonly<Record<EntryKind, number>> = { normal: 1, membership: 2, blank: 3 };
 
 const CRC_BYTES = 4;
-/** Smaller records are read faster than their checksums are joined. */
+/** Below this average record size, recomputing a checksum is faster than combining the records' checksums. */
 const JOINED_BYTES_MIN = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
 const HIGH_MAX = 0x1f_ffff;
@@ -42,7 +42,7 @@ const ENCODED = Symbol('records');
 
 type Entries = readonly Entry[] & { readonly [ENCODED]?: Uint8Array };
 
-/** The bytes belong to the caller. */
+/** Encodes one entry. The caller owns the result. */
 export function encodeRecord(entry: Entry): Uint8Array {
   const payload = payloadOf(entry);
   const bytes = allocate(RECORD_HEADER_BYTES + payload.byteLength);
@@ -51,9 +51,9 @@ export function encodeRecord(entry: Entry): Uint8Array {
 }
 
 /**
- * Reads the record at `offset`. The entry's payload is a view of `bytes`: these must not change while it is in use, and
- * stay in memory as long as it does.
- * @throws CorruptionError for anything but a whole, undamaged record
+ * Decodes the record at `offset`. The entry's payload is a view of `bytes`, so it keeps them in memory, and they must
+ * not be modified while it is in use.
+ * @throws CorruptionError if the record is truncated or corrupt
  */
 export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry; nextOffset: number } {
   const cursor = new RecordCursor(bytes, offset, corruption);
@@ -62,8 +62,8 @@ export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry;
 }
 
 /**
- * All records, back to back. Encoded once for an array: later calls with the same one return the same bytes, and so does
- * a call with the result of `decodeEntries`. Neither the array nor the bytes may change afterwards.
+ * Encodes the entries as consecutive records. The result is cached on the array, as it is for arrays returned by
+ * `decodeEntries`. Neither the array nor the bytes may be modified afterwards.
  */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const known = knownBytes(entries);
@@ -87,19 +87,19 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   return bytes;
 }
 
-/** As `encodeEntries`, in pieces: lists that were joined after they were encoded are not even copied. */
+/** Like `encodeEntries`, but returns chunks, so that already encoded lists from `joinEntries` are not copied. */
 export function encodeEntryChunks(entries: readonly Entry[]): readonly Uint8Array[] {
-  const pieces = sourceListsOf(entries).map(knownBytes);
-  return pieces.every((piece) => piece !== undefined) ? pieces : [encodeEntries(entries)];
+  const chunks = sourceListsOf(entries).map(knownBytes);
+  return chunks.every((chunk) => chunk !== undefined) ? chunks : [encodeEntries(entries)];
 }
 
 /**
- * Reads `count` records, which must fill `bytes`. Payloads are views of `bytes`, as with `decodeRecord`.
- * @throws CorruptionError, or what `makeError` makes
+ * Decodes `count` records, which must fill `bytes` exactly. Payloads are views of `bytes`, as in `decodeRecord`.
+ * @throws CorruptionError, or the error from `makeError`, if the records are truncated or corrupt
  */
 export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeError = corruption): readonly Entry[] {
   if (count * RECORD_HEADER_BYTES > bytes.byteLength) {
-    throw makeError(`${count} records announced, but there are only ${bytes.byteLength} bytes`);
+    throw makeError(`${count} records do not fit in ${bytes.byteLength} bytes`);
   }
   const cursor = new RecordCursor(bytes, 0, makeError);
   const entries: Entry[] = [];
@@ -107,13 +107,16 @@ export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeE
     entries.push(cursor.next());
   }
   if (cursor.offset !== bytes.byteLength) {
-    throw makeError(`${bytes.byteLength - cursor.offset} bytes after the last of ${count} records`);
+    throw makeError(`${bytes.byteLength - cursor.offset} unexpected bytes after the last of ${count} records`);
   }
   remember(entries, bytes);
   return entries;
 }
 
-/** As `crcIn`, if the `count` records are undamaged: large ones are not read, since each has its own. */
+/**
+ * Equals `crcIn` over `count` valid records, but combines the stored checksums of large records instead of reading
+ * them.
+ */
 export function crcOfRecords(bytes: Uint8Array, count: number, previous = 0): number {
   let crc = previous;
   let at = 0;
@@ -138,7 +141,7 @@ function remember(entries: Entries, bytes: Uint8Array): void {
   cacheCrc(bytes, (records) => crcOfRecords(records, count));
 }
 
-/** Memory that lives as long as a batch is on its way; small pieces come from Node's pool. */
+/** Allocates uninitialized memory for one batch. Small allocations come from the `Buffer` pool. */
 function allocate(size: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(size);
   return new Uint8Array(buffer, byteOffset, size);
@@ -147,19 +150,19 @@ function allocate(size: number): Uint8Array {
 function payloadOf(entry: Entry): Uint8Array {
   const { kind, membership } = entry;
   if ((membership !== null) !== (kind === 'membership')) {
-    throw new RangeError(`a ${kind} entry ${membership === null ? 'without' : 'with'} a membership`);
+    throw new RangeError(`a ${kind} entry ${membership === null ? 'must' : 'must not'} have a membership`);
   }
   if (kind !== 'normal' && entry.payload.byteLength > 0) {
-    throw new RangeError(`a ${kind} entry with a payload`);
+    throw new RangeError(`a ${kind} entry must not have a payload`);
   }
   const payload = membership === null ? entry.payload : encodeMembership(membership);
   if (payload.byteLength > MAX_RECORD_BYTES - RECORD_HEADER_BYTES) {
-    throw new RangeError(`a payload of ${payload.byteLength} bytes does not fit a record of ${MAX_RECORD_BYTES}`);
+    throw new RangeError(`a payload of ${payload.byteLength} bytes exceeds the record limit of ${MAX_RECORD_BYTES}`);
   }
   return payload;
 }
 
-/** Returns where the next record goes. */
+/** Writes one record at `at`, and returns the offset of the next record. */
 function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Array): number {
   const { term, index } = entry.logId;
   if (index === 0) {
@@ -179,7 +182,7 @@ function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Ar
   return end;
 }
 
-/** Reads one record after the other. */
+/** Decodes consecutive records. */
 class RecordCursor {
   offset: number;
   readonly #bytes: Uint8Array;
@@ -199,18 +202,18 @@ class RecordCursor {
     const expectedCrc = u32At(this.#bytes, at);
     const crc = crcIn(this.#bytes, at + CRC_BYTES, at + size);
     if (crc !== expectedCrc) {
-      throw this.#problem(`the checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
+      throw this.#problem(`checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
     }
     const entry = this.#entry(size - RECORD_HEADER_BYTES);
     this.offset = at + size;
     return entry;
   }
 
-  /** The length of the record, all of which is there. */
+  /** Returns the size of the next record, after checking its version and that it is complete. */
   #checkedSize(): number {
     const left = this.#bytes.byteLength - this.offset;
     if (left < RECORD_HEADER_BYTES) {
-      throw this.#problem(`a header has ${RECORD_HEADER_BYTES} bytes, but only ${left} are left`);
+      throw this.#problem(`truncated header: ${RECORD_HEADER_BYTES} bytes needed, but only ${left} remain`);
     }
     const version = this.#bytes[this.offset + 4];
     if (version !== RECORD_FORMAT_VERSION) {
@@ -218,10 +221,10 @@ class RecordCursor {
     }
     const size = RECORD_HEADER_BYTES + u32At(this.#bytes, this.offset + 8);
     if (size > MAX_RECORD_BYTES) {
-      throw this.#problem(`a record of ${size} bytes, but at most ${MAX_RECORD_BYTES} are allowed`);
+      throw this.#problem(`record of ${size} bytes exceeds the limit of ${MAX_RECORD_BYTES} bytes`);
     }
     if (size > left) {
-      throw this.#problem(`a record of ${size} bytes, but only ${left} are left`);
+      throw this.#problem(`truncated record: ${size} bytes needed, but only ${left} remain`);
     }
     return size;
   }
@@ -244,13 +247,15 @@ class RecordCursor {
         return membershipEntry(id, timeMs, decodeMembership(payload, this.#problem));
       }
     }
-    throw this.#problem(`kind ${kind}, group ${group}, index ${id.index} and ${payloadBytes} bytes of payload`);
+    throw this.#problem(
+      `invalid header: kind ${kind}, group ${group}, index ${id.index}, ${payloadBytes} payload bytes`,
+    );
   }
 
   #counter(at: number): number {
     const high = u32At(this.#bytes, at + 4);
     if (high > HIGH_MAX) {
-      throw this.#problem('an integer beyond 2^53 - 1');
+      throw this.#problem('an integer exceeds 2^53 - 1');
     }
     return high * TWO_TO_32 + u32At(this.#bytes, at);
   }

@@ -1,4 +1,4 @@
-/** What a log store keeps besides entries, as bytes in its files and in backups. */
+/** The encoding of stored metadata: the hard state, the store identity, snapshot metadata and the applied position. */
 import type { HardState } from '../core/hard-state.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
@@ -45,20 +45,18 @@ export function readStoreIdentity(reader: ByteReader): StoreIdentity {
   };
 }
 
-/** What describes a snapshot, as bytes: on the wire before its chunks, on the disk beside them. */
+const corruption = corruptionErrorIn('snapshot metadata');
 
-const damaged = corruptionErrorIn('snapshot description');
-
-/** For the disk. The bytes belong to the caller. */
+/** Encodes a snapshot's metadata for storage. The caller owns the result. */
 export function encodeStoredSnapshot(snapshot: StoredSnapshot): Uint8Array {
   const writer = beginChecksummed('stored snapshot');
   writeStoredSnapshot(writer, snapshot);
   return finishChecksummed(writer);
 }
 
-/** @throws CorruptionError for anything but a whole, undamaged description */
+/** @throws CorruptionError if the metadata is truncated or corrupt */
 export function decodeStoredSnapshot(bytes: Uint8Array): StoredSnapshot {
-  const reader = openChecksummed('stored snapshot', bytes, damaged);
+  const reader = openChecksummed('stored snapshot', bytes, corruption);
   const snapshot = readStoredSnapshot(reader);
   reader.end();
   return snapshot;
@@ -96,9 +94,10 @@ export function readSnapshotMeta(reader: ByteReader): SnapshotMeta {
   };
 }
 
-/** An on-disk state machine's position as bytes, stored beside its rows and at the start of its snapshots. */
-
-/** Equal states have equal bytes, on every node. The bytes belong to the caller. */
+/**
+ * Encodes the position of a durable state machine, which stores it with its data and at the start of its snapshots.
+ * Equal positions have equal encodings on every node. The caller owns the result.
+ */
 export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: AppliedState): Uint8Array {
   const writer = beginChecksummed('applied state');
   writer.logId(lastApplied);
@@ -107,7 +106,7 @@ export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: Appl
   return finishChecksummed(writer);
 }
 
-/** Throws what `makeError` makes for anything but a whole, undamaged record. */
+/** Decodes the result of `encodeAppliedState`. Throws an error from `makeError` if it is truncated or corrupt. */
 export function decodeAppliedState(bytes: Uint8Array, makeError: MakeError): AppliedState {
   const reader = openChecksummed('applied state', bytes, makeError);
   const applied: AppliedState = {

@@ -1,46 +1,46 @@
 /**
- * How plain data is written: as MessagePack, with extension types for what JavaScript has beyond it. Numbers are
- * big-endian as there; none of these is ever reused.
+ * The encoding of plain data: MessagePack, with extension types for the values that only JavaScript has. Numbers are
+ * big-endian, as in MessagePack. An extension number is never reused.
  *
  * ```text
- *   null, booleans, numbers, texts    as in MessagePack; a number that is no 32-bit integer as float 64
- *   plain object                      a map with texts as keys
+ *   null, booleans, numbers, strings  as in MessagePack; a number that is not a 32-bit integer as float 64
+ *   plain object                      a map with string keys
  *   array without holes               an array
  *   Uint8Array                        a bin
- *   all else                          an extension
+ *   all other values                  an extension
  * ```
  *
- * Objects are counted as they begin. An object that occurs again is written as the number of its first occurrence.
+ * Objects are numbered in the order in which they begin. A repeated object is encoded as a reference to its number.
  */
 import { isDeepStrictEqual } from 'node:util';
 
-/** Extension types. What they hold is said behind each. */
+/** The extension types, with the content of each. */
 export const EXT = {
-  /** A byte of 0. */
+  /** One zero byte. */
   undefined: 0,
   /** Two's complement, of any length. */
   bigint: 1,
   /** Milliseconds since 1970 as float 64; NaN for an invalid date. */
   date: 2,
-  /** UTF-16, little-endian: a text with half of a surrogate pair, which UTF-8 can't represent. */
+  /** UTF-16, little-endian: a string with a lone surrogate, which UTF-8 cannot represent. */
   utf16: 3,
-  /** u32: the number of an object that began before. */
+  /** u32: the number of an earlier object. */
   reference: 4,
-  /** What kind of view (a position in `MEMORY_TYPES`), then its bytes. */
+  /** The type of the binary data (an index into `MEMORY_TYPES`), then its bytes. */
   memory: 5,
-  /** Keys and values in turn. */
+  /** Alternating keys and values. */
   map: 6,
   /** The members. */
   set: 7,
-  /** An object without a prototype: names and values in turn. */
+  /** An object without a prototype: alternating names and values. */
   dictionary: 8,
-  /** An array with holes: the items, and holes in their places. */
+  /** A sparse array: its items, with a `holes` extension for each gap. */
   sparse: 9,
-  /** u32: so many holes, one after the other. Only inside an array with holes. */
+  /** u32: the number of consecutive holes. Only inside a sparse array. */
   holes: 10,
-  /** An `Integrity`, then the object that has it. Only in states. */
+  /** An `Integrity` level, then the object that has it. Only in state snapshots. */
   integrity: 11,
-  /** A `ContainerType` (its position in `CONTAINER_TYPES`): it is empty here, its members follow later. */
+  /** An index into `CONTAINER_TYPES`: an empty container whose members follow later. Only in state snapshots. */
   later: 12,
 } as const;
 
@@ -54,7 +54,7 @@ interface MemoryType {
   readonly prototype: object;
 }
 
-/** Kinds of binary data. Positions are written: only ever add at the end. */
+/** The types of binary data. The encoding stores an index into this list, so add new types only at the end. */
 export const MEMORY_TYPES: readonly MemoryType[] = [
   Buffer,
   ArrayBuffer,
@@ -71,14 +71,14 @@ export const MEMORY_TYPES: readonly MemoryType[] = [
   BigUint64Array,
 ];
 
-/** What can't be done with an object any more: 1 takes no new fields, 2 is sealed, 3 is frozen. */
+/** The integrity level of an object: 0 is extensible, 1 is non-extensible, 2 is sealed, 3 is frozen. */
 export type Integrity = 0 | 1 | 2 | 3;
 
-/** What may be written and read besides the format. */
+/** Restrictions that the writer and the reader enforce in addition to the format. */
 export interface ValueRules {
-  /** The maximum nesting, so that a node with a smaller stack can read whatever another can. */
+  /** The maximum nesting depth. It is fixed so that the result does not depend on a node's stack size. */
   readonly depthMax: number;
-  /** May plain objects have a field named `__proto__`? Copied by assignment it would change the prototype. */
+  /** True if objects may have a field named `__proto__`. Copying such a field by assignment changes the prototype. */
   readonly allowsProto: boolean;
 }
 
@@ -88,12 +88,10 @@ export const REQUEST_RULES: ValueRules = Object.freeze({ depthMax: 256, allowsPr
 /** The rules for responses and states. */
 export const VALUE_RULES: ValueRules = Object.freeze({ depthMax: 512, allowsProto: true });
 
-/** Tells plain data from what only looks like it: fields that no encoding would see, holes, classes. */
-
-/** Listing the names of a longer array takes longer than comparing it with a copy. */
+/** For a longer array, a comparison with a copy finds extra properties faster than listing the keys. */
 const LISTED_ITEMS_MAX = 64;
 
-/** Stands for a run of holes in an array. */
+/** Represents a run of holes in a sparse array. */
 export class Holes {
   readonly count: number;
 
@@ -102,7 +100,7 @@ export class Holes {
   }
 }
 
-/** `null` unless the value is a plain-data container. */
+/** Returns the container type of `value`, or `null` if it is not a plain-data container. */
 export function containerTypeOf(value: object): ContainerType | null {
   const prototype: unknown = Object.getPrototypeOf(value);
   switch (prototype) {
@@ -121,7 +119,10 @@ export function containerTypeOf(value: object): ContainerType | null {
   }
 }
 
-/** The name of a field that an array or another object has besides its members, as it is shown; `null` for none. */
+/**
+ * Returns the name of a property that encoding would lose, such as a symbol key or an array's named property; or
+ * `null`.
+ */
 export function extraFieldOf(value: object, type: ContainerType | null): string | null {
   const symbol = Object.getOwnPropertySymbols(value)[0];
   if (symbol !== undefined) {
@@ -134,17 +135,17 @@ export function extraFieldOf(value: object, type: ContainerType | null): string 
 }
 
 function extraFieldOfArray(array: readonly unknown[]): string | null {
-  // Only without holes: copying a sparse array may take time proportional to its length.
+  // This shortcut excludes sparse arrays, because copying one may take time proportional to its length.
   if (array.length > LISTED_ITEMS_MAX && !array.includes(undefined) && isDeepStrictEqual(array, array.slice())) {
     return null;
   }
-  // Names come after numbers.
+  // `Object.keys` lists named properties after the indexes.
   const last = Object.keys(array).at(-1);
   return last === undefined || isItem(last, array.length) ? null : last;
 }
 
 function isItem(name: string, length: number): boolean {
-  // `list[-1]` and `list[1.5]` are fields like any other.
+  // `list[-1]` and `list[1.5]` are named properties, not items.
   const index = Number(name) >>> 0;
   return index < length && String(index) === name;
 }
@@ -153,7 +154,7 @@ export function hasHoles(array: readonly unknown[]): boolean {
   return array.includes(undefined) && Object.keys(array).length < array.length;
 }
 
-/** The items of an array with holes, and the holes. It must not change while they are read. */
+/** Yields the items of a sparse array, and a `Holes` for each gap. The array must not change during the iteration. */
 export function* itemsAndHoles(array: readonly unknown[]): Generator<unknown, void> {
   let next = 0;
   for (const name of Object.keys(array)) {
@@ -176,7 +177,7 @@ export function nameOfClass(value: object): string {
 
 export function bytesOf(memory: ArrayBuffer | ArrayBufferView): Uint8Array {
   if (memory instanceof Uint8Array) {
-    // To ask a small one for its `buffer` would move it out of the heap.
+    // Reading the `buffer` of a small typed array would make V8 move its contents off the heap.
     return memory;
   }
   return ArrayBuffer.isView(memory)

@@ -1,13 +1,15 @@
-/** Reads what `ValueWriter` wrote, and trusts nothing: what could not be written again is refused. */
+/**
+ * Decodes the format of `value-format.ts` from untrusted bytes. Values that could not be encoded again are rejected.
+ */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { SerializationError } from '../base/errors.ts';
 import { EXT, MEMORY_TYPES, type ValueRules } from './value-format.ts';
 
-/** Names of fields up to this length are kept: most are met again and again. */
+/** Field names up to this length are cached, because most names recur in every value. */
 const CACHED_NAME = 24;
 const CACHED_NAMES = 512;
 
-/** More holes than this would take memory, unless the array is first made sparse. */
+/** A longer run of holes would allocate memory, unless V8 is first forced to store the array as a dictionary. */
 const MANY_HOLES = 1024;
 const ARRAY_LENGTH_MAX = 2 ** 32 - 1;
 
@@ -18,7 +20,7 @@ const FLOAT = new DataView(new ArrayBuffer(8));
 export class ValueReader {
   protected bytes: Uint8Array = NO_BYTES;
   protected at = 0;
-  /** In the order in which they began. */
+  /** The decoded objects, in the order in which they began. References are indexes into this list. */
   protected readonly objects: object[] = [];
   readonly #rules: ValueRules;
   readonly #names: (string | undefined)[] = new Array(CACHED_NAMES);
@@ -28,20 +30,20 @@ export class ValueReader {
   }
 
   /**
-   * The value that begins at `start` and ends with the bytes. It keeps none of them.
-   * @throws SerializationError, RangeError
+   * Decodes the value that extends from `start` to the end of `bytes`. The result does not refer to `bytes`.
+   * @throws SerializationError or RangeError if the bytes are invalid
    */
   decode(bytes: Uint8Array, start: number): unknown {
     this.open(bytes, start);
     try {
       const value = this.read(0);
       if (this.at !== bytes.byteLength) {
-        throw this.corrupt(`${bytes.byteLength - this.at} bytes too many`);
+        throw this.corrupt(`${bytes.byteLength - this.at} unexpected trailing bytes`);
       }
       return value;
     } finally {
       this.bytes = NO_BYTES;
-      // A new list, or a length of 0, would have to grow again for each value.
+      // Popping keeps the array's capacity. A new array, or a length of 0, would have to grow again for each value.
       while (this.objects.length > 0) {
         this.objects.pop();
       }
@@ -57,7 +59,7 @@ export class ValueReader {
     return new SerializationError(`${what}, at byte ${this.at}`);
   }
 
-  /** @param depth How many containers are around the value. */
+  /** @param depth The number of containers that enclose the value. */
   protected read(depth: number): unknown {
     const tag = this.byte();
     if (tag < 0x80) {
@@ -105,15 +107,15 @@ export class ValueReader {
       case 0xdf:
         return this.#object(this.u32(), depth);
       default:
-        throw this.corrupt(`a value that begins with 0x${tag.toString(16)}`);
+        throw this.corrupt(`unknown type tag 0x${tag.toString(16)}`);
     }
   }
 
-  /** The value that ends at `end`; `read` has taken its type. */
+  /** Reads an extension that ends at `end`. The caller has already read its type. */
   protected readExt(type: number, end: number, depth: number): unknown {
     const value = this.#readKnownExt(type, end, depth);
     if (this.at !== end) {
-      throw this.corrupt(`an extension of type ${type} that ends at ${end}`);
+      throw this.corrupt(`extension of type ${type} does not end at its declared offset ${end}`);
     }
     return value;
   }
@@ -174,11 +176,11 @@ export class ValueReader {
         return items;
       }
       default:
-        throw this.corrupt(`an extension of type ${type}`);
+        throw this.corrupt(`unknown extension type ${type}`);
     }
   }
 
-  /** An item or holes. */
+  /** Reads one item or one run of holes into `items`. */
   protected readItem(items: unknown[], depth: number): void {
     if (this.bytes[this.at] !== 0xd6 || this.bytes[this.at + 1] !== EXT.holes) {
       items.push(this.read(depth));
@@ -187,7 +189,7 @@ export class ValueReader {
     this.at += 2;
     const length = items.length + this.u32();
     if (length > ARRAY_LENGTH_MAX) {
-      throw this.corrupt(`an array of ${length} items`);
+      throw this.corrupt(`array length ${length} is too large`);
     }
     if (length - items.length > MANY_HOLES) {
       items.length = ARRAY_LENGTH_MAX;
@@ -211,7 +213,7 @@ export class ValueReader {
       return;
     }
     if (!this.#rules.allowsProto) {
-      throw this.corrupt('a field named "__proto__"');
+      throw this.corrupt('a field named "__proto__" is not allowed');
     }
     Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
   }
@@ -229,7 +231,7 @@ export class ValueReader {
     const id = this.u32();
     const object = this.objects[id];
     if (object === undefined) {
-      throw this.corrupt(`a reference to object ${id}`);
+      throw this.corrupt(`reference to unknown object ${id}`);
     }
     return object;
   }
@@ -237,10 +239,10 @@ export class ValueReader {
   #memory(type: number, bytes: Uint8Array): object {
     const Type = MEMORY_TYPES[type];
     if (Type === undefined) {
-      throw this.corrupt(`binary data of type ${type}`);
+      throw this.corrupt(`unknown binary data type ${type}`);
     }
     if (Type === Buffer) {
-      // Small ones lie in the heap, which is several times cheaper, until somebody asks for their `buffer`.
+      // V8 stores a small buffer on the heap, which is several times cheaper, until its `buffer` is accessed.
       const copy = Buffer.allocUnsafeSlow(bytes.byteLength);
       copy.set(bytes);
       return copy;
@@ -269,10 +271,10 @@ export class ValueReader {
     const tag = this.bytes[this.at] ?? 0;
     const length = tag - 0xa0;
     if (length > CACHED_NAME || length < 0) {
-      // This depth rules out a container.
+      // Passing a depth above the limit rejects containers.
       const name = this.read(this.#rules.depthMax + 1);
       if (typeof name !== 'string') {
-        throw this.corrupt('a field without a name');
+        throw this.corrupt('field name is not a string');
       }
       return name;
     }
@@ -293,7 +295,7 @@ export class ValueReader {
     return name;
   }
 
-  /** Is this text, if it is one in ASCII, written here? */
+  /** True if the bytes at `start` equal the character codes of `text`. */
   #isAt(text: string, start: number, length: number): boolean {
     if (text.length !== length) {
       return false;
@@ -312,7 +314,7 @@ export class ValueReader {
     this.at = end;
     const text = decodeUtf8(this.bytes, start, end);
     if (text.length !== length && !isUtf8(this.bytes.subarray(start, end))) {
-      throw this.corrupt('text that is not UTF-8');
+      throw this.corrupt('invalid UTF-8');
     }
     return text;
   }
@@ -330,7 +332,7 @@ export class ValueReader {
   protected byte(): number {
     const byte = this.bytes[this.at];
     if (byte === undefined) {
-      throw this.corrupt('the end');
+      throw this.corrupt('unexpected end of data');
     }
     this.at += 1;
     return byte;
@@ -339,12 +341,12 @@ export class ValueReader {
   #endOf(length: number): number {
     const end = this.at + length;
     if (end > this.bytes.length) {
-      throw this.corrupt(`${length} bytes announced, but only ${this.bytes.length - this.at} follow`);
+      throw this.corrupt(`truncated: ${length} bytes needed, but only ${this.bytes.length - this.at} remain`);
     }
     return end;
   }
 
-  /** A view of the next bytes. */
+  /** Consumes `length` bytes and returns a view of them. */
   #take(length: number): Uint8Array {
     const start = this.at;
     this.at = this.#endOf(length);
@@ -352,9 +354,7 @@ export class ValueReader {
   }
 }
 
-/** Decodes text quickly: every node does this for every request, and call overhead dominates. */
-
-/** Up to so many bytes, a call out of JavaScript costs more than reading them. */
+/** Up to this length, decoding in JavaScript is faster than a native call. */
 const SHORT_BYTES = 16;
 
 /** Scratch arrays, indexed by length. */
@@ -362,10 +362,15 @@ const CODES = Array.from({ length: SHORT_BYTES + 1 }, (_, length) => Array.from(
 
 type Utf8Slice = (this: Uint8Array, start: number, end: number) => string;
 
-/** The undocumented method behind `Buffer`'s `toString`. It works on any bytes, without making a `Buffer`. */
+/**
+ * The undocumented method behind `Buffer`'s `toString`. It accepts any `Uint8Array`, which avoids creating a `Buffer`.
+ */
 const utf8Slice: Utf8Slice = Buffer.prototype.utf8Slice ?? sliceOfView;
 
-/** Decodes `[start, end)`, which must be in range. Invalid UTF-8 becomes U+FFFD. */
+/**
+ * Decodes `[start, end)`, which must be in range. Invalid UTF-8 becomes U+FFFD. Every node decodes the strings of every
+ * request, and for short strings the overhead of a native call would dominate.
+ */
 export function decodeUtf8(bytes: Uint8Array, start: number, end: number): string {
   const codes = end - start <= SHORT_BYTES ? CODES[end - start] : undefined;
   if (codes !== undefined) {

@@ -1,4 +1,4 @@
-/** Writes plain data in the format of `value-format.ts`, one value after the other, into a buffer that grows. */
+/** Encodes plain data in the format of `value-format.ts`. */
 import {
   bytesOf,
   type ContainerType,
@@ -13,20 +13,20 @@ import {
   type ValueRules,
 } from './value-format.ts';
 
-/** A text of so many characters is written character by character: that is faster than a call of a native function. */
-const SHORT_TEXT = 24;
+/** Up to this length, copying a string character by character is faster than a native call. */
+const SHORT_STRING = 24;
 
-/** Longer strings are measured, instead of reserving their worst-case size. That takes longer than writing them. */
-const MEASURED_TEXT = 256 * 1024;
+/** Longer strings are measured first, which is slower, because reserving their worst-case size would waste memory. */
+const MEASURED_STRING = 256 * 1024;
 
 const EXT_32_HEAD_BYTES = 6;
 
 const MEMORY_PROTOTYPES: readonly unknown[] = MEMORY_TYPES.map(({ prototype }) => prototype);
 
-/** What can't be written, and where it is. */
+/** Thrown for a value that cannot be encoded. */
 export class ValueFault extends Error {
   override readonly name = 'ValueFault';
-  /** From the whole value to the fault, as in `.rows[3]`. */
+  /** The path from the root to the offending value, such as `.rows[3]`. */
   readonly path: string;
 
   constructor(reason: string, path: string) {
@@ -37,13 +37,13 @@ export class ValueFault extends Error {
 
 export class ValueWriter {
   protected bytes: Buffer = Buffer.allocUnsafeSlow(4096);
-  /** Caches `bytes.buffer`, which is a native call. `bytes` begins at its offset 0. */
+  /** Caches `bytes.buffer`, which is a native call. `bytes` starts at offset 0 of this buffer. */
   #buffer = this.bytes.buffer;
   protected at = 0;
   protected readonly ids: ObjectIds = new ObjectIds();
   /**
-   * The path to the current value: a field's name, an item's index, or for a map -1 - 2 * position for a key and one
-   * less for its value.
+   * The path to the current value. A step is a field name, an array index, or a negative number for the item at
+   * `position` in a map or set: `-1 - 2 * position` for a key, and `-2 - 2 * position` for a value.
    */
   protected readonly path: (string | number)[] = [];
   readonly #rules: ValueRules;
@@ -52,7 +52,7 @@ export class ValueWriter {
     this.#rules = rules;
   }
 
-  /** The bytes of one value; valid until the next call. `startBytes` are left free before them. */
+  /** Encodes one value after `startBytes` of reserved space. The result is valid only until the next call. */
   encode(value: unknown, startBytes: number): Uint8Array {
     this.at = startBytes;
     try {
@@ -63,7 +63,7 @@ export class ValueWriter {
     }
   }
 
-  /** @param depth How many containers are around the value. */
+  /** @param depth The number of containers that enclose the value. */
   protected write(value: unknown, depth: number): void {
     if (typeof value === 'string') {
       this.text(value);
@@ -88,7 +88,7 @@ export class ValueWriter {
     return new ValueFault(reason, describePath(this.path.slice(0, depth)));
   }
 
-  /** An object that was not written yet. */
+  /** Writes the first occurrence of an object. */
   protected writeObject(value: object, depth: number): void {
     const type = containerTypeOf(value);
     if (type === null) {
@@ -106,18 +106,18 @@ export class ValueWriter {
   protected rejectExtraField(value: object, type: ContainerType | null, depth: number): void {
     const extra = extraFieldOf(value, type);
     if (extra !== null) {
-      throw this.fault(`${nameOfClass(value)} with a field '${extra}' of its own`, depth);
+      throw this.fault(`${nameOfClass(value)} with an extra property '${extra}'`, depth);
     }
   }
 
-  /** A date or binary data. */
+  /** Writes a date or binary data. Throws for any other object. */
   protected writeLeaf(value: object, depth: number): void {
     if (Object.getPrototypeOf(value) === Date.prototype) {
       this.rejectExtraField(value, null, depth);
       this.reserve(10);
       this.byte(0xd7);
       this.byte(EXT.date);
-      // A cast: its prototype was looked at.
+      // Safe: the prototype was checked above.
       this.#float((value as Date).getTime());
     } else if (!this.#memory(value)) {
       throw this.fault(`an instance of ${nameOfClass(value)}, which would lose its type`, depth);
@@ -125,7 +125,7 @@ export class ValueWriter {
   }
 
   protected writeMembers(value: object, type: ContainerType, depth: number): void {
-    // Casts, because the type says what the value is.
+    // The casts are safe because `type` was derived from the value.
     switch (type) {
       case 'object':
         this.#plainObject(value as Fields, depth);
@@ -242,7 +242,7 @@ export class ValueWriter {
     this.u32(value);
   }
 
-  /** Begins an extension of any length; returns what `endExt` needs. */
+  /** Begins an extension of unknown length. Pass the result to `endExt`. */
   protected beginExt(type: number): number {
     this.reserve(EXT_32_HEAD_BYTES);
     this.byte(0xc9);
@@ -256,13 +256,13 @@ export class ValueWriter {
   }
 
   protected text(value: string): void {
-    if (value.length > SHORT_TEXT || !this.#tryShortText(value)) {
-      this.#longText(value);
+    if (value.length > SHORT_STRING || !this.#tryShortString(value)) {
+      this.#longString(value);
     }
   }
 
-  /** `false` when it is not ASCII. */
-  #tryShortText(value: string): boolean {
+  /** Writes a short string. Returns false, without advancing, if it is not ASCII. */
+  #tryShortString(value: string): boolean {
     const { length } = value;
     this.reserve(1 + length);
     const { bytes, at } = this;
@@ -278,7 +278,7 @@ export class ValueWriter {
     return true;
   }
 
-  #longText(value: string): void {
+  #longString(value: string): void {
     if (!value.isWellFormed()) {
       const start = this.beginExt(EXT.utf16);
       this.reserve(2 * value.length);
@@ -286,7 +286,7 @@ export class ValueWriter {
       this.endExt(start);
       return;
     }
-    const bytesMax = value.length > MEASURED_TEXT ? Buffer.byteLength(value) : 3 * value.length;
+    const bytesMax = value.length > MEASURED_STRING ? Buffer.byteLength(value) : 3 * value.length;
     this.reserve(5 + bytesMax);
     const headBytes = bytesMax < 0x100 ? 2 : 5;
     const written = this.bytes.write(value, this.at + headBytes);
@@ -301,7 +301,7 @@ export class ValueWriter {
 
   #number(value: number): void {
     this.reserve(9);
-    // Also false for -0, which is no integer here.
+    // `Object.is` sends -0 to the float branch, which preserves its sign.
     if (!Object.is(value | 0, value)) {
       this.byte(0xcb);
       this.#float(value);
@@ -314,7 +314,7 @@ export class ValueWriter {
   }
 
   #float(value: number): void {
-    // The bits of a NaN depend on the processor, and on whether V8 has optimized the code that made it.
+    // Write a canonical NaN. Its bits otherwise depend on the processor, and on whether V8 has optimized the code.
     if (Number.isNaN(value)) {
       this.u32(0x7ff8_0000);
       this.u32(0);
@@ -327,7 +327,7 @@ export class ValueWriter {
   #bigint(value: bigint): void {
     const start = this.beginExt(EXT.bigint);
     const hex = (value < 0n ? ~value : value).toString(16);
-    // One bit more than the number has, for its sign.
+    // Reserve at least one extra bit for the sign.
     const sizeBytes = (hex.length >> 1) + 1;
     const magnitude = Buffer.from(hex.padStart(2 * sizeBytes, '0'), 'hex');
     this.reserve(sizeBytes);
@@ -338,7 +338,7 @@ export class ValueWriter {
     this.endExt(start);
   }
 
-  /** `false` if the value is not binary data. */
+  /** Writes binary data. Returns false if `value` is not binary data. */
   #memory(value: object): boolean {
     const prototype: unknown = Object.getPrototypeOf(value);
     if (prototype === Uint8Array.prototype) {
@@ -367,7 +367,7 @@ export class ValueWriter {
     this.at += bytes.byteLength;
   }
 
-  /** The head of a map or an array: with up to 15 members in one byte. */
+  /** Writes the header of a map or array. A count of up to 15 fits in the tag byte. */
   #head(short: number, long: number, count: number): void {
     this.reserve(5);
     if (count < 16) {
@@ -378,7 +378,7 @@ export class ValueWriter {
     }
   }
 
-  /** Ensures room for `count` more bytes. The methods that write directly rely on it. */
+  /** Ensures capacity for `count` more bytes. Methods that write to the buffer directly depend on it. */
   protected reserve(count: number): void {
     const needed = this.at + count;
     if (needed <= this.bytes.length) {
@@ -408,12 +408,10 @@ export class ValueWriter {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Formats the path of a value that can't be encoded, for error messages. */
-
-/** How much of a path is shown. */
+/** The maximum number of path steps in an error message. */
 const PATH_STEPS_MAX = 12;
 
-/** Fields by name, items by position; a negative step is a key (odd) or a value (even) of a map. */
+/** Formats the path of a value for an error message. See `ValueWriter.path` for the meaning of the steps. */
 export function describePath(path: readonly (string | number)[]): string {
   const shown = path.slice(0, PATH_STEPS_MAX).map((step) => {
     if (typeof step === 'string') {
@@ -427,22 +425,21 @@ export function describePath(path: readonly (string | number)[]): string {
   return shown.join('') + (path.length > PATH_STEPS_MAX ? '...' : '');
 }
 
-/** Numbers objects in the order in which they are met. */
-
-/** Up to this many, a linear search is faster. */
+/** Up to this many objects, a linear search is faster than a map. */
 const LISTED_MAX = 8;
 
+/** Numbers objects in the order of their first occurrence, to encode shared references. */
 export class ObjectIds {
   readonly #listed: object[] = [];
   #others: ObjectMap<number> | null = null;
   #count = 0;
 
-  /** How many were met; the next new one gets this number. */
+  /** The number of registered objects, which is also the next ID. */
   get count(): number {
     return this.#count;
   }
 
-  /** The number of an object that was met before, or `null` when it is new. */
+  /** Returns the ID of an object that is already registered. Otherwise registers it and returns `null`. */
   register(object: object): number | null {
     const listed = this.#listed.indexOf(object);
     if (listed !== -1) {
@@ -472,11 +469,10 @@ export class ObjectIds {
   }
 }
 
-/** A map from objects without the limits of a `Map`. */
-
-/** A `Map` holds at most 2 ** 24 keys, and rehashes all at once when it grows: 20 ms at this size. */
+/** A `Map` holds at most 2^24 keys, and rehashes all of them when it grows, which takes 20 ms at this size. */
 const PART_KEYS_MAX = 2 ** 20;
 
+/** A map with object keys that is split into several `Map`s, to avoid their size limit and long rehashing pauses. */
 export class ObjectMap<Value extends number | object> {
   readonly #full: Map<object, Value>[] = [];
   #last = new Map<object, Value>();
@@ -495,7 +491,7 @@ export class ObjectMap<Value extends number | object> {
     return undefined;
   }
 
-  /** For a key that is not there yet. */
+  /** Adds a key, which must not be present yet. */
   add(key: object, value: Value): void {
     if (this.#last.size >= PART_KEYS_MAX) {
       this.#full.push(this.#last);

@@ -1,4 +1,4 @@
-/** Everything the core wants done. Effects are executed in order; none of them waits inside the core. */
+/** The outputs of the core. The runtime executes effects in order; the core never waits for one. */
 import type { Entry } from './entry.ts';
 import type { HardState } from './hard-state.ts';
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
@@ -7,7 +7,7 @@ import type { Message, SnapshotMeta } from './message.ts';
 import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from './rejection.ts';
 import type { RoleName } from './role/role.ts';
 
-/** A message and its target. `replyId` is that of the request it answers, or 0. */
+/** A message and its recipient. `replyId` identifies the request that the message responds to, or is 0. */
 export interface OutgoingMessage {
   readonly to: NodeId;
   readonly message: Message;
@@ -15,21 +15,24 @@ export interface OutgoingMessage {
 }
 
 /**
- * One ordered write. The messages promise what it writes, so they leave only when it and all writes before it are
- * durable. A persist without anything to write is such a barrier alone.
+ * One ordered write to the log store. The messages in `afterDurable` depend on the write, so the runtime sends them
+ * only after this write and all earlier ones are durable (figure 2). An effect with nothing to write acts as a barrier.
  */
 export interface PersistEffect {
   readonly type: 'persist';
-  /** Comes back in `persisted`; ascending by one. */
+  /** The write's sequence number, which increases by one. The runtime reports it back in a `persisted` input. */
   readonly seq: number;
   readonly hardState: HardState | null;
-  /** Remove this entry and all after it first. */
+  /** If set, remove this entry and all later ones before appending `entries`. */
   readonly truncateFrom: LogIndex | null;
   readonly entries: readonly Entry[];
   readonly afterDurable: readonly OutgoingMessage[];
 }
 
-/** Replicate `[fromIndex, toIndex)`; the runtime puts the entries in, at least one if the range has any. */
+/**
+ * Sends an AppendEntries request for `[fromIndex, toIndex)` (§5.3). The runtime reads the entries, and must include at
+ * least one unless the range is empty.
+ */
 export interface ReplicateEffect {
   readonly type: 'replicate';
   readonly to: NodeId;
@@ -40,36 +43,42 @@ export interface ReplicateEffect {
   readonly fromIndex: LogIndex;
   readonly toIndex: LogIndex;
   readonly commitIndex: LogIndex;
-  /** The core does not know how large these entries are: it waits for `replicated` to learn where the append ended. */
+  /**
+   * True if the core does not know the size of these entries. The runtime may then send fewer, and reports where the
+   * request ended with a `replicated` input.
+   */
   readonly isUnsized: boolean;
 }
 
-/** Put the received snapshot in place of the state machine, ordered among the writes like a persist. */
+/** Replaces the state machine with a received snapshot (§7). Ordered with the log writes, like a `PersistEffect`. */
 export interface InstallSnapshotEffect {
   readonly type: 'install-snapshot';
   readonly seq: number;
   readonly meta: SnapshotMeta;
-  /** The log was discarded as a whole, rather than only up to the snapshot. */
+  /** True if the whole log must be discarded; false if the entries after the snapshot are retained. */
   readonly discardLog: boolean;
   readonly afterDurable: readonly OutgoingMessage[];
 }
 
-/** What the core wants done, in this order. */
+/** An action for the runtime to execute, or an event for it to report. */
 export type Effect =
   | PersistEffect
   | InstallSnapshotEffect
   | ReplicateEffect
   | { readonly type: 'send'; readonly to: NodeId; readonly message: Message; readonly replyId: number }
-  /** Entries up to here are committed: apply them. */
+  /** The entries up to `logId` are committed and can be applied. */
   | { readonly type: 'commit'; readonly logId: LogId }
-  /** Answers one `propose`: the first `accepted` payloads were appended from `firstLogId` on, the rest refused. */
+  /** The result of one `propose`: the first `accepted` payloads were appended from `firstLogId`, the rest rejected. */
   | {
       readonly type: 'proposed';
       readonly accepted: number;
       readonly firstLogId: LogId;
       readonly rejection: ProposalRejection | null;
     }
-  /** `leaseUntilMs`: how long a lease read stays true (monotonic ms); `null` for a read index. */
+  /**
+   * The read may run once `readLogId` is applied. `leaseUntilMs` is the monotonic time at which the lease of a lease
+   * read expires, and `null` for ReadIndex.
+   */
   | {
       readonly type: 'read-granted';
       readonly id: number;
@@ -81,26 +90,26 @@ export type Effect =
   | { readonly type: 'membership-rejected'; readonly id: number; readonly rejection: MembershipRejection }
   | { readonly type: 'transfer-done'; readonly id: number }
   | { readonly type: 'transfer-rejected'; readonly id: number; readonly rejection: TransferRejection }
-  /** Stream the newest snapshot to this peer. */
+  /** Stream the latest snapshot to this peer. */
   | { readonly type: 'send-snapshot'; readonly to: NodeId; readonly term: Term; readonly epoch: number }
   | { readonly type: 'snapshot-decision'; readonly replyId: number; readonly decision: SnapshotDecision }
-  /** Entries up to here are no longer needed. */
+  /** The log entries up to and including `upTo` can be deleted. */
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }
   | { readonly type: 'membership-effective'; readonly membership: StoredMembership; readonly isCommitted: boolean }
-  /** A leader's entry differs from the one committed here. Its message was refused. */
+  /** A leader sent an entry that conflicts with one committed on this node. The message was rejected. */
   | {
       readonly type: 'committed-contradicted';
       readonly by: NodeId;
       readonly committed: LogId;
       readonly received: LogId;
     }
-  /** A node that is not a known voter claims a term that already has a leader. It was ignored. */
+  /** A node that is not a known voter claimed to lead a term that already has a leader. The message was ignored. */
   | { readonly type: 'claim-rejected'; readonly by: NodeId; readonly leaderId: NodeId; readonly term: Term }
-  /** A voter's wall clock, perhaps this node's, is far from the median of all; it is not used for time in the log. */
+  /** The wall clock of a voter, possibly this node, is far from the median of the voters' clocks. */
   | { readonly type: 'clock-wrong'; readonly nodeId: NodeId; readonly aheadMs: number }
-  /** A follower may have lost entries that it acknowledged. This leader replicates to it again. */
+  /** A follower may have lost entries that it acknowledged. The leader has restarted replication to it. */
   | { readonly type: 'peer-recovering'; readonly peer: NodeId };
 
-/** Accepts an offered snapshot, or refuses it with this response. */
+/** The decision on an offered snapshot: accept the stream, or reject it and send `response`. */
 export type SnapshotDecision = { readonly accept: true } | { readonly accept: false; readonly response: Message };

@@ -1,76 +1,79 @@
-/** Log entries: what is replicated. */
+/** Log entries and their factories. */
 import type { LogId } from './ids.ts';
 import type { Membership } from './membership/membership.ts';
 
 /**
- * - `normal`: a request of the application, as bytes.
- * - `membership`: a cluster configuration, effective as soon as it is appended (§6).
- * - `blank`: what a new leader appends first, so that it can commit (§8).
+ * The type of a log entry.
+ *
+ * - `normal`: an encoded application request.
+ * - `membership`: a cluster configuration, which takes effect as soon as it is appended (§6).
+ * - `blank`: the no-op entry that a new leader appends so that it can commit entries of earlier terms (§8).
  */
 export type EntryKind = 'normal' | 'membership' | 'blank';
 
-/**
- * One log entry. Immutable, and shared by log cache, store, network and applier: never change `payload` in place.
- */
+/** A log entry. The log cache, store, network and applier share it, so `payload` must never be modified. */
 export interface Entry {
   readonly logId: LogId;
   readonly kind: EntryKind;
-  /** When the leader appended it, ms since 1970, by the median of the voters' clocks; never decreases along the log. */
+  /**
+   * When the leader appended the entry, in milliseconds since 1970, based on the median of the voters' clocks. Never
+   * decreases along the log.
+   */
   readonly timeMs: number;
-  /** The application's encoded request for `normal`; empty otherwise. */
+  /** The encoded request of a `normal` entry; empty for other kinds. */
   readonly payload: Uint8Array;
-  /** Set for `membership`, `null` otherwise. */
+  /** The configuration of a `membership` entry; `null` for other kinds. */
   readonly membership: Membership | null;
 }
 
 const NO_PAYLOAD = new Uint8Array(0);
 
-/** What an entry costs besides its payload, counted wherever bytes are limited. */
+/** The bytes that size limits count for each entry, in addition to its payload. */
 export const ENTRY_OVERHEAD_BYTES = 48;
 
-/** What one node of a membership entry costs, counted wherever bytes are limited. */
+/** The bytes that size limits count for each node in a membership entry. */
 const MEMBER_BYTES = 128;
 
-/** A request: `payload` is what the codec made of it. Takes the bytes over; they must not change. */
+/** Creates an entry for an encoded request. Takes ownership of `payload`, which must not be modified afterwards. */
 export function normalEntry(id: LogId, timeMs: number, payload: Uint8Array): Entry {
   return { logId: id, kind: 'normal', timeMs, payload, membership: null };
 }
 
-/** What a new leader appends to commit what came before it: no request, nothing to apply. */
+/** Creates the no-op entry with which a new leader commits the entries of earlier terms (§8). */
 export function blankEntry(id: LogId, timeMs: number): Entry {
   return { logId: id, kind: 'blank', timeMs, payload: NO_PAYLOAD, membership: null };
 }
 
-/** An entry that makes `membership` the one in effect. */
+/** Creates a configuration entry (§6). */
 export function membershipEntry(id: LogId, timeMs: number, membership: Membership): Entry {
   return { logId: id, kind: 'membership', timeMs, payload: NO_PAYLOAD, membership };
 }
 
-/** Bytes an entry counts for in windows and limits. */
+/** Returns the size of an entry for flow control and other size limits. */
 export function entryBytes(entry: Entry): number {
   const members = entry.membership === null ? 0 : entry.membership.nodes.size * MEMBER_BYTES;
   return ENTRY_OVERHEAD_BYTES + entry.payload.byteLength + members;
 }
 
-/** A `WeakMap` would keep the parts alive for one more garbage collection. */
-const PARTS: unique symbol = Symbol('parts');
+/** The source lists are stored on the array, because a `WeakMap` would retain them for one more garbage collection. */
+const SOURCE_LISTS: unique symbol = Symbol('sourceLists');
 
-type Entries = readonly Entry[] & { readonly [PARTS]?: readonly Entries[] };
+type Entries = readonly Entry[] & { readonly [SOURCE_LISTS]?: readonly Entries[] };
 
 /**
- * The entries of all lists, in order. The result still knows the lists, so that those that were encoded need not be
- * again. None of them may change afterwards.
+ * Concatenates lists of entries. The result remembers its source lists, so that a list that is already encoded need not
+ * be encoded again. The lists must not be modified afterwards.
  */
 export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entry[] {
   if (lists.length <= 1) {
     return lists[0] ?? [];
   }
   const entries = lists.flat();
-  Reflect.defineProperty(entries, PARTS, { value: lists.flatMap(sourceListsOf) });
+  Reflect.defineProperty(entries, SOURCE_LISTS, { value: lists.flatMap(sourceListsOf) });
   return entries;
 }
 
-/** The lists that it was joined from, or else itself. */
+/** Returns the lists from which `joinEntries` built `entries`, or `[entries]` for any other array. */
 export function sourceListsOf(entries: Entries): readonly (readonly Entry[])[] {
-  return entries[PARTS] ?? [entries];
+  return entries[SOURCE_LISTS] ?? [entries];
 }

@@ -1,16 +1,16 @@
-/** Makes plain data immutable, so that it is safe to hand out. */
+/** Makes plain data immutable, so that it can be shared with the application. */
 
 function toJson(this: ReadonlyMap<unknown, unknown>): object {
   return Object.fromEntries(this);
 }
 
-const UNCHANGEABLE = (): never => {
-  throw new TypeError('this Map belongs to a node and never changes: make a copy of it');
+const REJECT_MUTATION = (): never => {
+  throw new TypeError('this Map is read-only because the node shares it; copy it before making changes');
 };
 
 /**
- * Freezes plain objects, arrays and `Map`s, all the way down, and returns the same value. Instances of classes and bytes
- * stay as they are. What is frozen already is taken to be so all the way down.
+ * Deeply freezes plain objects, arrays and `Map`s in place, and returns `value`. Class instances and byte arrays are
+ * left unchanged. A value that is already frozen is assumed to be deeply frozen.
  */
 export function frozen<T>(value: T): T {
   if (typeof value !== 'object' || value === null || Object.isFrozen(value)) {
@@ -20,9 +20,9 @@ export function frozen<T>(value: T): T {
   if (value instanceof Map) {
     // Freezing a Map does not prevent `set`.
     for (const name of ['set', 'delete', 'clear']) {
-      Object.defineProperty(value, name, { value: UNCHANGEABLE });
+      Object.defineProperty(value, name, { value: REJECT_MUTATION });
     }
-    // Otherwise JSON shows a Map as empty.
+    // `JSON.stringify` would otherwise print the Map as `{}`.
     Object.defineProperty(value, 'toJSON', { value: toJson });
     for (const item of value.values()) {
       frozen(item);

@@ -1,13 +1,13 @@
-/** What must be on disk before a node speaks of it (§5, figure 2). */
+/** The persistent state that a node must write to disk before it sends a message that depends on it (figure 2). */
 import { COUNTER_MAX, compareLogIds, type LogId, logId, type NodeId, type Term } from './ids.ts';
 
-/** One atomic record: a term without its vote would let a node vote twice. A promise binds like a vote. */
+/** The persistent state, stored as one atomic record: a term stored without its vote would let a node vote twice. */
 export interface HardState {
   readonly term: Term;
   readonly votedFor: NodeId | null;
   /**
-   * How long this node may have promised a leader not to vote or campaign, ms. It waits this long after a restart, even
-   * if its timeouts have changed.
+   * The longest time, in milliseconds, for which this node may have promised a leader not to vote or campaign (thesis
+   * §6.4.1). After a restart the node waits this long, even if its configured timeouts have changed.
    */
   readonly promiseMs: number;
   /**
@@ -45,7 +45,7 @@ export function withLossMark(
   return { ...hardState, lostUpTo: { term, index, isConfirmed: isConfirmed || before?.isConfirmed === true } };
 }
 
-/** A LogId that is later than every entry of `term`, and earlier than every entry of the next term. */
+/** Returns a LogId that is later than every entry of `term`, and earlier than every entry of the next term. */
 export function endOfTerm(term: Term): LogId {
   return logId(term, COUNTER_MAX);
 }

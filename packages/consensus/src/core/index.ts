@@ -1,5 +1,5 @@
 /**
- * The algorithm as a pure function: for simulators, tests, and runtimes of other kinds.
+ * The Raft algorithm as a deterministic state machine without I/O, for simulators, tests and custom runtimes.
  *
  * @module zlayer-consensus/core
  */

@@ -1,30 +1,30 @@
-/** Everything that can happen to a node, as seen by the core. */
+/** The inputs of the core: messages, requests, timer ticks and I/O completions. */
 import type { LogId, LogIndex, NodeId } from './ids.ts';
 import type { BasicNode, MembershipChange } from './membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from './message.ts';
 
-/** When a step happens. */
+/** The time of a step. The core never reads a clock itself. */
 export interface StepTime {
-  /** Monotonic ms; what timeouts and leases are measured in. */
+  /** Monotonic time in milliseconds, for timeouts and leases. */
   readonly nowMs: number;
-  /** Wall clock ms; used only for the time of log entries. */
+  /** Wall clock in milliseconds since 1970, for the timestamps of log entries and for recovery IDs. */
   readonly wallMs: number;
 }
 
-/** How a leader makes sure that it still leads: it asks a quorum, or trusts its lease. */
+/** How a leader confirms its leadership for a read: by a heartbeat round (thesis §6.4) or a lease (thesis §6.4.1). */
 export type ReadPolicy = 'read-index' | 'lease';
 
-/** All that can happen to a core. */
+/** An event that the runtime passes to `RaftCore.step`. */
 export type Input =
-  /** Time passed: look at the deadlines. */
+  /** Time has passed: check the timers. */
   | { readonly type: 'tick' }
-  /** A message of a peer. `replyId` (0 = none) comes back with the reply. */
+  /** A message from a peer. `replyId` is copied to the response; 0 means none. */
   | { readonly type: 'message'; readonly from: NodeId; readonly message: Message; readonly replyId: number }
-  /** Requests to append, in order. Answered by exactly one `proposed` effect. */
+  /** Requests to append, in order. Produces exactly one `proposed` effect. */
   | { readonly type: 'propose'; readonly payloads: readonly Uint8Array[] }
   /**
-   * A read position is wanted; answered by `read-granted` or `read-rejected` with this id. `requestedBy`: the peer that wants
-   * it, which knew this node as the leader of its current term when its reads had begun.
+   * Requests a read index. Produces `read-granted` or `read-rejected` with this ID. `requestedBy` is the peer that
+   * forwarded the request; it must have known this node as the leader of the current term after its reads began.
    */
   | {
       readonly type: 'read';
@@ -32,42 +32,44 @@ export type Input =
       readonly policy: ReadPolicy;
       readonly requestedBy?: NodeId | undefined;
     }
-  /** Answered by `membership-changed` or `membership-rejected` with this id. */
+  /** Changes the membership. Produces `membership-changed` or `membership-rejected` with this ID. */
   | {
       readonly type: 'change-membership';
       readonly id: number;
       readonly change: MembershipChange;
       readonly retain: boolean;
-      /** Refuse it if the voters that answer would not be a majority afterwards. Default `false`. */
+      /** Rejects the change if the responsive voters would not be a majority afterwards. Default `false`. */
       readonly needsMajority?: boolean;
     }
-  /** Forms a cluster (openraft's `initialize`). Answered like `change-membership`. */
+  /** Bootstraps a cluster (openraft's `initialize`). Produces the same effects as `change-membership`. */
   | { readonly type: 'initialize'; readonly id: number; readonly nodes: ReadonlyMap<NodeId, BasicNode> }
-  /** Hands leadership over; `to: null` lets the leader choose. Answered by `transfer-done` or `transfer-rejected`. */
+  /**
+   * Transfers leadership; with `to: null` the leader picks the target. Produces `transfer-done` or `transfer-rejected`.
+   */
   | { readonly type: 'transfer'; readonly id: number; readonly to: NodeId | null }
   /** All writes up to `seq` are durable. */
   | { readonly type: 'persisted'; readonly seq: number }
-  /** The state machine holds everything up to here. */
+  /** The state machine has applied all entries up to `logId`. */
   | { readonly type: 'applied'; readonly logId: LogId }
-  /** A snapshot of this node's state machine is stored. */
+  /** A snapshot of the local state machine has been stored. */
   | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta }
-  /** A peer wants to stream a snapshot; answered at once by one `snapshot-decision`. */
+  /** A peer offers to stream a snapshot. Produces one `snapshot-decision` in the same step. */
   | {
       readonly type: 'snapshot-offered';
       readonly from: NodeId;
       readonly offer: SnapshotOffer;
       readonly replyId: number;
     }
-  /** The stream is complete and verified; nothing is installed yet. */
+  /** A snapshot has been received and verified, but is not installed yet. */
   | {
       readonly type: 'snapshot-received';
       readonly from: NodeId;
       readonly offer: SnapshotOffer;
       readonly replyId: number;
     }
-  /** The stream to a peer ended without an answer of the peer. */
+  /** A snapshot stream ended without a response from the peer. */
   | { readonly type: 'snapshot-send-failed'; readonly to: NodeId; readonly epoch: number }
-  /** A `replicate` left with the entries before `toIndex`: the core did not know how many would fit. */
+  /** An unsized `replicate` effect was sent with the entries in `[fromIndex, toIndex)`. */
   | {
       readonly type: 'replicated';
       readonly to: NodeId;
@@ -75,21 +77,21 @@ export type Input =
       readonly fromIndex: LogIndex;
       readonly toIndex: LogIndex;
     }
-  /** Messages to the peer are being lost. */
+  /** The connection to the peer failed, and messages may have been lost. */
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId }
-  /** The peer has asked for a write or a read on behalf of its callers. */
+  /** The peer forwarded a write or a read, so its callers are waiting for new entries. */
   | { readonly type: 'peer-waits'; readonly peer: NodeId }
-  /** The user wants an election now. */
+  /** Starts an election now, unless a leader is live. */
   | { readonly type: 'elect' }
-  /** The user wants a heartbeat round now. */
+  /** Starts a heartbeat round now. */
   | { readonly type: 'heartbeat' }
-  /** Purge the log up to here, as far as a snapshot allows. */
+  /** Purges the log up to `upToIndex`, but not beyond the latest snapshot. */
   | { readonly type: 'purge'; readonly upToIndex: LogIndex }
-  /** Give up leadership without a successor (a hanging disk). */
+  /** Steps down without a successor, for example because the disk has stalled. */
   | { readonly type: 'step-down' }
   /** An operator accepts that committed entries may be lost: clear the loss mark. */
   | { readonly type: 'accept-log-loss' }
-  /** An operator accepts the jump of the wall clocks that this leader is holding back. */
+  /** An operator accepts the wall clock jump that this leader is holding back. */
   | { readonly type: 'accept-clock-jump' }
-  /** Runtime switches, as openraft's `RuntimeConfigHandle`. */
+  /** Enables or disables timers, heartbeats and elections (openraft's `RuntimeConfigHandle`). */
   | { readonly type: 'switch'; readonly tick: boolean; readonly heartbeat: boolean; readonly elect: boolean };

@@ -1,10 +1,13 @@
-/** What must be true after every step, also in production. A violation stops the node for good. */
+/** Invariants that are checked after every step, also in production. A violation stops the node permanently. */
 import type { CoreState } from './state.ts';
 
-/** Each id is explained in docs/internals/invariants.md. */
+/** Identifies an invariant. docs/internals/invariants.md describes each one. */
 export type InvariantId = 'I1' | 'I2' | 'I3' | 'I4' | 'I5' | 'I6' | 'I7' | 'I8' | 'I9' | 'I10';
 
-/** A bug, a broken disk or a broken peer made the state impossible. Nothing may be written or answered after it. */
+/**
+ * Thrown when a bug, a faulty disk or a faulty peer has led to an impossible state. The node must not write or send
+ * anything afterwards.
+ */
 export class InvariantViolation extends Error {
   readonly invariant: InvariantId;
 
@@ -21,12 +24,12 @@ export function invariant(condition: boolean, id: InvariantId, details: () => st
   }
 }
 
-/** A switch over a union forgot a case. */
+/** Marks the unreachable default of an exhaustive switch. */
 export function assertNever(value: never): never {
   throw new InvariantViolation('I10', `unexpected ${JSON.stringify(value)}`);
 }
 
-/** What the step before left behind; compared with the state after the next one. */
+/** The values after the previous step that must never decrease. */
 export interface Watermark {
   term: number;
   commitIndex: number;
@@ -35,8 +38,8 @@ export interface Watermark {
 }
 
 /**
- * Constant-time checks; see docs/internals/invariants.md. They avoid `invariant`, because this runs several times per write, and
- * its closures would be most of what a turn allocates.
+ * Runs the constant-time invariant checks and advances `before`. The checks do not use `invariant`: they run several
+ * times per write, and its closures would account for most of a step's allocations.
  */
 export function checkState(state: CoreState, before: Watermark): void {
   const { hardState, commitIndex, durableIndex, snapshot } = state;
@@ -47,7 +50,7 @@ export function checkState(state: CoreState, before: Watermark): void {
     throw new InvariantViolation('I2', `term went from ${before.term} to ${hardState.term}`);
   }
   if (commitIndex < before.commitIndex) {
-    throw new InvariantViolation('I3', `commit ${before.commitIndex} -> ${commitIndex}`);
+    throw new InvariantViolation('I3', `commit index went from ${before.commitIndex} to ${commitIndex}`);
   }
   if (appliedIndex < before.appliedIndex) {
     throw new InvariantViolation('I4', `applied went back to ${appliedIndex}`);

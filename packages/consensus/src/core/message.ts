@@ -1,27 +1,27 @@
 /**
- * What nodes say to each other. One interface a message, every field always present.
- * Sender and target are not part of a message: the envelope of the network carries and checks them.
+ * The Raft messages. Every field is always present. The sender and recipient are not part of a message: the network
+ * envelope carries them, and the runtime checks them.
  */
 import type { Entry } from './entry.ts';
 import type { LogId, LogIndex, Term } from './ids.ts';
 import type { StoredMembership } from './membership/membership.ts';
 
-/** Asks whether an election would be won, without changing anybody's term (thesis §9.6). */
+/** Checks whether the sender could win an election, without changing any node's term (thesis §9.6). */
 export interface PreVoteRequest {
   readonly type: 'pre-vote-request';
-  /** The term the candidate would campaign in: its own plus one. */
+  /** The term in which the sender would campaign: its current term plus one. */
   readonly term: Term;
   readonly lastLogId: LogId;
 }
 
-/** Would the voter vote for the node that asked? */
+/** Reports whether the voter would vote for the sender of a `PreVoteRequest`. */
 export interface PreVoteResponse {
   readonly type: 'pre-vote-response';
-  /** The requested term when granted, the voter's own term when refused. */
+  /** The requested term if granted; the voter's own term if rejected. */
   readonly term: Term;
   readonly granted: boolean;
   readonly lastLogId: LogId;
-  /** As in `VoteResponse`. */
+  /** See `VoteResponse.lostUpTo`. */
   readonly lostUpTo: LogId | null;
 }
 
@@ -30,11 +30,11 @@ export interface VoteRequest {
   readonly type: 'vote-request';
   readonly term: Term;
   readonly lastLogId: LogId;
-  /** The leader asked for this election (thesis §3.10): it overrides the voters' leader lease. */
+  /** True if the leader started this election (thesis §3.10). Voters then grant votes although a leader is live. */
   readonly transfer: boolean;
 }
 
-/** The vote, or a rejection. */
+/** The response to RequestVote. */
 export interface VoteResponse {
   readonly type: 'vote-response';
   readonly term: Term;
@@ -42,9 +42,9 @@ export interface VoteResponse {
   readonly lastLogId: LogId;
   /** The voter's loss mark (see `HardState`), which limits when this vote counts. */
   readonly lostUpTo: LogId | null;
-  /** The voter's wall clock, ms: time in the log follows the median of them. */
+  /** The voter's wall clock in milliseconds since 1970. Entry timestamps follow the median of these clocks. */
   readonly clockMs: number;
-  /** As in `HeartbeatRequest`. */
+  /** See `HeartbeatRequest.clusterClockMs`. */
   readonly clusterClockMs: number;
 }
 
@@ -52,90 +52,90 @@ export interface VoteResponse {
 export interface AppendRequest {
   readonly type: 'append-request';
   readonly term: Term;
-  /** Echoed in the response, so that answers from before a peer's removal are ignored. */
+  /** Echoed in the response, so that the leader can ignore responses from before the peer was removed or reset. */
   readonly epoch: number;
-  /** The leader's heartbeat round when this was sent; its echo confirms leadership. */
+  /** The leader's current heartbeat round. Echoed in the response, which thereby confirms leadership. */
   readonly round: number;
   readonly prevLogId: LogId;
   readonly entries: readonly Entry[];
   readonly commitIndex: LogIndex;
 }
 
-/** How far the follower's log agrees. */
+/** The response to AppendEntries (§5.3). */
 export interface AppendResponse {
   readonly type: 'append-response';
   readonly term: Term;
   readonly epoch: number;
   readonly round: number;
-  /** The `prevLogId.index` of the request: tells a stale rejection from a current one. */
+  /** The `prevLogId.index` of the request, with which the leader detects a stale rejection. */
   readonly prevIndex: LogIndex;
   readonly success: boolean;
-  /** On success: everything up to here equals the leader's log and is durable. 0 otherwise. */
+  /** On success, the index up to which the follower's log matches the leader's and is durable. Otherwise 0. */
   readonly matchIndex: LogIndex;
-  /** On conflict: the last position that may still match (etcd's term-based hint). `null` on success. */
+  /** On a conflict, the last entry that may still match (etcd's term-based hint). Otherwise `null`. */
   readonly conflictHint: LogId | null;
   /** The responder's last index. */
   readonly lastIndex: LogIndex;
-  /** As in `HeartbeatResponse`. */
+  /** See `HeartbeatResponse.promiseMs`. */
   readonly promiseMs: number;
 }
 
-/** Keeps the lease, confirms leadership, tells the commit index. Waits for no disk, once the term is durable. */
+/** Prevents elections, renews the lease, confirms leadership for reads, and carries the commit index. */
 export interface HeartbeatRequest {
   readonly type: 'heartbeat-request';
   readonly term: Term;
   readonly epoch: number;
   readonly round: number;
-  /** Never beyond what the follower is known to hold. */
+  /** The commit index, capped at the follower's match index. */
   readonly commitIndex: LogIndex;
-  /** The leader's own commit index. It only tells the follower how far behind it is. */
+  /** The leader's uncapped commit index. The follower uses it only to measure how far behind it is. */
   readonly leaderCommitIndex: LogIndex;
   /**
    * The last entry that the follower has acknowledged to this leader. A follower without it has lost entries. The term
    * is 0 if the leader has purged the entry.
    */
   readonly acknowledged: LogId;
-  /** The answer to the follower's `recoveryId`: it cannot have lost an entry after `upTo`. */
+  /** The response to the follower's `recoveryId`: the follower cannot have lost an entry after `upTo`. */
   readonly recovery: { readonly id: number; readonly upTo: LogId } | null;
   /** The cluster clock, ms since 1970: the voters' wall clocks without jumps that were held back. 0 if unknown. */
   readonly clusterClockMs: number;
 }
 
-/** The follower still follows. */
+/** Confirms that the sender still follows the leader. Does not wait for the disk once the hard state is durable. */
 export interface HeartbeatResponse {
   readonly type: 'heartbeat-response';
   readonly term: Term;
   readonly epoch: number;
   readonly round: number;
-  /** How much of its log the follower has checked against this leader; may not be durable yet. */
+  /** The index up to which the follower's log is known to match the leader's. These entries may not be durable yet. */
   readonly verifiedIndex: LogIndex;
   /**
-   * The responder will not vote or campaign for this long after receiving the round, even if it restarts; 0 for a
-   * leader of an earlier term. Lease reads rely on it (thesis §6.4.1).
+   * The responder promises not to vote or campaign for this many milliseconds after receiving the round, even if it
+   * restarts. 0 if the request was from another term. Lease reads rely on this promise (thesis §6.4.1).
    */
   readonly promiseMs: number;
-  /** As in `VoteResponse`. */
+  /** See `VoteResponse.clockMs`. */
   readonly clockMs: number;
-  /** Not 0 while the follower has a loss mark: asks the leader to replicate to it again. Unique for each loss. */
+  /** Non-zero while the follower has a loss mark, which makes the leader restart replication. Unique for each loss. */
   readonly recoveryId: number;
 }
 
-/** Tells the target of a leadership transfer to campaign at once (thesis §3.10). */
+/** Makes the target of a leadership transfer start an election immediately (thesis §3.10). */
 export interface TimeoutNow {
   readonly type: 'timeout-now';
   readonly term: Term;
 }
 
-/** The outcome of a snapshot that was offered or streamed (InstallSnapshot, §7). */
+/** The response to an offered or streamed snapshot (InstallSnapshot, §7). */
 export interface SnapshotResponse {
   readonly type: 'snapshot-response';
   readonly term: Term;
   readonly epoch: number;
-  /** The node now holds everything up to here, durably; 0 when the snapshot was refused. */
+  /** The index up to which the follower's log and snapshot are durable; 0 if the request was rejected. */
   readonly matchIndex: LogIndex;
 }
 
-/** What nodes send to each other. */
+/** A Raft message between two nodes. */
 export type Message =
   | PreVoteRequest
   | PreVoteResponse
@@ -148,17 +148,17 @@ export type Message =
   | TimeoutNow
   | SnapshotResponse;
 
-/** What a snapshot covers. Its bytes live in a snapshot store. */
+/** Describes the log prefix that a snapshot replaces (§7). The snapshot's bytes are in a snapshot store. */
 export interface SnapshotMeta {
-  /** Unique for the bytes: two different streams never share an id. */
+  /** Identifies the snapshot's bytes: two different streams never have the same ID. */
   readonly id: string;
   readonly lastLogId: LogId;
-  /** The wall clock of the last entry that the snapshot covers, ms. */
+  /** The `timeMs` of the last entry that the snapshot covers. */
   readonly lastTimeMs: number;
   readonly membership: StoredMembership;
 }
 
-/** What precedes the chunks of a streamed snapshot. */
+/** The header of an InstallSnapshot request, which precedes the snapshot's chunks. */
 export interface SnapshotOffer {
   readonly term: Term;
   readonly epoch: number;

@@ -1,7 +1,7 @@
-/** What a core is made with. Nothing in here changes while it runs. */
+/** The options of a core, which are fixed for its lifetime. */
 import type { NodeId } from './ids.ts';
 
-/** See `ConsensusConfig`, which has most of them. Times are in ms, sizes in bytes. */
+/** `ConsensusConfig` documents most of these options. Times are in milliseconds, sizes in bytes. */
 export interface CoreOptions {
   readonly nodeId: NodeId;
   /** Identifies this node's store in the membership. */
@@ -9,35 +9,35 @@ export interface CoreOptions {
   readonly electionTimeoutMinMs: number;
   readonly electionTimeoutMaxMs: number;
   readonly heartbeatIntervalMs: number;
-  /** Ask for pre-votes before an election (thesis §9.6). */
+  /** Runs a pre-vote before each election (thesis §9.6). */
   readonly preVote: boolean;
-  /** A leader that hears from no quorum for an election timeout steps down (thesis §6.2). */
+  /** Makes a leader step down if no quorum responds for an election timeout (thesis §6.2). */
   readonly checkQuorum: boolean;
   /** Maximum entries per append. */
   readonly maxPayloadEntries: number;
   /** Maximum bytes per append; a larger entry is sent alone. */
   readonly maxPayloadBytes: number;
-  /** Maximum unanswered appends per peer. */
+  /** Maximum unacknowledged appends per peer. */
   readonly maxInflightAppends: number;
-  /** Maximum unanswered bytes per peer. */
+  /** Maximum unacknowledged bytes per peer. */
   readonly maxInflightBytes: number;
-  /** The least time between small appends to a peer that commits do not wait for; 0 = none. */
+  /** Minimum time between small appends to a peer that commits do not depend on; 0 disables deferral. */
   readonly deferredAppendIntervalMs: number;
   /** Maximum bytes appended by this leader and not yet committed. */
   readonly maxUncommittedBytes: number;
-  /** Entries before the snapshot that stay in the log, so that a slow follower needs no snapshot. */
+  /** How many entries before the snapshot are retained, so that a slow follower does not need a snapshot. */
   readonly maxInSnapshotLogToKeep: number;
   /** Maximum bytes of those entries; 0 = unlimited. */
   readonly snapshotLogBytesSinceLast: number;
-  /** Maximum reads waiting for a round. */
+  /** Maximum reads waiting for a heartbeat round. */
   readonly maxPendingReads: number;
   readonly leaseReads: boolean;
-  /** The fraction by which clocks may drift apart, e.g. 0.1; shortens a read lease. */
+  /** The fraction by which clock rates may differ, such as 0.1. The read lease is shortened by this fraction. */
   readonly clockDriftBound: number;
   /** Initial values; the `switch` input changes them. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;
   readonly enableElect: boolean;
-  /** Uniform in [0, 1). The only randomness of the core. */
+  /** Returns a uniform random number in [0, 1). This is the core's only source of randomness. */
   readonly random: () => number;
 }

@@ -1,4 +1,4 @@
-/** Collects the effects of one batch: a single persist for all that must be durable, then the rest in order. */
+/** Collects the effects of one batch of inputs. The writes come first, coalesced; the other effects follow in order. */
 import type { Effect, OutgoingMessage } from './effect.ts';
 import { type Entry, joinEntries } from './entry.ts';
 import type { HardState } from './hard-state.ts';
@@ -12,13 +12,13 @@ export class Outbox {
   #seq = 0;
   #dirty = false;
   #hardState: HardState | null = null;
-  /** The write that holds the current hard state. */
+  /** The sequence number of the write that contains the current hard state. */
   #hardStateSeq = 0;
   #truncateFrom: LogIndex | null = null;
-  /** Kept as received, since an unchanged array need not be encoded again. */
+  /** The arrays are stored as received, because an unchanged array need not be encoded again. */
   #entries: (readonly Entry[])[] = [];
   #afterDurable: OutgoingMessage[] = [];
-  /** The log's last index after everything collected so far. */
+  /** The last index of the log after all collected writes. */
   #lastIndex: LogIndex;
 
   constructor(durable: DurableLog, lastIndex: LogIndex) {
@@ -30,7 +30,7 @@ export class Outbox {
     this.#effects.push(effect);
   }
 
-  /** Sends at once, unless the current term is not yet durable (figure 2). */
+  /** Sends a message immediately, unless it has to wait for the current hard state to become durable (figure 2). */
   send(to: NodeId, message: Message, replyId = 0): void {
     if (this.#hardStateSeq > this.#durable.completedSeq) {
       this.sendWhenDurable(to, message, replyId);
@@ -39,7 +39,7 @@ export class Outbox {
     }
   }
 
-  /** The message leaves once everything collected so far, and all earlier writes, are durable. */
+  /** Sends a message after the collected write and all earlier writes are durable. */
   sendWhenDurable(to: NodeId, message: Message, replyId = 0): void {
     this.#dirty = true;
     this.#afterDurable.push({ to, message, replyId });
@@ -64,13 +64,13 @@ export class Outbox {
     this.#lastIndex = entries.at(-1)?.logId.index ?? this.#lastIndex;
   }
 
-  /** The number of the write that will hold what was collected so far; there will be one. */
+  /** Returns the sequence number of the collected write, and ensures that the write is issued even if it is empty. */
   writeSeq(): number {
     this.#dirty = true;
     return this.#seq + 1;
   }
 
-  /** Orders the installation behind what was collected so far. Returns its number. */
+  /** Queues a snapshot installation after the collected write. Returns the installation's sequence number. */
   installSnapshot(meta: SnapshotMeta, discardLog: boolean, reply: OutgoingMessage, lastIndex: LogIndex): number {
     this.#closeWrite();
     this.#seq += 1;
@@ -80,7 +80,7 @@ export class Outbox {
     return this.#seq;
   }
 
-  /** Hands out everything and starts anew. */
+  /** Returns the collected effects and empties the outbox. */
   take(): Effect[] {
     this.#closeWrite();
     let effects = this.#effects;
@@ -117,24 +117,25 @@ export class Outbox {
   }
 }
 
-/** Follows writes under way, so that the core knows how much of its current log is on disk. */
-
 interface Write {
   readonly seq: number;
-  /** Lowest index that the write removes or replaces; `Infinity` when it only appends. */
+  /** The lowest index that the write removes or replaces; `Infinity` if it only appends. */
   readonly truncateFrom: LogIndex;
-  /** The last index of the log on disk once the write is done. */
+  /** The last index of the log on disk after the write completes. */
   readonly lastIndex: LogIndex;
 }
 
 /**
- * A finished write may be outdated: a later one, still under way or being collected, may replace its entries. So
- * durable is what the finished writes left, cut at the lowest index that a later write replaces.
+ * Tracks pending writes to compute how much of the current log is durable.
+ *
+ * A completed write may already be outdated, because a later write that is in flight or still in the outbox can replace
+ * its entries. The durable index is therefore the end of the completed writes, capped below the lowest index that a
+ * later write replaces.
  */
 export class DurableLog {
   #diskLastIndex: LogIndex;
   #completedSeq = 0;
-  /** Lowest index that the write being collected removes or replaces. */
+  /** The lowest index that the write in the outbox removes or replaces. */
   #collectedFrom: LogIndex = Number.POSITIVE_INFINITY;
   readonly #pending: Write[] = [];
 
@@ -146,7 +147,7 @@ export class DurableLog {
     return this.#completedSeq;
   }
 
-  /** The write being collected removes this entry and all after it. */
+  /** Records that the write in the outbox removes `fromIndex` and all later entries. */
   truncate(fromIndex: LogIndex): void {
     this.#collectedFrom = Math.min(this.#collectedFrom, fromIndex);
   }
@@ -156,7 +157,7 @@ export class DurableLog {
     this.#pending.push({ seq, truncateFrom: truncateFrom ?? Number.POSITIVE_INFINITY, lastIndex });
   }
 
-  /** All writes up to `seq` are done. */
+  /** Records that all writes up to `seq` are durable. */
   complete(seq: number): void {
     for (let write = this.#pending[0]; write !== undefined && write.seq <= seq; write = this.#pending[0]) {
       this.#diskLastIndex = write.lastIndex;
@@ -167,7 +168,7 @@ export class DurableLog {
     }
   }
 
-  /** Everything up to here is on disk and will stay. */
+  /** Returns the highest index that is durable and that no pending write replaces. */
   index(): LogIndex {
     let index = Math.min(this.#diskLastIndex, this.#collectedFrom - 1);
     for (const write of this.#pending) {

@@ -1,10 +1,11 @@
 /**
- * Quorums of a configuration: a majority of every voter set in it (§6). An empty half of a joint config never blocks;
- * a configuration without any voter never decides anything.
+ * Quorum calculations. A quorum of a configuration is a majority of each of its voter sets (§6). An empty half of a
+ * joint config never blocks a decision, and a configuration without voters never reaches one. The functions are
+ * stateless, so no count can become stale after a membership change.
  */
 import type { NodeId } from './ids.ts';
 
-/** The largest value that a majority of every voter set has reached; 0 without voters. */
+/** Returns the largest value that a majority of every voter set has reached; 0 if there are no voters. */
 export function quorumValue(configs: readonly (readonly NodeId[])[], valueFor: (id: NodeId) => number): number {
   if (!hasVoters(configs)) {
     return 0;
@@ -16,7 +17,7 @@ export function quorumValue(configs: readonly (readonly NodeId[])[], valueFor: (
   return lowest;
 }
 
-/** How a vote stands: won when every voter set grants it, lost when one can't any more. Pending without voters. */
+/** Tallies an election: won if every voter set is won, lost if any is lost. Pending if there are no voters. */
 export function quorumVote(configs: readonly (readonly NodeId[])[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   let result: VoteResult = hasVoters(configs) ? 'won' : 'pending';
   for (const voters of configs) {
@@ -31,7 +32,7 @@ export function quorumVote(configs: readonly (readonly NodeId[])[], votes: Reado
   return result;
 }
 
-/** Do those for which `granted` is true hold a majority of every voter set? False without voters. */
+/** True if `granted` is true for a majority of every voter set. False if there are no voters. */
 export function isQuorum(configs: readonly (readonly NodeId[])[], granted: (id: NodeId) => boolean): boolean {
   for (const voters of configs) {
     if (!isMajority(voters, granted)) {
@@ -50,25 +51,24 @@ function hasVoters(configs: readonly (readonly NodeId[])[]): boolean {
   return false;
 }
 
-/** Majorities of one voter set (§5.2, §5.4). A leaf: nothing is remembered between calls, so no count can go stale. */
-
-/** How a vote stands. `lost`: no further answer could win it. */
+/** The state of an election. `lost` means that the outstanding votes can no longer form a majority. */
 export type VoteResult = 'won' | 'lost' | 'pending';
 
 /**
- * The largest value that a majority has reached: with acknowledged indexes, what the set has committed.
- * The empty set has reached everything (`Infinity`), so that an empty half of a joint config never blocks.
+ * Returns the largest value that a majority has reached. For match indexes, this is the highest index that is
+ * replicated on a majority (§5.3). An empty set returns `Infinity`, so that an empty half of a joint config never
+ * blocks.
  */
 export function majorityValue(voters: readonly NodeId[], valueFor: (id: NodeId) => number): number {
   const ascending: number[] = [];
   for (const id of voters) {
     insertSorted(ascending, valueFor(id));
   }
-  // The value here and all those above it are just a majority. Only the empty set has none.
+  // The values from this position on are exactly a majority. The position is out of range only for an empty set.
   return ascending[voters.length - majoritySize(voters)] ?? Number.POSITIVE_INFINITY;
 }
 
-/** How the vote stands in one voter set; answers of others don't count. The empty set has won. */
+/** Tallies an election in one voter set, ignoring votes from other nodes. An empty set counts as won. */
 export function majorityVote(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   let grants = 0;
   let denials = 0;
@@ -87,7 +87,7 @@ export function majorityVote(voters: readonly NodeId[], votes: ReadonlyMap<NodeI
   return voters.length - denials < needed ? 'lost' : 'pending';
 }
 
-/** Do those for which `granted` is true hold a majority of the set? True for the empty set. */
+/** True if `granted` is true for a majority of `voters`. True for an empty set. */
 export function isMajority(voters: readonly NodeId[], granted: (id: NodeId) => boolean): boolean {
   let grants = 0;
   for (const id of voters) {

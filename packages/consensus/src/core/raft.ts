@@ -1,4 +1,4 @@
-/** The Raft algorithm as a function: its caller executes the effects in order and reports back with inputs. */
+/** The entry point of the algorithm. The runtime passes inputs to `RaftCore` and executes the returned effects. */
 
 import type { Effect } from './effect.ts';
 import { advanceChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
@@ -10,8 +10,8 @@ import {
   handleSnapshotSendFailed,
   purge,
   purgeWhenSent,
-  refuseSnapshot,
-  refuseSnapshotOffer,
+  rejectSnapshot,
+  rejectSnapshotOffer,
 } from './handler/install-snapshot.ts';
 import { handleMessage } from './handler/message.ts';
 import { handlePropose } from './handler/propose.ts';
@@ -37,7 +37,7 @@ import { isLeaderLive } from './role/transition.ts';
 import { type Core, createState, type InitialState } from './state.ts';
 import { type PeerStatus, peersOf, Status } from './status.ts';
 
-/** The inputs that come from the runtime's loops or from the user, other than requests. */
+/** Notifications from the runtime and administrative commands. None of them has a result. */
 type ControlInput = Extract<
   Input,
   {
@@ -56,7 +56,10 @@ type ControlInput = Extract<
   }
 >;
 
-/** The algorithm of one node: inputs and the time go in, effects come out. Nothing in it waits, or reads a clock. */
+/**
+ * The Raft state machine of one node. It takes inputs and the current time, and returns effects. It performs no I/O and
+ * never reads a clock, so equal inputs and random numbers give equal effects.
+ */
 export class RaftCore {
   readonly #core: Core;
   readonly #watermark: Watermark;
@@ -76,13 +79,13 @@ export class RaftCore {
     return this.#status;
   }
 
-  // Cheaper than `status`, for what every turn needs.
+  // The following getters are cheaper than `status`, and serve the values that the runtime reads after every step.
 
   get isLeader(): boolean {
     return this.#core.state.role.name === 'leader';
   }
 
-  /** Also `null` if this node does not know the leader's address. */
+  /** The current leader; `null` if it is unknown, or is not in the effective membership and so has no known address. */
   get leaderId(): NodeId | null {
     const { leaderId, membership } = this.#core.state;
     return leaderId !== null && membership.effective.membership.nodes.has(leaderId) ? leaderId : null;
@@ -100,13 +103,13 @@ export class RaftCore {
     return this.#core.state.commitIndex;
   }
 
-  /** What the leader has committed, as far as this node was told; its own log may end before that. */
+  /** The leader's commit index as last received, or the local one if that is higher. It may exceed `lastIndex`. */
   get knownCommitIndex(): LogIndex {
     const { commitIndex, leaderCommitIndex } = this.#core.state;
     return this.isLeader ? commitIndex : Math.max(commitIndex, leaderCommitIndex);
   }
 
-  /** The last index that is durable here and sent to all peers lagging by less than `entriesMax`. */
+  /** Returns the last index that is durable locally and was sent to every peer that lags by fewer than `entriesMax`. */
   dispatchedIndex(entriesMax: number): LogIndex {
     let index = this.durableIndex;
     for (const { nextIndex } of this.#leader()?.progress.values() ?? []) {
@@ -115,50 +118,52 @@ export class RaftCore {
     return index;
   }
 
-  /** Does it know any membership, even one that it has left? */
+  /** True if this node has a membership, even if it was removed from that membership. */
   get isInCluster(): boolean {
     return this.#core.state.membership.effective.membership.nodes.size > 0;
   }
 
-  /** Is progress blocked on a local write? If not, a finished write does not need a turn. */
+  /** True if progress depends on a local write. Otherwise a completed write need not trigger a step. */
   get awaitsDisk(): boolean {
     const { role, ownVoteSeq, installing, initializing } = this.#core.state;
     return role.name === 'leader' || ownVoteSeq !== null || installing !== null || initializing !== null;
   }
 
-  /** What a leader knows of its peers; empty on other nodes. */
+  /** Returns the replication status of each peer on a leader, and an empty map on other nodes. */
   peers(): ReadonlyMap<NodeId, PeerStatus> {
     return peersOf(this.#leader());
   }
 
-  /** Is this very entry in the log, or the last that was purged? */
+  /** True if the log has an entry with this index and term, or if `entry` is the last purged entry. */
   hasEntry(entry: LogId): boolean {
     return this.#core.state.log.has(entry);
   }
 
-  /** The bytes in `[fromIndex, toIndex)`, not counting entries from before this process started. */
+  /** Returns the size of the entries in `[fromIndex, toIndex)`, excluding entries from before this process started. */
   logBytesBetween(fromIndex: LogIndex, toIndex: LogIndex = this.#core.state.log.lastIndex + 1): number {
     return this.#core.state.sizes.knownBytesBetween(fromIndex, toIndex);
   }
 
-  /** When to send `tick`, in monotonic ms; may be earlier than needed, never later. */
+  /**
+   * The monotonic time in milliseconds at which the next `tick` is due. May be earlier than needed, but never later.
+   */
   get deadlineMs(): number {
     return nextDeadlineMs(this.#core);
   }
 
-  /** Something is due at the next step, whatever its input: send `tick` soon if nothing else arrives. */
+  /** True if the next step sends commit notices. The runtime should send a `tick` soon if no other input arrives. */
   get hasNotice(): boolean {
     const { role } = this.#core.state;
     return role.name === 'leader' && role.leader.isNoticeDue;
   }
 
-  /** Monotonic ms until which no other leader can exist; `-Infinity` when unknown. For leaders. */
+  /** Returns the monotonic time until which no other leader can exist; `-Infinity` without a lease (thesis §6.4.1). */
   leaseUntilMs(): number {
     const { role } = this.#core.state;
     return role.name === 'leader' ? leaseUntilMs(this.#core, role.leader) : Number.NEGATIVE_INFINITY;
   }
 
-  /** When a quorum was last heard, monotonic ms; `null` on nodes that do not lead. */
+  /** Returns the monotonic time at which a quorum last responded; `null` if this node is not the leader. */
   quorumContactMs(nowMs: number): number | null {
     const { role } = this.#core.state;
     if (role.name !== 'leader') {
@@ -167,24 +172,28 @@ export class RaftCore {
     return Math.min(nowMs, quorumContactMs({ ...this.#core, time: { nowMs, wallMs: 0 } }, role.leader));
   }
 
-  /** How far the time in the log is ahead of this node's wall clock, ms; negative if it is behind. */
+  /** Returns how many milliseconds the log time is ahead of this node's wall clock; negative if it is behind. */
   clockSkewMs(time: StepTime): number {
     return clockSkewMs(this.#core.state, time);
   }
 
-  /** The jump of the voters' wall clocks that this leader is holding back, ms; 0 if none, and on other nodes. */
+  /** The wall clock jump that this leader is holding back, in milliseconds; 0 if there is none, and on other nodes. */
   get heldClockJumpMs(): number {
     return this.#leader()?.time.heldJumpMs ?? 0;
   }
 
-  /** One input alone, as `stepAll` takes it. */
+  /** Processes a single input. See `stepAll`. */
   step(input: Input, time: StepTime): Effect[] {
     return this.stepAll([input], time);
   }
 
   /**
-   * Steps all inputs as one batch: one write, and for each peer the fewest messages. After a throw the state can't be
-   * trusted any more: every later step throws the same.
+   * Processes the inputs as one batch, which coalesces their writes and the messages to each peer.
+   * @param inputs The inputs, in the order in which they occurred.
+   * @param time The current time, which applies to the whole batch.
+   * @returns The effects, which the caller must execute in order.
+   * @throws InvariantViolation if the state has become invalid. After any error, every later step throws the same
+   * error.
    */
   stepAll(inputs: readonly Input[], time: StepTime): Effect[] {
     if (this.#violation !== null) {
@@ -211,7 +220,7 @@ export class RaftCore {
     return this.#core.out.take();
   }
 
-  /** What a leader does once per batch, after all inputs are known. */
+  /** Runs the leader's work that happens once per batch: commits, membership changes, transfers, reads and appends. */
   #settle(wasNoticeDue: boolean): void {
     const core = this.#core;
     let leader = this.#leader();
@@ -231,7 +240,7 @@ export class RaftCore {
       purgeWhenSent(core, leader.postponedPurgeIndex);
     }
     sendAppends(core, leader);
-    // Told one batch later, so that the next append can carry it instead.
+    // Commit notices are delayed by one batch, so that an append can usually carry the commit index instead.
     if (wasNoticeDue) {
       sendCommitNotices(core, leader);
     }
@@ -270,7 +279,8 @@ export class RaftCore {
         handlePersisted(core, input.seq);
         break;
       case 'applied':
-        // A replaced state reapplies some entries, which the core already counts as applied.
+        // After its state is replaced, the state machine applies some entries again that the core already counts as
+        // applied.
         if (input.logId.index > core.state.applied.index) {
           core.state.applied = input.logId;
         }
@@ -282,14 +292,14 @@ export class RaftCore {
         if (this.#acceptsFrom(input.from, input.offer)) {
           handleSnapshotOffer(core, input.from, input.offer, input.replyId);
         } else {
-          refuseSnapshotOffer(core, input.offer, input.replyId);
+          rejectSnapshotOffer(core, input.offer, input.replyId);
         }
         break;
       case 'snapshot-received':
         if (this.#acceptsFrom(input.from, input.offer)) {
           handleSnapshotReceived(core, input.from, input.offer, input.replyId);
         } else {
-          refuseSnapshot(core, input.from, input.offer, input.replyId);
+          rejectSnapshot(core, input.from, input.offer, input.replyId);
         }
         break;
       default:
@@ -320,7 +330,7 @@ export class RaftCore {
         onPeerWaits(core, leader?.progress.get(input.peer));
         break;
       case 'elect':
-        // A manual election must keep the promise to a live leader, too.
+        // A manual election must also keep the promise to a live leader, or that leader's lease would be unsafe.
         if (leader === null && !isLeaderLive(core)) {
           campaign(core, { transfer: false });
         }
@@ -355,7 +365,7 @@ export class RaftCore {
     }
   }
 
-  /** The term rule for snapshot streams (§5.1). */
+  /** Applies the term rules of §5.1 to a snapshot stream. True if the sender is the leader of the current term. */
   #acceptsFrom(from: NodeId, { term }: SnapshotOffer): boolean {
     const core = this.#core;
     const own = core.state.hardState.term;
@@ -366,7 +376,7 @@ export class RaftCore {
   }
 }
 
-/** Messages are being lost: find the position anew, after the peer's next sign of life. */
+/** Pauses replication to an unreachable peer. The leader probes again after the peer's next heartbeat response. */
 function pausePeer(leader: Leader, peer: NodeId): void {
   const progress = leader.progress.get(peer);
   if (progress === undefined) {
@@ -380,9 +390,8 @@ function pausePeer(leader: Leader, peer: NodeId): void {
   progress.isPaused = true;
 }
 
-/** Writes became durable: only now does this node count itself. */
-
-export function handlePersisted(core: Core, seq: number): void {
+/** Handles completed writes. A node's own vote and its own log count towards a quorum only once they are durable. */
+function handlePersisted(core: Core, seq: number): void {
   const { state, out } = core;
   state.durable.complete(seq);
   state.durableIndex = state.durable.index();

@@ -1,29 +1,29 @@
-/** Why the core declined a request. The runtime turns these into typed errors. */
+/** The reasons for which the core rejects a request. The runtime converts them to typed errors. */
 
 import type { HardState } from './hard-state.ts';
 import type { LogId, NodeId } from './ids.ts';
 import type { BasicNode, Membership } from './membership/membership.ts';
 
-/** Ask this node instead; both are `null` while the leader is unknown or no longer a member. */
+/** This node is not the leader. `leaderId` and `leaderNode` are `null` if the leader is unknown or not a member. */
 export interface NotLeader {
   readonly code: 'not-leader';
   readonly leaderId: NodeId | null;
   readonly leaderNode: BasicNode | null;
 }
 
-/** The leader hands over to `to`, and takes nothing more until that is settled. */
+/** The leader is transferring leadership to `to`, and rejects requests until the transfer ends (thesis §3.10). */
 export interface TransferInProgress {
   readonly code: 'transfer-in-progress';
   readonly to: NodeId;
 }
 
-/** Why a request was not appended. */
+/** The reason why a proposal was not appended. */
 export type ProposalRejection =
   | NotLeader
   | TransferInProgress
   | { readonly code: 'too-many-uncommitted-bytes'; readonly limitBytes: number; readonly uncommittedBytes: number };
 
-/** Why a read got no position. */
+/** The reason why a read was not granted. */
 export type ReadRejection =
   | NotLeader
   /** Too few voters confirmed the leadership in time. `confirmed` includes the leader itself. */
@@ -32,20 +32,20 @@ export type ReadRejection =
   | { readonly code: 'lease-reads-disabled' }
   | { readonly code: 'too-many-reads'; readonly limit: number };
 
-/** Why a membership change was not appended. */
+/** The reason why a membership change was not appended. */
 export type MembershipRejection =
   | NotLeader
   | TransferInProgress
   | { readonly code: 'change-in-progress'; readonly committed: LogId; readonly pending: LogId }
   | { readonly code: 'empty-membership' }
   | { readonly code: 'learner-not-found'; readonly nodeId: NodeId }
-  /** Of the voters after the change only these answer. */
+  /** The `responsive` voters would not be a majority of the `voters` after the change. */
   | { readonly code: 'no-majority'; readonly voters: readonly NodeId[]; readonly responsive: readonly NodeId[] }
   | { readonly code: 'invalid-node'; readonly nodeId: NodeId; readonly reason: string }
   | { readonly code: 'already-initialized'; readonly lastLogId: LogId; readonly hardState: HardState }
   | { readonly code: 'not-in-members'; readonly nodeId: NodeId; readonly membership: Membership };
 
-/** Why leadership was not handed over. */
+/** The reason why leadership was not transferred. */
 export type TransferRejection =
   | NotLeader
   | TransferInProgress

@@ -1,4 +1,4 @@
-/** What a node knows: the whole state of the core, changed only inside a step. */
+/** The state of the core and its initialization. The state changes only during a step. */
 import type { HardState } from './hard-state.ts';
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { StepTime } from './input.ts';
@@ -11,7 +11,7 @@ import type { CoreOptions } from './options.ts';
 import { DurableLog, type Outbox } from './outbox.ts';
 import type { Role } from './role/role.ts';
 
-/** What was found in the stores at start. */
+/** The contents of a node's stores at startup. */
 export interface InitialState {
   readonly hardState: HardState;
   /** The log's term boundaries: the first LogId of each run of equal terms after `purged`. */
@@ -23,26 +23,28 @@ export interface InitialState {
   readonly snapshot: LogId;
   /** The membership of the applied state. */
   readonly membership: StoredMembership;
-  /** Found in the log after the applied state, oldest first. */
+  /** The memberships in the log after the applied entry, oldest first. */
   readonly logMemberships: readonly StoredMembership[];
   /** `timeMs` of the last entry. */
   readonly lastTimeMs: number;
 }
 
 /**
+ * The complete state of one node. Its indexes are ordered as follows:
+ *
  * ```text
  *   purged <= applied <= commit <= last        snapshot <= applied        durable <= last
  * ```
- * `commit` may be ahead of `durable`: the other voters hold what this disk does not yet.
- * While a snapshot is being installed it counts as applied.
+ * `commit` may exceed `durable`, because the other voters can commit entries before the local write completes. A
+ * snapshot that is being installed counts as applied.
  */
 export interface CoreState {
   readonly nodeId: NodeId;
-  /** The term never decreases (I2); within one, the vote is given once and not taken back (§5.2). */
+  /** The term never decreases (I2). Within a term, the node votes at most once and never withdraws its vote (§5.2). */
   hardState: HardState;
-  /** `leader` only with the votes of a quorum in this term (§5.2). */
+  /** A node is `leader` only if a quorum voted for it in the current term (§5.2). */
   role: Role;
-  /** The leader followed in this term; `null` while none is known or it campaigns. A leader follows itself (I8). */
+  /** The leader of the current term, which is `nodeId` on a leader (I8); `null` if unknown and during a campaign. */
   leaderId: NodeId | null;
   /** The last non-null `leaderId` of this term, against which other claims are checked (I1). */
   termLeaderId: NodeId | null;
@@ -50,28 +52,31 @@ export interface CoreState {
   lastLedTerm: Term;
   /** Identifies the current loss mark to the leader, so that a delayed heartbeat cannot lower it; 0 until one is sent. */
   recoveryId: number;
-  /** Its last term is at most the current one (I7). */
+  /** The term of each entry. The last term is at most the current term (I7). */
   readonly log: LogIds;
-  /** Ends where `log` ends. It may lack the sizes of older entries. */
+  /** The size of each recent entry. Ends where `log` ends. */
   readonly sizes: LogSizes;
   /** Tracks the pending writes; `durableIndex` always equals its `index()`. */
   readonly durable: DurableLog;
-  /** At most the end of the log (I6); goes back when entries are replaced. */
+  /** At most the last index (I6). Decreases when entries are truncated. */
   durableIndex: LogIndex;
-  /** Never decreases (I3); at most the end of the log (I6). */
+  /** Never decreases (I3); at most the last index (I6). */
   commitIndex: LogIndex;
   /** Never decreases (I4); at most `commitIndex` (I5). */
   applied: LogId;
   /** The newest snapshot. Neither it nor the purged index exceeds `applied` (I5). */
   snapshot: LogId;
-  /** The snapshot that is being installed, until the write `seq` is done. */
+  /** The snapshot that is being installed, until the write `seq` is durable. */
   installing: { readonly meta: SnapshotMeta; readonly seq: number } | null;
   /**
-   * The log is known to match this term's leader up to here. A follower commits no further. Reset to `commitIndex` in
-   * each new term.
+   * The index up to which the log is known to match the current leader's. A follower never commits beyond it (figure 2,
+   * "index of last new entry"). Reset to `commitIndex` in each new term.
    */
   verifiedIndex: LogIndex;
-  /** Did the last heartbeat carry a commit index, as it does once the leader has matched this log? Starts `true`. */
+  /**
+   * True if the last heartbeat had a non-zero commit index, which shows that the leader has matched this log. Initially
+   * true.
+   */
   isMatched: boolean;
   /** The commit index that a leader last sent, which may exceed this log; 0 before any. The algorithm ignores it. */
   leaderCommitIndex: LogIndex;
@@ -81,44 +86,43 @@ export interface CoreState {
   lastTimeMs: number;
   /** The cluster clock (see `log-time.ts`), as its offset from this node's monotonic clock; `null` while unknown. */
   clusterOffsetMs: number | null;
-  /** The effective one is the newest in the log or snapshot; the committed one is at most `commitIndex`. */
+  /** The effective membership is the newest in the log or snapshot. The committed one is at or before `commitIndex`. */
   readonly membership: MembershipState;
-  /** This node has promised not to vote or campaign until then, unless its leader asks. Never decreases. */
+  /** Until this time the node does not vote or campaign, except in a leadership transfer. Never decreases. */
   promisedUntilMs: number;
   /** When the election timer was last reset; never in the future. */
   electionResetMs: number;
   /** Drawn from [`electionTimeoutMinMs`, `electionTimeoutMaxMs`) (§5.2). */
   electionTimeoutMs: number;
-  /** The write that makes a candidate's own vote durable; `null` once that is done, or on becoming a follower. */
+  /** The write that contains a candidate's own vote; `null` once it is durable, or when the node becomes a follower. */
   ownVoteSeq: number | null;
-  /** Set from `initialize` until its write is durable. The election timer does not fire meanwhile. */
+  /** Set from `initialize` until its write is durable. The election timer does not fire during that time. */
   initializing: { readonly id: number; readonly seq: number } | null;
-  /** The one transfer that this node has started. It may outlast the leadership, but is settled before the next. */
+  /** The transfer that this node started. It may outlast the leadership, but ends before the node leads again. */
   transfer: OutgoingTransfer | null;
-  /** These three change only with the `switch` input. */
+  /** These three flags change only with the `switch` input. */
   tickEnabled: boolean;
   heartbeatEnabled: boolean;
   electEnabled: boolean;
 }
 
-/** Leadership on its way to `to`. */
+/** A leadership transfer in progress (thesis §3.10). */
 export interface OutgoingTransfer {
-  /** `null` when the leader itself decided, because it is being removed. */
+  /** The request ID; `null` if the leader started the transfer itself because it is being removed. */
   readonly id: number | null;
   readonly to: NodeId;
   readonly deadlineMs: number;
-  /** Set once the target holds the whole log; never reset. */
+  /** Set once the target has the whole log and TimeoutNow was sent. Never reset. */
   timeoutNowSent: boolean;
 }
 
-/** Turns what the stores held into the state a node starts with. */
-
 /**
- * Throws a `RangeError` when the applied entry is not in the log: the log must be discarded first, as the state proves
- * what was committed.
+ * Builds the state of a starting node from the contents of its stores.
  *
- * Every node starts as follower or learner: a stored vote for itself is no candidacy, and a stored leadership is over.
- * Any promise it may have made to a leader restarts in full.
+ * Every node starts as a follower or learner, even if it was a candidate or leader before the restart. A promise that
+ * it may have made to a leader starts again with its full duration.
+ * @throws RangeError if the applied entry is not in the log. The caller must discard such a log first, because the
+ * state machine proves what was committed.
  */
 export function createState(options: CoreOptions, init: InitialState, nowMs: number): CoreState {
   const { nodeId, instanceId, electionTimeoutMinMs, electionTimeoutMaxMs, random } = options;
@@ -127,7 +131,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
   if (!log.has(init.applied)) {
     throw new RangeError(`the applied entry ${term}:${index} is not in the log`);
   }
-  // The committed LogId may be newer than the log, or than the entries at its end that were about to be replaced.
+  // The stored committed LogId may be beyond the end of the log, or the log may still have entries that it replaced.
   const committedIndex = log.has(init.committed) ? init.committed.index : 0;
   const commitIndex = Math.min(Math.max(committedIndex, init.applied.index), init.last.index);
   const membership = new MembershipState(init.membership, init.logMemberships);
@@ -170,8 +174,9 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
 }
 
 /**
- * With a slow log store, a state or snapshot may become durable before the term of its last entry. The node sent
- * nothing in that term, so no vote is forgotten. A log without its term is different: there the term was lost.
+ * Raises the term to that of the state machine or snapshot if the log is empty. With a slow log store, these can become
+ * durable before the hard state of their last entry's term. The node has sent no message in that term, so no vote is
+ * lost. If the log has entries of a later term than the hard state, the hard state was lost, and I7 stops the node.
  */
 function hardStateOf({ hardState, purged, last }: InitialState): HardState {
   const isOnlyState = last.index === purged.index;
@@ -179,8 +184,9 @@ function hardStateOf({ hardState, purged, last }: InitialState): HardState {
 }
 
 /**
- * A node in any term may have followed its leader, even after voting for itself. The exception is a sole voter that
- * voted for itself after becoming that: nobody else could win, so it restarts without delay.
+ * True if the node may have made a promise to a leader before the restart. In any term above 0 it may have followed a
+ * leader, even after voting for itself. The exception is a sole voter that voted for itself in a term after it became
+ * the sole voter: no other node can win that term, so the node restarts without a delay.
  */
 function mayHavePromised({ term, votedFor }: HardState, membership: MembershipState, nodeId: NodeId): boolean {
   const { effective } = membership;
@@ -189,8 +195,7 @@ function mayHavePromised({ term, votedFor }: HardState, membership: MembershipSt
   return term > 0 && !(isOnlyVoter && votedFor === nodeId && term > effective.logId.term);
 }
 
-/** What every handler works with: the state, the options, the time of the step, and where effects go. */
-
+/** The context that every handler receives: the options, the state, the outbox for effects, and the current time. */
 export interface Core {
   readonly options: CoreOptions;
   readonly state: CoreState;

@@ -1,4 +1,4 @@
-/** The view of the core on which the rest of the library bases its decisions. */
+/** Read-only views of the core's state, for the rest of the library. */
 import { type LogId, type LogIndex, logId, type NodeId, type Term } from './ids.ts';
 import type { Leader } from './leader/leader.ts';
 import type { ProgressState } from './leader/progress.ts';
@@ -6,7 +6,7 @@ import type { StoredMembership } from './membership/membership.ts';
 import type { RoleName } from './role/role.ts';
 import type { CoreState } from './state.ts';
 
-/** The node after one batch of inputs. It never changes: the next batch makes a new one. */
+/** An immutable view of a node after one batch of inputs. */
 export class Status {
   readonly nodeId: NodeId;
   readonly role: RoleName;
@@ -14,31 +14,31 @@ export class Status {
   readonly votedFor: NodeId | null;
   /** The loss mark; see `HardState`. */
   readonly lostUpTo: LogId | null;
-  /** The leader that the node follows, possibly itself; `null` when it knows none. */
+  /** The current leader, possibly this node; `null` if unknown. */
   readonly leaderId: NodeId | null;
-  /** The end of the log; `purged` when that is empty. */
+  /** The last entry; equals `purged` if the log is empty. */
   readonly last: LogId;
-  /** How much of the log is on this node's disk. */
+  /** The index up to which the log is durable on this node. */
   readonly durableIndex: LogIndex;
   readonly committed: LogId;
   readonly snapshot: LogId;
   readonly purged: LogId;
-  /** In effect since it is in the log, committed or not (§6). */
+  /** The effective membership: the latest in the log, whether committed or not (§6). */
   readonly membership: StoredMembership;
   readonly committedMembership: StoredMembership;
-  /** The entry that this leader appended first (§8); `null` on nodes that do not lead. */
+  /** The index of this leader's blank entry (§8); `null` on other nodes. */
   readonly blankIndex: LogIndex | null;
-  /** Would this leader refuse a change of the membership, since another one or its own first entry is not committed? */
+  /** True if this leader cannot start a membership change, because another change or its blank entry is uncommitted. */
   readonly isChanging: boolean;
-  /** Is leadership on its way from this node to another? */
+  /** True while this node is transferring leadership. */
   readonly isTransferring: boolean;
-  /** Has the leader found where this log agrees with its own? */
+  /** True if the leader has found the point at which this node's log matches its own. */
   readonly isMatched: boolean;
   /** The commit index that a leader last sent; 0 before any. */
   readonly leaderCommitIndex: LogIndex;
   /** The leader's commit index when contact with it was made or restored; `null` while unknown. */
   readonly catchUpIndex: LogIndex | null;
-  /** When the node last had a reason not to campaign, in monotonic ms. */
+  /** When the election timer was last reset, in monotonic milliseconds. */
   readonly electionResetMs: number;
   readonly #state: CoreState;
 
@@ -69,18 +69,18 @@ export class Status {
     Object.freeze(this);
   }
 
-  /** The state itself, which changes with every step: for tests and for the simulator only. */
+  /** Returns the underlying state, which changes with every step. Only for tests and the simulator. */
   static stateOf(status: Status): Readonly<CoreState> {
     return status.#state;
   }
 }
 
-/** What a leader knows of a member, or of a removed one that it still has to inform. */
+/** The leader's view of a member, or of a removed member that has not yet learned of its removal. */
 export interface PeerStatus {
-  /** The last entry that the peer holds durably; 0 = none. */
+  /** The last index that is durable on the peer; 0 if none is known. */
   readonly matchIndex: LogIndex;
   readonly state: ProgressState;
-  /** When it was last heard, in monotonic ms. */
+  /** When the peer last responded, in monotonic milliseconds. */
   readonly contactMs: number;
   readonly isMember: boolean;
   /** The peer may have lost entries that it acknowledged, and has not received all of them again. */

@@ -1,41 +1,42 @@
-/** What the `apply` of an application gets and may return, whatever keeps its state. */
+/** The contract of an application's `apply` and query functions, which all state machines share. */
 
 import { ConsensusError, StorageError, type ThrownError } from '../base/errors.ts';
 import type { LogId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 
-/** What `apply` may use besides state and request. It is the same on every node, and may be kept. */
+/** The deterministic context of `apply`. It is identical on every node, and may be retained after the call. */
 export interface ApplyContext {
   readonly logId: LogId;
-  /** When the leader appended the entry, ms since 1970, by the median of the voters' clocks; never goes back. */
+  /**
+   * When the leader appended the entry, in milliseconds since 1970, by the median of the voters' clocks. Never
+   * decreases.
+   */
   readonly timeMs: number;
   /** The request version in effect at this entry: see `versions`. Default 1. */
   readonly version: number;
 }
 
 /**
- * What `apply` may return: anything but a promise. Deferred work would interleave differently on each node, so an
- * `async` function does not compile. Use this type in your own functions that take an `apply`:
+ * The return type of `apply`: anything but a promise. Asynchronous work would interleave differently on each node, so
+ * an `async` function does not compile. Use this type in your own functions that take an `apply`:
  * `apply: (state: State, request: Request) => Synchronous<Response>`.
  */
 export type Synchronous<Response> =
   Response extends PromiseLike<unknown> ? 'apply must be synchronous: await first, and propose the result' : Response;
 
-/** Catches what bypassed the types. The caller decides what becomes of the request. */
+/** Throws a `TypeError` if `apply` returned a promise despite its type. `outcome` says what happened to the request. */
 export function assertSynchronous(response: unknown, outcome: string): void {
   if (!(response instanceof Promise)) {
     return;
   }
-  // Nobody awaits it, and a later rejection must not end the process.
+  // The promise is never awaited, and an unhandled rejection would terminate the process.
   response.catch(() => undefined);
   throw new TypeError(`apply returned a promise, and must be synchronous: ${outcome}`);
 }
 
-/** The type of the state as a query sees it. */
-
 /**
- * `T` without the means to change it, at any depth: properties are `readonly`, and arrays, `Map`s and `Set`s are their
- * read-only counterparts. Use it for the parameters of functions that queries call.
+ * A deeply read-only `T`, which is how a query sees the state. Properties are `readonly`, and arrays, `Map`s and `Set`s
+ * become their read-only counterparts. Use it for the parameters of functions that queries call.
  *
  * Dates, binary data and classes with private members keep their types, because other functions would not accept a
  * mapped type in their place. `MemStateMachine` checks at run time that a query does not change them.
@@ -64,25 +65,24 @@ type ReadonlyMembers<T> = { readonly [Name in keyof T]: DeepReadonly<T[Name]> };
 type OwnMembers<T, Base> = keyof T extends keyof Base ? unknown : ReadonlyMembers<Omit<T, keyof Base>>;
 
 /**
- * The result of `apply` for a request that threw. The entry is committed, so stopping for it would stop every node,
- * again after each restart. Instead only the request fails, in the same way on every node.
+ * The result of a request for which the application's `apply` threw. The entry is already committed, so treating the
+ * error as fatal would stop every node, and again after each restart. Instead only the request fails, identically on
+ * every node.
  */
-
-/** The result of a request for which the application threw. */
 export class FailedRequest {
   readonly error: unknown;
-  /** Did the request leave no trace in the state? */
+  /** True if the request's changes to the state were rolled back. */
   readonly isUndone: boolean;
-  /** What callers see. Captured at once, because the error may refer to state that keeps changing. */
+  /** The error as reported to callers. It is copied immediately, because the error may refer to mutable state. */
   readonly thrown: ThrownError;
 
   /**
-   * For state machines that catch what an application's function throws.
-   * @throws the error itself if other nodes may not hit it: memory or stack ran out, or the system or a store failed.
-   *   Continuing would make this node's state diverge.
+   * Wraps an error that a state machine caught from the application.
+   * @throws `error` itself if it may not occur on other nodes: memory or stack exhaustion, or a system or storage
+   * failure. Continuing would make this node's state diverge.
    */
   constructor(error: unknown, { isUndone }: { readonly isUndone: boolean }) {
-    if (isOfThisNode(error)) {
+    if (isLocalFailure(error)) {
       throw error;
     }
     this.error = error;
@@ -91,22 +91,22 @@ export class FailedRequest {
   }
 }
 
-/** A fatal error that names the entry, so that an operator can skip it if no node can apply it. */
+/** Returns a fatal error that names the entry, so that an operator can skip the entry if no node can apply it. */
 export function entryFailure({ term, index }: LogId, cause: unknown): ConsensusError {
-  if (isOfStore(cause)) {
+  if (isLocalLibraryError(cause)) {
     return cause;
   }
   return new StorageError(`the state machine failed at entry ${term}:${index}: ${thrownOf(cause).message}`, cause);
 }
 
-/** Errors may be wrapped, and may name each other as cause. */
+/** Limits the walk along `cause`, which may be cyclic. */
 const CAUSES_MAX = 16;
 
-function isOfThisNode(error: unknown): boolean {
+function isLocalFailure(error: unknown): boolean {
   try {
     let cause = error;
     for (let depth = 0; depth < CAUSES_MAX && cause instanceof Error; depth += 1) {
-      if (isOfStore(cause) || isOfMachine(cause)) {
+      if (isLocalLibraryError(cause) || isSystemFailure(cause)) {
         return true;
       }
       cause = cause.cause;
@@ -117,15 +117,15 @@ function isOfThisNode(error: unknown): boolean {
   return false;
 }
 
-/** Serialization fails on all nodes alike; any other error of the library is local to this one. */
-function isOfStore(error: unknown): error is ConsensusError {
+/** True for a library error that is local to this node. Only serialization errors occur identically on all nodes. */
+function isLocalLibraryError(error: unknown): error is ConsensusError {
   return ConsensusError.is(error) && error.code !== 'SERIALIZATION';
 }
 
-/** Matches V8's exact words: an application's errors may mention allocations too, or quote a request. */
+/** Matches V8's messages exactly, because an application's error may also mention allocation or quote a request. */
 const OUT_OF_MEMORY = /^(Maximum call stack size exceeded|Array buffer allocation failed|WebAssembly\.\w+\(\): .*)$/;
 
-function isOfMachine(error: Error & { readonly syscall?: unknown; readonly code?: unknown }): boolean {
+function isSystemFailure(error: Error & { readonly syscall?: unknown; readonly code?: unknown }): boolean {
   if (typeof error.syscall === 'string' || error.code === 'ERR_MEMORY_ALLOCATION_FAILED') {
     return true;
   }
@@ -134,7 +134,7 @@ function isOfMachine(error: Error & { readonly syscall?: unknown; readonly code?
 
 const TEXT_LENGTH_MAX = 2000;
 
-/** Never throws, whatever was thrown. */
+/** Converts any thrown value to plain data. Never throws. */
 export function thrownOf(error: unknown): ThrownError {
   try {
     if (!(error instanceof Error)) {
@@ -142,7 +142,7 @@ export function thrownOf(error: unknown): ThrownError {
     }
     return { name: textOf(error.name), message: textOf(error.message), fields: fieldsOf(error) };
   } catch {
-    return { name: 'Error', message: 'it threw something that shows no message', fields: {} };
+    return { name: 'Error', message: 'the thrown value cannot be converted to a string', fields: {} };
   }
 }
 
@@ -161,7 +161,7 @@ function fieldsOf(error: Error): ThrownError['fields'] {
   return Object.fromEntries(fields);
 }
 
-/** `undefined` if JSON can't represent it. */
+/** Returns `undefined` if JSON cannot represent the value. */
 function jsonOf(value: unknown): string | undefined {
   try {
     return JSON.stringify(value);

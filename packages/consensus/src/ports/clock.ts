@@ -1,30 +1,31 @@
-/** Time, as the runtime sees it. The real one is in `system`; a simulator brings its own. */
+/** Time, timers and randomness. `system/` has the real implementations; simulators provide deterministic ones. */
 
+/** The source of the current time. */
 export interface Clock {
-  /** Monotonic milliseconds with a fraction; never goes back, unrelated to the wall clock. */
+  /** Returns monotonic time in fractional milliseconds. It never decreases, and is unrelated to the wall clock. */
   nowMs(): number;
-  /** Wall clock: milliseconds since 1970. May jump. */
+  /** Returns the wall clock in milliseconds since 1970. It may jump in either direction. */
   wallMs(): number;
 }
 
-/** A timer that has not run yet. */
+/** A pending timer. */
 export interface TimerHandle {
-  /** Cancels the callback. Harmless if it already ran. */
+  /** Cancels the timer. Does nothing if it has already fired. */
   cancel(): void;
 }
 
-/** A node does all its waiting through this, so that simulators can replace it. */
+/** Schedules callbacks. A node uses no other timers, so that a simulator can control time. */
 export interface Timers {
-  /** Runs `callback` once, `delayMs` or more from now. */
+  /** Runs `callback` once, after at least `delayMs` milliseconds. */
   setTimer(delayMs: number, callback: () => void): TimerHandle;
-  /** Runs `callback` in this turn of the event loop, after the waiting I/O has been read; in order of the calls. */
+  /** Runs `callback` after pending I/O has been processed, like `setImmediate`. Callbacks run in call order. */
   scheduleImmediate(callback: () => void): void;
 }
 
-/** Randomness, as the runtime sees it. */
+/** The source of randomness. */
 export interface Random {
-  /** Uniform in [0, 1). */
+  /** Returns a uniform random number in [0, 1). */
   next(): number;
-  /** A new identifier that no other node will ever make: 128 random bits as text. */
+  /** Returns a globally unique identifier, such as a random UUID. */
   uniqueId(): string;
 }

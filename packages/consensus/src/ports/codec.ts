@@ -1,16 +1,22 @@
-/** How the application's requests and responses become bytes. */
+/** Serializes the application's requests and responses. The default is `msgpackCodec`. */
 export interface Codec<Request, Response> {
-  /** Names format and version of the bytes, e.g. `msgpack/1`. Nodes of one cluster must agree on it. */
+  /** Identifies the format and its version, such as `msgpack/1`. All nodes of a cluster must use the same ID. */
   readonly id: string;
-  /** @throws SerializationError when the value can't be represented */
+  /**
+   * Encodes a request for the log.
+   * @throws SerializationError if the value cannot be represented
+   */
   encodeRequest(request: Request): Uint8Array;
-  /** @throws if the bytes are invalid; the request is then refused before it is appended */
+  /**
+   * Decodes the result of `encodeRequest`.
+   * @throws if the bytes are invalid; the leader then rejects the request instead of appending it
+   */
   decodeRequest(bytes: Uint8Array): Request;
   /**
-   * Responses travel from the leader to the node that forwarded the request. Except for primitives, they are encoded on
-   * the leader too, so the caller gets the same copy on every node.
+   * Encodes a response for the node that forwarded the request. Responses other than primitives are also encoded for
+   * local callers, so that a caller receives an identical copy on any node.
    */
   encodeResponse(response: Response): Uint8Array;
-  /** Reverses `encodeResponse`, including for errors. */
+  /** Decodes the result of `encodeResponse`, including errors. */
   decodeResponse(bytes: Uint8Array): Response;
 }

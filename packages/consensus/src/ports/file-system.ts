@@ -1,53 +1,53 @@
-/** Files as the stores need them: every call that must reach the disk says so. */
+/** The file operations that the stores need. Each method states whether its effect is durable. */
 
 /**
- * An open file. Reads and writes name their position; writes to one file never overlap in time.
+ * An open file. Reads and writes take explicit positions, and callers never run two writes to one file concurrently.
  *
  * After any failure the file's content is unknown, so a store that wrote to it must stop.
  */
 export interface OpenFile {
-  /** How long the file is now. */
+  /** Returns the current size of the file. */
   sizeBytes(): Promise<number>;
-  /** Up to `length` bytes from `position` on; fewer only at the end of the file. The bytes belong to the caller. */
+  /** Reads `length` bytes at `position`, or fewer at the end of the file. The caller owns the result. */
   read(position: number, length: number): Promise<Uint8Array>;
   /** Writes all of `bytes` to the page cache, or rejects. They are durable only after `sync`. */
   write(position: number, bytes: Uint8Array): Promise<void>;
-  /** Cuts the file, or extends it with zeros. */
+  /** Truncates the file, or extends it with zeros. */
   truncate(sizeBytes: number): Promise<void>;
-  /** Content and size are on the disk when it resolves. The file's name is not: see `syncDirectory`. */
+  /** Makes the content and size durable. The directory entry needs `FileSystem.syncDirectory` as well. */
   sync(): Promise<void>;
-  /** False if this file, while open, is no longer at `path`: it was removed, moved or replaced. Optional. */
+  /** Resolves with false if this open file is no longer at `path`, because it was removed, moved or replaced. */
   isAt?(path: string): Promise<boolean>;
-  /** Does not make anything durable. Safe to call twice. */
+  /** Closes the file without syncing it. Idempotent. */
   close(): Promise<void>;
 }
 
 /**
- * The part of a file system that stores use. Errors are those of the platform, with their `code` (`ENOENT`, `ENOSPC`, ...).
- * Stores treat every error as final, so an implementation retries transient ones (`EMFILE`) itself.
+ * The file system operations that stores use. Errors are the platform's, with their `code` (`ENOENT`, `ENOSPC`, ...).
+ * Stores treat every error as fatal, so an implementation must retry transient errors (`EMFILE`) itself.
  */
 export interface FileSystem {
-  /** Makes the directory and those above it that are missing. Their names are on the disk when it resolves. */
+  /** Creates the directory and any missing parents. They are durable when the promise resolves. */
   makeDirectory(path: string): Promise<void>;
-  /** The names in the directory, sorted. */
+  /** Returns the names in the directory, sorted. */
   list(path: string): Promise<readonly string[]>;
-  /** Whether a file or directory is at `path`. Must not need a file descriptor. Optional. */
+  /** Resolves with true if a file or directory exists at `path`. Must not need a file descriptor. */
   exists?(path: string): Promise<boolean>;
-  /** Opens an existing file. Rejects with `ENOENT` when there is none. */
+  /** Opens an existing file for reading. Rejects with `ENOENT` if it does not exist. */
   openForReading(path: string): Promise<OpenFile>;
-  /** Opens a file for reading and writing, with what it holds; makes an empty one when there is none. */
+  /** Opens a file for reading and writing without truncating it. Creates the file if it does not exist. */
   openForWriting(path: string): Promise<OpenFile>;
   /**
-   * Opens an existing file so that each write, and the new size, is durable when it resolves: in one device operation
-   * if the platform allows. Rejects with `ENOENT` if there is no such file.
+   * Opens an existing file so that each write, including the new size, is durable when it resolves. Uses a single
+   * device operation if the platform allows. Rejects with `ENOENT` if the file does not exist.
    */
   openForDurableWriting(path: string): Promise<OpenFile>;
-  /** Puts a file or a directory in the place of `to`, atomically. Durable only after `syncDirectory`. */
+  /** Atomically renames a file or directory, replacing `to`. Durable only after `syncDirectory`. */
   rename(from: string, to: string): Promise<void>;
-  /** Removes a file, or a directory with all it holds; no-op when it is not there. */
+  /** Removes a file, or a directory recursively. Does nothing if `path` does not exist. */
   remove(path: string): Promise<void>;
-  /** How many bytes this process may still write where the directory is. */
+  /** Returns the disk space that is available to this process on the file system of `path`. */
   freeBytes(path: string): Promise<number>;
-  /** What was made, renamed or removed in the directory is on the disk when it resolves. */
+  /** Makes all creations, renames and removals in the directory durable. */
   syncDirectory(path: string): Promise<void>;
 }

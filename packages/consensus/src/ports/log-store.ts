@@ -1,14 +1,14 @@
-/** Where the log, the hard state and the identity of a node live. */
+/** The interface for storing a node's log, hard state and identity. */
 import type { Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 
-/** Tells stores apart: whose data this is. */
+/** Identifies the node and the cluster that a store belongs to. */
 export interface StoreIdentity {
   readonly nodeId: NodeId;
-  /** Generated when the store is created, so that a wiped or replaced disk is recognised. */
+  /** Generated when the store is created, so that a wiped or replaced disk is detected. */
   readonly instanceId: string;
-  /** Made at bootstrap and adopted by every joiner; `null` until then. */
+  /** Generated at bootstrap and adopted by every node that joins; `null` until then. */
   readonly clusterId: string | null;
   /** The user's name for the cluster. */
   readonly clusterName: string;
@@ -16,70 +16,74 @@ export interface StoreIdentity {
 
 /** The options that a node passes to each of its stores when it opens them. */
 export interface StoreOptions {
-  /** The node stops if a call takes this many milliseconds. Until then a store may retry a failure that wrote nothing. */
+  /**
+   * The node stops if a call takes this many milliseconds. Within that time, a store may retry a call that wrote
+   * nothing.
+   */
   readonly storageTimeoutMs?: number | undefined;
 }
 
-/** The node that opens the store. A store that belongs to another node or cluster refuses. */
+/** The options of `LogStore.open`, which identify the node that opens the store. */
 export interface LogStoreOpenOptions extends StoreOptions {
   readonly nodeId: NodeId;
   readonly clusterName: string;
-  /** The instance id to record if this store is new. */
+  /** The instance ID to record if the store is new. */
   readonly newInstanceId: string;
-  /** Called when a write fails that no call waits for; the node must stop using this store. */
+  /** Called if a background write fails. The node must then stop using the store. */
   readonly onFailure?: (error: unknown) => void;
 }
 
-/** What the store holds when it is opened, all of it durable. */
+/** The contents of a log store when it is opened. All of it is durable. */
 export interface LogStoreState {
   readonly identity: StoreIdentity;
   readonly hardState: HardState;
-  /** The last saved committed LogId; `NO_LOG_ID` when none. */
+  /** The last LogId passed to `saveCommitted` that was stored; `NO_LOG_ID` if there is none. */
   readonly committed: LogId;
   readonly lastPurged: LogId;
   /** The last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
-  /** A problem to report to the operator, although the store works. */
+  /** A non-fatal problem to report to the operator. */
   readonly warning?: string;
 }
 
 /**
- * The log: a range of entries without holes, `(lastPurged, lastLogId]`.
+ * Stores a contiguous range of entries, `(lastPurged, lastLogId]`, and the hard state (openraft's `RaftLogStorage`).
  *
- * Writes take effect in call order, even when the caller does not wait in between; a promise resolves when its write
- * and all before it are durable. After a write failed, every later one fails too. Entries are read as written; after
- * `truncate` or `purge` resolved no reader sees what was removed, and a read never mixes old and new.
+ * Writes take effect in call order, even if the caller does not await them. A write resolves once it and all earlier
+ * writes are durable. After a write fails, all later writes must fail too. Reads return entries exactly as written.
+ * Once `truncate` or `purge` has resolved, no read returns a removed entry, and a read never mixes entries from before
+ * and after a truncation.
  */
 export interface LogStore {
-  /** Do acknowledged writes survive the process? `false` for a log in memory. */
+  /** True if acknowledged writes survive a restart; false for an in-memory log. */
   readonly isDurable: boolean;
   /**
    * Opens (or creates) the store. Called once.
    *
    * An incomplete last write looks the same as one that was acknowledged and then corrupted. A store that discards such
    * a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with it.
-   * @throws IdentityError when it belongs to another node or cluster name
-   * @throws CorruptionError when something acknowledged is missing or damaged
+   * @throws IdentityError if the store belongs to another node or cluster name
+   * @throws CorruptionError if acknowledged data is missing or corrupt
    */
   open(options: LogStoreOpenOptions): Promise<LogStoreState>;
-  /** Records the cluster id that was made or adopted. */
+  /** Saves the identity after the node has generated or adopted a cluster ID. */
   saveIdentity(identity: StoreIdentity): Promise<void>;
-  /** Saves all fields of the hard state as one record. */
+  /** Saves all fields of the hard state atomically. */
   saveHardState(hardState: HardState): Promise<void>;
-  /** May be lazy: losing it only makes a restart re-learn the commit index. */
+  /** Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. */
   saveCommitted(committed: LogId): Promise<void>;
-  /** All or nothing. The first entry must follow the last one. The array and its entries must not change afterwards. */
+  /** Appends entries atomically, directly after the last entry. The caller does not modify the array or its entries. */
   append(entries: readonly Entry[]): Promise<void>;
-  /** Removes `fromIndex` and everything after it; no-op past the end. */
+  /** Removes `fromIndex` and all later entries. Does nothing if `fromIndex` is beyond the end. */
   truncate(fromIndex: LogIndex): Promise<void>;
   /**
-   * Removes everything up to and including `upTo`, which becomes last purged; it may lie beyond the end. Never goes
-   * back: an `upTo` at or before last purged changes nothing.
+   * Removes all entries up to and including `upTo`, which becomes `lastPurged` and may be beyond the end of the log.
+   * Does nothing if `upTo` is at or before `lastPurged`.
    */
   purge(upTo: LogId): Promise<void>;
   /**
-   * Entries from `fromIndex` on, before `toIndex`, up to `maxBytes`: a prefix of the range, at least one entry if the
-   * range holds any. Indexes outside the log are left out.
+   * Reads a prefix of `[fromIndex, toIndex)` of at most `maxBytes`, but at least one entry if the range has any.
+   * Indexes outside the log are skipped.
    */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;
   /**
@@ -87,10 +91,10 @@ export interface LogStore {
    * to such files still succeed, so the node calls this every heartbeat interval, and stops if it rejects.
    */
   checkFiles?(): Promise<void>;
-  /** Free bytes on the disk, if there is one. A node refuses writes before it is full. */
+  /** Returns the free disk space. The node rejects writes before the disk is full. */
   freeBytes?(): Promise<number>;
-  /** How many bytes it takes on the disk. */
+  /** Returns the disk space that the store uses. */
   usedBytes?(): Promise<number>;
-  /** Waits for writes under way, then releases everything. Safe to call twice. */
+  /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>;
 }

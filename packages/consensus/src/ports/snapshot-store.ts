@@ -1,69 +1,75 @@
-/** Where snapshots live: streams of bytes with metadata, complete and verified or not there at all. */
-import type { SnapshotMeta, SnapshotOffer } from '../core/message.ts';
-import type { StoreIdentity, StoreOptions } from './log-store.ts';
+/** The interface for storing snapshots. A snapshot becomes visible only when it is complete. */
+import { type SnapshotMeta, type SnapshotOffer } from '../core/message.ts';
+import { type StoreIdentity, type StoreOptions } from './log-store.ts';
 
-/** Describes a snapshot whose bytes are complete. */
+/** The metadata of a complete snapshot. */
 export interface StoredSnapshot {
   readonly meta: SnapshotMeta;
   readonly sizeBytes: number;
   /** CRC-32 over all bytes. */
   readonly checksum: number;
-  /** Names the format of the bytes; a state machine refuses one that it cannot read. */
+  /** Identifies the format of the bytes. A state machine rejects formats that it cannot read. */
   readonly codecId: string;
 }
 
-/** A snapshot that is being written. Invisible to `latest` until it is published. */
+/** A snapshot that is being written. `SnapshotStore.latest` does not return it until it is published. */
 export interface SnapshotWriter {
-  /** Bytes written so far; more than 0 at the start when an interrupted stream is resumed. */
+  /** The number of bytes written so far. It starts above 0 when an interrupted transfer is resumed. */
   readonly offsetBytes: number;
   /** CRC-32 over the bytes so far. */
   readonly checksum: number;
-  /** Resolves when the store wants more. The chunk must not change afterwards. */
+  /** Appends a chunk, which must not be modified afterwards. Resolves when the store is ready for the next chunk. */
   write(chunk: Uint8Array): Promise<void>;
-  /** The bytes written so far, for restoring before the snapshot is published. */
+  /** Reads the bytes written so far, so that the snapshot can be verified or restored before it is published. */
   chunks(): AsyncIterable<Uint8Array>;
-  /** Makes the snapshot durable and the newest one, atomically; older ones may be removed. */
+  /** Atomically makes the snapshot durable and the latest. The store may then remove older snapshots. */
   publish(): Promise<StoredSnapshot>;
-  /** Ends writing; with `keep` an unfinished one stays, to be resumed. Safe after `publish`. */
+  /**
+   * Closes the writer. With `keep`, an unfinished snapshot is retained for resumption. Safe to call after `publish`.
+   */
   close(options: { readonly keep: boolean }): Promise<void>;
 }
 
-/** A complete snapshot, pinned while it is open: publishing a newer one does not disturb it. */
+/** Reads a complete snapshot. It stays readable until `close`, even if a newer snapshot is published. */
 export interface SnapshotReader {
   readonly snapshot: StoredSnapshot;
-  /** The bytes from `fromOffset` on. May be called several times. */
+  /** Reads the bytes from `fromOffset` on. May be called several times. */
   chunks(fromOffset: number): AsyncIterable<Uint8Array>;
-  /** Lets go of the snapshot. Must be called, also after a failure. */
+  /** Releases the snapshot. Must always be called, even after a failure. */
   close(): Promise<void>;
 }
 
-/** A snapshot that can't be used, kept aside for somebody to look at. */
+/** An unusable snapshot that the store has retained for inspection. */
 export interface CorruptSnapshot {
-  /** Where it is. */
+  /** The location of the snapshot, such as a file path. */
   readonly location: string;
   readonly problem: string;
 }
 
-/** Keeps a node's newest snapshot, and receives the next one. */
+/** Stores a node's latest snapshot, and the one that is being built or received (§7). */
 export interface SnapshotStore {
-  /** Do published snapshots survive the process? Must match the log's `isDurable`, as they replace its entries. */
+  /**
+   * True if published snapshots survive a restart. Must equal `LogStore.isDurable`, because snapshots replace entries.
+   */
   readonly isDurable: boolean;
   /**
-   * Opens the store; resolves with the newest good snapshot, `null` when there is none. Called once. `identity` is that
-   * of the node's log; a durable store records it with each snapshot.
-   * @throws IdentityError when a snapshot belongs to another log
+   * Opens the store, and resolves with the latest valid snapshot or `null`. Called once. `identity` is the identity of
+   * the node's log store; a durable store records it with each snapshot.
+   * @throws IdentityError if a snapshot belongs to another log
    */
   open(identity: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null>;
-  /** Starts writing, or resumes the unfinished one with the same meta id; another unfinished one is removed. */
+  /** Starts a new snapshot, or resumes the unfinished one with the same `meta.id`. Removes any other unfinished one. */
   create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter>;
-  /** Opens the newest snapshot, `null` when there is none, or when it was found damaged since the store was opened. */
+  /**
+   * Opens the latest snapshot. Resolves with `null` if there is none, or if it was found to be corrupt after `open`.
+   */
   latest(): Promise<SnapshotReader | null>;
   /**
    * Discards an unusable newest snapshot, and resolves with the previous one or `null`. Called at startup, before
    * anything relies on the newest. Only for stores that keep older snapshots.
    */
   discardLatest?(reason: unknown): Promise<StoredSnapshot | null>;
-  /** The damaged snapshots that the store has kept, oldest first, for error messages. */
+  /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
@@ -71,7 +77,7 @@ export interface SnapshotStore {
   freeBytes?(): Promise<number>;
   /** See `LogStore.usedBytes`. */
   usedBytes?(): Promise<number>;
-  /** Ends everything that is under way. */
+  /** Ends all operations in progress and releases all resources. */
   close(): Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** The application's replicated state. */
+/** The interface of the application's replicated state machine. */
 import type { Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
@@ -17,12 +17,12 @@ export interface AppliedState {
 
 /** A checksum of a state's content. */
 export interface ContentChecksum {
-  /** Names the algorithm and its version; only checksums of one method are compared. */
+  /** Identifies the algorithm and its version. Only checksums with the same method are compared. */
   readonly method: string;
   readonly value: string;
 }
 
-/** Which versions of its requests a release can apply, from the oldest to the newest. */
+/** The inclusive range of request versions that a release of the application can apply. */
 export interface RequestVersions {
   readonly min: number;
   readonly max: number;
@@ -31,25 +31,25 @@ export interface RequestVersions {
 /** The default versions. */
 export const FIRST_VERSION: RequestVersions = Object.freeze({ min: 1, max: 1 });
 
-/** The `codecId` of a snapshot without bytes: it says that the state's own files are durable up to its position. */
+/** The `codecId` of an empty snapshot, which records that the state's own files are durable up to its position. */
 export const IN_PLACE_FORMAT = 'in-place/1';
 
-/** A consistent view of the state: later applies do not change it. */
+/** A point-in-time view of the state, which is not affected by entries that are applied later. */
 export interface StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
-  /** The bytes; may be iterated once. Yields to the event loop in between. */
+  /** Returns the snapshot's bytes. May be iterated only once, and should yield to the event loop between chunks. */
   chunks(): AsyncIterable<Uint8Array>;
   /**
    * A checksum of the state's content, available once all chunks were read. It must be equal for equal states, however
    * entries were batched or restored, and differ otherwise. Without it, or with `null`, the state is not compared.
    */
   checksum?(): ContentChecksum | null;
-  /** Lets go of the view. Must be called, also after a failure. */
+  /** Releases the view. Must always be called, even after a failure. */
   close(): Promise<void>;
 }
 
-/** What became of an entry: `undefined` for blank and membership entries. */
+/** The result of applying one entry; `undefined` for blank and membership entries. */
 export type ApplyResult<Response> = Response | FailedRequest | undefined;
 
 /**
@@ -58,39 +58,42 @@ export type ApplyResult<Response> = Response | FailedRequest | undefined;
  */
 export type KeepResponse = (logId: LogId, response: unknown) => unknown;
 
-/** A small record that the library keeps in a state. Names have at most 50 characters; `null` deletes it. */
+/**
+ * A small record that the library stores in the state. The name has at most 50 characters; `null` deletes the record.
+ */
 export type StateRecord = readonly [name: string, bytes: Uint8Array | null];
 
-/** Returns each record that changed with the entries passed to `keep`, once. */
+/** Returns, once each, the records that were changed by the entries passed to `keep`. */
 export type TakeRecords = () => Iterable<StateRecord>;
 
-/** Whether `entry` may be applied next. Only a blank entry may skip indexes, which it does after a recovery. */
+/** True if the entry may be applied next. Only a blank entry may skip indexes, which happens after a recovery. */
 export function followsApplied({ logId, kind }: Entry, lastApplied: LogId): boolean {
   return kind === 'blank' ? logId.index > lastApplied.index : logId.index === lastApplied.index + 1;
 }
 
 /**
- * Applies committed entries in order, each exactly once. The last applied LogId and the last membership are part of the
- * state: they change together with it, and a snapshot holds them.
+ * Applies committed entries in order, each exactly once (openraft's `RaftStateMachine`). The last applied LogId and the
+ * last membership are part of the state: they change atomically with it, and snapshots include them.
  */
 export interface StateMachine<Request, Response, View = unknown> {
   /**
-   * Does the state survive a restart by itself? Then nothing is applied before this node's log holds it durably, so
-   * that the state is never ahead of the log. `false` for a state that is rebuilt from snapshot and log.
+   * True if the state survives a restart by itself. Entries are then applied only once they are durable in the local
+   * log, so that the state is never ahead of the log. False if the state is rebuilt from the snapshot and the log.
    */
   readonly isDurable: boolean;
   /**
-   * Set it if only the codec passed to `open` reads payloads. They then arrive as they are in the log, which saves a
-   * copy in client sessions. By default they are what the application's codec produced.
+   * Set this if payloads are only read by the codec that is passed to `open`. They are then passed as stored in the
+   * log, which saves a copy for client sessions. By default, a payload is exactly what the application's codec
+   * produced.
    */
   readonly readsByCodec?: boolean;
   /**
-   * Called once, before anything else. `identity` is that of the node's log: a durable state records it, and again
-   * after each restore.
-   * @throws IdentityError when the state belongs to another log
+   * Opens the state and resolves with its position. Called once, before any other method. `identity` is the identity of
+   * the node's log store; a durable state records it now and after each restore.
+   * @throws IdentityError if the state belongs to another log
    */
   open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState>;
-  /** The current position. */
+  /** Returns the current position. */
   applied(): AppliedState;
   /**
    * The request versions that this release can apply; default 1. The cluster moves to a newer one once all members
@@ -100,9 +103,9 @@ export interface StateMachine<Request, Response, View = unknown> {
   /** Sets the version for the following entries. Called after `open` and `restore`, and between calls of `apply`. */
   useVersion?(version: number): void;
   /**
-   * Rejects a request that must not enter the log; the caller gets an `InvalidRequestError`. It runs on the leader
-   * and sees no state. `apply` can't rely on it, since an older release may have accepted what this one refuses.
-   * Without it, every decodable request is appended.
+   * Validates a request before it is appended; if it is rejected, the caller gets an `InvalidRequestError`. It runs on
+   * the leader and has no access to the state. `apply` cannot rely on it, because an older release may have accepted a
+   * request that this release rejects. Without this method, every request that can be decoded is appended.
    *
    * The request is accepted only if this returns nothing, `true`, a result with `success`, `ok` or `valid` set to `true`,
    * or the request itself, of which a copy may omit properties. Throwing or any other result rejects it, including a
@@ -111,21 +114,24 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   validate?(request: Request): unknown;
   /**
-   * For a state with counters of its own that outside systems remember, such as revisions or fencing tokens. After
-   * `restoreBackup` or `recoverQuorum`, the returned request is encoded and applied before any new one; it should raise
-   * those counters to `bumpIndex`, and must not fail. `bumpIndex` is the time of the recovery in microseconds since 1970, so it
-   * exceeds every counter that grows by less than a million per second. Counters that are log indexes need no help.
+   * Implement this if the state has counters that external systems remember, such as revisions or fencing tokens. After
+   * `restoreBackup` or `recoverQuorum`, the returned request is applied before any new request. It should raise those
+   * counters to `bumpIndex`, and must not fail. `bumpIndex` is the time of the recovery in microseconds since 1970, so
+   * it exceeds every counter that grows by less than a million per second. Counters that are log indexes are raised
+   * automatically.
    */
   recoveryRequest?(bumpIndex: LogIndex): unknown;
   /**
-   * Applies the entries, which follow the last applied one; after a recovery, a blank entry skips indexes. One result per
-   * entry. Must depend on nothing but state and entries. `keep` need not be used.
+   * Applies the entries and returns one result for each. The entries directly follow the last applied entry, except
+   * that a blank entry skips indexes after a recovery. The results and the new state must depend only on the previous
+   * state and the entries. Using `keep` is optional.
    *
-   * A state machine with `records` gives `keep` the result of every entry, `undefined` too, in order. Before storing
-   * changes, it calls `takeRecords`, and stores those records in the same transaction.
+   * A state machine with `records` must pass every entry's result to `keep`, in order and including `undefined`. Before
+   * it stores its changes, it must call `takeRecords` and store those records in the same transaction.
    *
    * If the application throws for a request, return a `FailedRequest`; the entry counts as applied. Snapshots and the
-   * checksum must cover which entries failed. Throw only for errors that other nodes may not hit: it stops the node.
+   * checksum must record which entries failed. Throw only for errors that may not occur on other nodes: throwing stops
+   * the node.
    */
   apply(
     entries: readonly Entry[],
@@ -133,8 +139,8 @@ export interface StateMachine<Request, Response, View = unknown> {
     takeRecords?: TakeRecords,
   ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]>;
   /**
-   * All stored records, in any order. They are part of the state and its snapshots. A durable state needs this to
-   * support client sessions; for other states the library keeps the records.
+   * Returns all stored records, in any order. They are part of the state and its snapshots. A durable state needs this
+   * method to support client sessions; for other states, the library stores the records.
    */
   records?(): Iterable<StateRecord>;
   /**
@@ -142,28 +148,34 @@ export interface StateMachine<Request, Response, View = unknown> {
    * `ConsensusNode.read` gets no argument.
    */
   read?<T>(query: (view: View) => T): T;
-  /** Captures the current state, or a later one. Where nodes compare states, applying waits for it. */
+  /** Captures the current state or a later one. If nodes compare their states, applying pauses until this resolves. */
   snapshot(): Promise<StateSnapshot>;
   /**
-   * Lets a durable state do without regular snapshots: the log is purged once this resolves, so all that was applied at
-   * the call must be on the disk by then. Resolves with about the size of a snapshot, bytes. Calls may overlap.
+   * Lets a durable state compact the log without periodic snapshots. The log is purged once this resolves, so every
+   * entry that was applied before the call must be durable by then. Resolves with the approximate size of a snapshot in
+   * bytes. Calls may overlap.
    */
   syncInPlace?(): Promise<number>;
   /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
-  /** The formats (`codecId`) that `restore` reads. Others are refused before the transfer instead of after it. */
+  /**
+   * The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred.
+   */
   readonly snapshotFormats?: readonly string[];
-  /** Replaces the state by that of a snapshot, all or nothing. */
+  /** Atomically replaces the state with the contents of a snapshot. */
   restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
   /**
-   * Reads a snapshot as `restore` does, but keeps the state. Called before the log is purged for a local snapshot, and
-   * before a leader's replaces the node's data. Without it, snapshots are assumed to be readable.
-   * @throws SnapshotError when it could not be restored
+   * Reads a snapshot as `restore` does, but does not change the state. Called before the log is purged for a local
+   * snapshot, and before a leader's snapshot replaces this node's data. Without this method, snapshots are assumed to
+   * be readable.
+   * @throws SnapshotError if the snapshot cannot be restored
    */
   verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
-  /** The `checksum` that the snapshot with these bytes had. By it a restarted leader learns that its state is right. */
+  /**
+   * Returns the `checksum` of a stored snapshot. A restarted leader uses it to confirm that its own state is correct.
+   */
   checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
-  /** Ends everything: calls after it fail. Safe to call twice. */
+  /** Releases all resources. Later calls to other methods fail. Idempotent. */
   close(): Promise<void>;
 }
 

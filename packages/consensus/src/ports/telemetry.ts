@@ -1,34 +1,35 @@
+/** The interfaces through which a node reports logs, measurements and traces. */
+
 /**
- * Receives messages for operators; compatible with pino, bunyan and most others. If it throws, it is not called again,
- * and a process warning is emitted.
+ * Receives log messages for operators; compatible with pino, bunyan and most other loggers. If a method throws, the
+ * logger is disabled and a process warning is emitted.
  */
 export interface Logger {
-  /** Details for troubleshooting. */
+  /** Logs details for troubleshooting. */
   debug(fields: object, message: string): void;
-  /** What an operator may want to know. */
+  /** Logs a normal but notable event. */
   info(fields: object, message: string): void;
-  /** Needs attention, but the node continues. */
+  /** Logs a problem that needs attention while the node continues. */
   warn(fields: object, message: string): void;
-  /** Needs intervention. */
+  /** Logs a problem that needs intervention. */
   error(fields: object, message: string): void;
 }
 
-/** Receives measurements on the hot path, so it must be cheap. If it throws, it is not called again. */
+/** Receives measurements on the hot path, so its methods must be cheap. If one throws, the observer is disabled. */
 export interface Observer {
-  /** Something happened `count` times, e.g. `leader.changed`. */
+  /** Adds `count` to a counter, such as `leader.changed`. */
   count(name: string, count: number): void;
-  /** A duration in ms or a size in bytes, as its name says, e.g. `persist.ms`. */
+  /** Records a duration in milliseconds or a size in bytes. The name gives the unit, as in `persist.ms`. */
   record(name: string, value: number): void;
 }
 
-/** Traces a request across nodes. Nodes do so only when given a tracer. */
-
-/** Headers such as `traceparent`, with which another node continues a span. */
+/** Trace context headers, such as `traceparent`, with which another node continues a span. */
 export type TraceCarrier = Readonly<Record<string, string>>;
 
+/** Traces requests across nodes. A node creates spans only if it is given an implementation. */
 export interface Tracing {
-  /** Runs the work in a child of the active span, or of the one that `carrier` names. */
+  /** Runs `work` in a child of the span that `carrier` identifies, or of the active span if `carrier` is `null`. */
   trace<T>(name: string, carrier: TraceCarrier | null, work: () => Promise<T>): Promise<T>;
-  /** The carrier of the active span. */
+  /** Returns the trace context of the active span. */
   carrier(): TraceCarrier;
 }

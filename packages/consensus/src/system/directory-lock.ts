@@ -1,6 +1,6 @@
 /**
  * An exclusive lock on a directory. Node.js has no `flock`, so the lock is a listening socket, which the kernel also
- * releases however its owner ends.
+ * releases when its owner exits or crashes.
  *
  * Each contender listens on a Unix socket of its own in the directory, and then connects to all other sockets there. Of
  * two concurrent contenders at least one sees the other and backs off. A socket that refuses connections belongs to a
@@ -51,13 +51,13 @@ export interface LockOptions {
 
 export const LOCK_OPTIONS: OptionNames<LockOptions> = { lockTimeoutMs: 'duration?', allowUnlocked: 'flag?' };
 
-/** Held until it is released or its thread ends. */
+/** A lock that is held until it is released or its thread exits. */
 export interface DirectoryLock {
-  /** Why there is no real lock; set only with `allowUnlocked`. */
+  /** The reason why the directory is not really locked; set only with `allowUnlocked`. */
   readonly warning?: string;
   /** @throws StorageError if the lock no longer protects the path, because it or the directory was removed or replaced */
   check(): Promise<void>;
-  /** Safe to call twice. */
+  /** Releases the lock. Idempotent. */
   release(): Promise<void>;
 }
 
@@ -269,9 +269,7 @@ async function isListening(address: SocketAddress, wait?: Wait): Promise<boolean
   }
 }
 
-/** Refuses the file systems on which nothing keeps a second process out. */
-
-/** As statfs names them. */
+/** The magic numbers that `statfs` reports for network file systems. The lock cannot exclude other machines there. */
 const NETWORK_FILE_SYSTEMS = new Map<number, string>([
   [0x6969, 'NFS'],
   [0x517b, 'SMB'],
@@ -284,13 +282,13 @@ const NETWORK_FILE_SYSTEMS = new Map<number, string>([
   [0x0116_1970, 'GFS2'],
 ]);
 
-/** @throws StorageError when the directory is on a network file system */
-export async function checkLocalDisk(directory: string): Promise<void> {
+/** @throws StorageError if the directory is on a network file system */
+async function checkLocalDisk(directory: string): Promise<void> {
   const { type } = await statfs(directory);
   const name = NETWORK_FILE_SYSTEMS.get(type >>> 0);
   if (name !== undefined) {
     throw new StorageError(
-      `${directory} is on a network file system (${name}): locks and memory maps can't be relied on there; use a local disk`,
+      `${directory} is on a network file system (${name}), where locks and memory maps are unreliable; use a local disk`,
     );
   }
 }

@@ -1,4 +1,4 @@
-/** Loggers and observers of users: whatever they do, the node goes on. */
+/** Logging and diagnostics: guards that isolate a node from failing user callbacks, and the built-in outputs. */
 
 import { channel } from 'node:diagnostics_channel';
 import type { Logger, Observer } from '../ports/telemetry.ts';
@@ -7,39 +7,39 @@ const nothing = (): void => undefined;
 const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
 const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
 
-/** The logger, as long as none of its methods throws or rejects; then it is told nothing more, and the process is warned. */
+/** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */
 export function guardLogger(logger: Logger | undefined): Logger {
   if (logger === undefined) {
     return SILENT_LOGGER;
   }
-  const tell = guard('logger');
+  const guarded = guard('logger');
   return {
-    debug: (fields, message) => tell(() => logger.debug(fields, message)),
-    info: (fields, message) => tell(() => logger.info(fields, message)),
-    warn: (fields, message) => tell(() => logger.warn(fields, message)),
-    error: (fields, message) => tell(() => logger.error(fields, message)),
+    debug: (fields, message) => guarded(() => logger.debug(fields, message)),
+    info: (fields, message) => guarded(() => logger.info(fields, message)),
+    warn: (fields, message) => guarded(() => logger.warn(fields, message)),
+    error: (fields, message) => guarded(() => logger.error(fields, message)),
   };
 }
 
-/** The same for an observer. */
+/** Like `guardLogger`, for an observer. */
 export function guardObserver(observer: Observer | undefined): Observer {
   if (observer === undefined) {
     return NO_OBSERVER;
   }
-  const tell = guard('observer');
+  const guarded = guard('observer');
   return {
-    count: (name, count) => tell(() => observer.count(name, count)),
-    record: (name, value) => tell(() => observer.record(name, value)),
+    count: (name, count) => guarded(() => observer.count(name, count)),
+    record: (name, value) => guarded(() => observer.record(name, value)),
   };
 }
 
-/** The same for a function that is told something. */
+/** Like `guardLogger`, for an event listener. */
 export function guardListener<Event>(listener: ((event: Event) => void) | undefined): (event: Event) => void {
   if (listener === undefined) {
     return nothing;
   }
-  const tell = guard('listener');
-  return (event) => tell(() => listener(event));
+  const guarded = guard('listener');
+  return (event) => guarded(() => listener(event));
 }
 
 function guard(what: string): (call: () => unknown) => void {
@@ -50,7 +50,7 @@ function guard(what: string): (call: () => unknown) => void {
     }
     isBroken = true;
     const reason = error instanceof Error ? error.stack : String(error);
-    process.emitWarning(`the ${what} given to a node failed and is told nothing more: ${reason}`, {
+    process.emitWarning(`the ${what} passed to a node failed and has been disabled: ${reason}`, {
       code: 'CONSENSUS_WATCHER_FAILED',
     });
   };
@@ -60,7 +60,8 @@ function guard(what: string): (call: () => unknown) => void {
     }
     try {
       const result = call();
-      // An asynchronous method is taken for one that returns nothing; its rejection would end the process.
+      // TypeScript accepts an async function as a void callback, and its unhandled rejection would terminate the
+      // process.
       if (result instanceof Promise) {
         result.catch(onError);
       }
@@ -70,24 +71,20 @@ function guard(what: string): (call: () => unknown) => void {
   };
 }
 
-/** A logger for people who watch a terminal: one line each, on the standard error output. */
-
-/** Of the fields only the cause is shown, where the message leaves it out. */
+/** Writes one line to stderr. The only field that is printed is the cause, unless the message already includes it. */
 function write({ error, reason }: { readonly error?: unknown; readonly reason?: unknown }, message: string): void {
   const cause = error instanceof Error ? error.message : reason;
   const isMissing = typeof cause === 'string' && !message.includes(cause);
-  // It may hold what a stranger sent, which must not look like a line of its own.
+  // The cause may contain untrusted input. Replacing control characters keeps it from forging log lines.
   process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);
 }
 
-/** The default of `startNode`. */
+/** The default logger of `startNode`. Writes one line per message to stderr, and omits debug messages. */
 export const consoleLogger: Logger = Object.freeze({ debug: () => undefined, info: write, warn: write, error: write });
-
-/** Tells tools that watch a whole process what its nodes do. It costs nothing as long as none has subscribed. */
 
 const events = channel('zlayer-consensus:event');
 
-/** `event`: as `events()` of a node tells it. */
+/** Publishes a node event on the `zlayer-consensus:event` diagnostics channel. Does nothing without subscribers. */
 export function publishEvent(nodeId: number, event: object): void {
   if (events.hasSubscribers) {
     events.publish({ nodeId, event });

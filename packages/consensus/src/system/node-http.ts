@@ -1,10 +1,10 @@
 /**
- * `node:http` and `node:https`, without an `import`: that of `node:http` also loads the client behind `fetch`, since Node.js
- * lends a few names from there. It takes three times as long as Node.js needs to start.
+ * `node:http` and `node:https`, loaded without `import`. Importing `node:http` evaluates its lazy exports, which loads
+ * the client behind `fetch` and takes three times as long as starting Node.js.
  */
 export const http: typeof import('node:http') = process.getBuiltinModule('node:http');
 
-/** Loaded when it is asked for: TLS takes as long to load as Node.js itself. */
+/** Loads `node:https` on first use, because loading TLS takes as long as starting Node.js. */
 export function https(): typeof import('node:https') {
   return process.getBuiltinModule('node:https');
 }

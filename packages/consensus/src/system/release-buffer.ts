@@ -1,12 +1,12 @@
 /**
- * Left to the garbage collector, bytes count against the old generation however briefly they lived: with a small heap,
- * every 8 MB or so of them set off a full collection.
+ * Releases buffers early. V8 counts the memory of even short-lived buffers against the old generation, so with a small
+ * heap, every 8 MB or so of uncollected buffers trigger a full garbage collection.
  */
 
-/** Fewer are not worth the call that frees them. */
+/** Smaller buffers are not worth the native call. */
 const FREED_BYTES_MIN = 8 * 1024;
 
-/** For bytes that nothing refers to any more. Does nothing if they share their memory with others. */
+/** Frees the memory of bytes that are no longer used. Does nothing if they are only a part of their `ArrayBuffer`. */
 export function releaseBuffer({ buffer, byteLength }: Uint8Array): void {
   if (byteLength >= FREED_BYTES_MIN && byteLength === buffer.byteLength && buffer instanceof ArrayBuffer) {
     buffer.transfer(0);

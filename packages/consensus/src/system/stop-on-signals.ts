@@ -1,14 +1,17 @@
-/** What a process manager, a container or Ctrl-C sends when a process shall end. */
+/** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 /**
- * At the first signal, calls `stop` and then lets the process end as it would have without this; a second one ends it at
- * once. Where the application listens, too, it decides itself when the process ends. Returns how to take this back.
+ * Shuts down gracefully on SIGINT or SIGTERM. The first signal calls `stop`, and then terminates the process as the
+ * signal normally would. A second signal terminates it immediately. If the application has its own listener for the
+ * signal, the application decides when the process exits.
+ * @param stop Performs the shutdown. The process terminates whether it resolves or rejects.
+ * @returns A function that removes the signal listeners.
  */
 export function stopOnSignals(stop: () => Promise<void>): () => void {
   const listeners = SIGNALS.map((signal) => {
     const onSignal = (): void => {
-      forget();
+      removeListeners();
       const end = (): void => {
         if (process.listenerCount(signal) === 0) {
           process.kill(process.pid, signal);
@@ -19,10 +22,10 @@ export function stopOnSignals(stop: () => Promise<void>): () => void {
     process.on(signal, onSignal);
     return () => process.off(signal, onSignal);
   });
-  const forget = (): void => {
-    for (const take of listeners) {
-      take();
+  const removeListeners = (): void => {
+    for (const remove of listeners) {
+      remove();
     }
   };
-  return forget;
+  return removeListeners;
 }

@@ -1,4 +1,4 @@
-/** The real file system. */
+/** The implementation of the `FileSystem` port on `node:fs`, with retries for transient errors. */
 
 import { fdatasync, write } from 'node:fs';
 import { constants, type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
@@ -8,14 +8,14 @@ import { isMissing } from '../storage/file-io.ts';
 import { systemClock, systemTimers } from './system-ports.ts';
 
 /**
- * Files through Node.js's thread pool.
+ * The real file system, accessed through the thread pool of Node.js.
  *
- * On Windows a directory can't be synced: `syncDirectory` does nothing there, and whether a rename outlives a power
- * failure is up to the file system (NTFS journals it).
+ * Windows cannot sync a directory. `syncDirectory` does nothing there, and whether a rename survives a power failure
+ * depends on the file system (NTFS journals it).
  */
 export const systemFileSystem: FileSystem = systemFileSystemWith(retryTransient);
 
-/** `retry` wraps every call that changes nothing if it fails, and no write or sync. */
+/** Creates a file system that passes every call through `retry`, except writes and syncs, which are unsafe to retry. */
 export function systemFileSystemWith(retry: Retry): FileSystem {
   const openFile = async (path: string, flags: number): Promise<OpenFile> =>
     new SystemFile(await retry(() => open(path, flags, 0o666)), retry);
@@ -34,15 +34,15 @@ export function systemFileSystemWith(retry: Retry): FileSystem {
 }
 
 /**
- * One level after the other, each durable before the next is made: so whatever directory exists has its parents on the
- * disk, and only its own name may still have to be brought there.
+ * Creates the directories from the top down, and syncs each one before creating the next. The parents of an existing
+ * directory are therefore durable, and only its own directory entry may still need a sync.
  */
 async function makeDirectory(path: string, retry: Retry): Promise<void> {
   const parent = dirname(path);
   if (await retry(() => tryMakeOne(path))) {
     await syncDirectory(parent, retry);
   } else if (await retry(() => isDirectory(path))) {
-    await syncNameOfOther(parent, retry);
+    await syncParentIfPermitted(parent, retry);
   } else {
     if (parent !== path) {
       await makeDirectory(parent, retry);
@@ -53,7 +53,7 @@ async function makeDirectory(path: string, retry: Retry): Promise<void> {
   }
 }
 
-/** `false` when there is something of that name already, or no directory that could hold it. */
+/** Creates one directory. Resolves with false if the path already exists or its parent does not. */
 async function tryMakeOne(path: string): Promise<boolean> {
   try {
     await mkdir(path);
@@ -66,7 +66,7 @@ async function tryMakeOne(path: string): Promise<boolean> {
   }
 }
 
-/** @throws `ENOTDIR` when there is something else */
+/** @throws `ENOTDIR` if `path` exists and is not a directory */
 async function isDirectory(path: string): Promise<boolean> {
   const stats = await stat(path).catch((error: unknown) => {
     if (codeOf(error) === 'ENOENT') {
@@ -80,8 +80,10 @@ async function isDirectory(path: string): Promise<boolean> {
   throw Object.assign(new Error(`ENOTDIR: not a directory: '${path}'`), { code: 'ENOTDIR', path });
 }
 
-/** The maker of a directory in a place that this process may not look at has seen to its name. */
-async function syncNameOfOther(parent: string, retry: Retry): Promise<void> {
+/**
+ * Syncs the parent of an existing directory. If this process may not open the parent, another one created the entry.
+ */
+async function syncParentIfPermitted(parent: string, retry: Retry): Promise<void> {
   try {
     await syncDirectory(parent, retry);
   } catch (error) {
@@ -91,7 +93,7 @@ async function syncNameOfOther(parent: string, retry: Retry): Promise<void> {
   }
 }
 
-/** Without what is kept for the superuser. */
+/** Excludes the blocks that are reserved for the superuser. */
 async function freeBytes(path: string): Promise<number> {
   const { bavail, bsize } = await statfs(path);
   return bavail * bsize;
@@ -112,7 +114,7 @@ async function syncDirectory(path: string, retry: Retry): Promise<void> {
   }
 }
 
-/** Windows neither opens a directory as a file nor syncs what is open for reading. */
+/** True for the errors with which Windows rejects opening or syncing a directory. */
 export function isUnsyncableDirectory(error: unknown, platform: NodeJS.Platform): boolean {
   return platform === 'win32' && ['EPERM', 'EISDIR', 'EACCES'].includes(codeOf(error));
 }
@@ -121,10 +123,8 @@ function codeOf(error: unknown): string {
   return error instanceof Error && 'code' in error ? String(error.code) : '';
 }
 
-/** A file of the real file system, open. */
-
-/** Closing waits for calls under way: no other file can get the descriptor while one of them uses it. */
-export class SystemFile implements OpenFile {
+/** An open file. `FileHandle.close` waits for pending calls, so the descriptor is not reused while a call uses it. */
+class SystemFile implements OpenFile {
   readonly #handle: FileHandle;
   readonly #retry: Retry;
 
@@ -157,7 +157,7 @@ export class SystemFile implements OpenFile {
     let done = 0;
     while (done < bytes.byteLength) {
       const { bytesWritten } = await this.#handle.write(bytes, done, bytes.byteLength - done, position + done);
-      // The system may take a part; if it takes nothing and gives no reason, waiting would not help.
+      // Short writes are continued, but a write of zero bytes without an error would loop forever.
       if (bytesWritten === 0) {
         throw Object.assign(new Error('EIO: nothing could be written'), { code: 'EIO' });
       }
@@ -170,9 +170,9 @@ export class SystemFile implements OpenFile {
   }
 
   /**
-   * `fdatasync` also writes the size and whatever else is needed to read the data back; it leaves out only times, which
-   * saves a write to the journal. Where the platform's own call does not reach the disk, as on macOS, Node.js asks for
-   * more than that.
+   * Uses `fdatasync`, which also persists the size and any other metadata that is needed to read the data. It skips
+   * only timestamps, which saves a journal write. On macOS, where that call does not flush the device, Node.js uses
+   * `F_FULLFSYNC`.
    */
   async sync(): Promise<void> {
     await this.#handle.datasync();
@@ -193,7 +193,9 @@ export class SystemFile implements OpenFile {
   }
 }
 
-/** Identifies the file at `path`, so that a copy can be told from the original. `null` if there is none. */
+/**
+ * Returns the device and inode of `path`, which distinguish a file from its copy; `null` if the file does not exist.
+ */
 export async function fileId(path: string): Promise<string | null> {
   try {
     const { dev, ino } = await stat(path, { bigint: true });
@@ -206,22 +208,22 @@ export async function fileId(path: string): Promise<string | null> {
   }
 }
 
-/** A file in which every write is on the disk when it resolves. */
-
 /**
- * With it a write is one call that returns when the device has the bytes: one hop through the thread pool instead of
- * two. Elsewhere than on Linux Node.js has no such constant, or the system does not keep what it promises.
+ * With `O_DSYNC`, a durable write is one system call, and so one trip through the thread pool instead of two. On
+ * platforms other than Linux, Node.js lacks the constant or the flag does not guarantee durability.
  */
 const DURABLE_FLAG = process.platform === 'linux' ? constants.O_DSYNC : null;
 
-export async function openForDurableWriting(path: string, retry: Retry): Promise<OpenFile> {
+async function openForDurableWriting(path: string, retry: Retry): Promise<OpenFile> {
   return new DurableFile(await retry(() => open(path, constants.O_RDWR | (DURABLE_FLAG ?? 0))), retry);
 }
 
-/** Plain calls of Node.js for what is called all the time: they take less processor time than those with promises. */
+/**
+ * A file in which every write is durable when it resolves. Uses the callback API, which needs less CPU than promises.
+ */
 class DurableFile extends SystemFile {
   readonly #handle: FileHandle;
-  /** Closing waits for it: no other file can get the descriptor meanwhile. */
+  /** `close` waits for this write, so that the descriptor cannot be reused for another file while the write uses it. */
   #lastWrite: Promise<void> = Promise.resolve();
 
   constructor(handle: FileHandle, retry: Retry) {
@@ -232,7 +234,7 @@ class DurableFile extends SystemFile {
   override write(position: number, bytes: Uint8Array): Promise<void> {
     const { fd } = this.#handle;
     if (fd < 0) {
-      // Closed: refused in the same way as everything else.
+      // The file is closed. The base class rejects with the same error as for other operations.
       return super.write(position, bytes);
     }
     this.#lastWrite = new Promise((resolve, reject) => {
@@ -242,7 +244,7 @@ class DurableFile extends SystemFile {
           if (error !== null) {
             reject(error);
           } else if (done + bytesWritten < bytes.byteLength) {
-            // The system may take a part; if it takes nothing and gives no reason, waiting would not help.
+            // Short writes are continued, but a write of zero bytes without an error would loop forever.
             if (bytesWritten === 0) {
               reject(Object.assign(new Error('EIO: nothing could be written'), { code: 'EIO' }));
             } else {
@@ -272,10 +274,9 @@ class DurableFile extends SystemFile {
 }
 
 /**
- * Retries system calls that fail because the process or the machine is temporarily out of file descriptors or memory.
- * A burst of connections to the application's own server is enough for that, and must not stop the node.
+ * The errors of a process or machine that is temporarily out of file descriptors or memory. A burst of connections to
+ * the application's own server can cause them, and must not stop the node.
  */
-
 const TRANSIENT_ERRORS: readonly unknown[] = ['EMFILE', 'ENFILE', 'ENOMEM'];
 const RETRY_INTERVAL_MS = 25;
 

@@ -1,6 +1,6 @@
-/** The real clock, timers and randomness. The only place in the library that touches them. */
+/** The real clock, timers and randomness. No other module of the library accesses them directly. */
 import { randomUUID } from 'node:crypto';
-// The global of this name is a getter, and the clock is read a dozen times for one write.
+// Imported because the global `performance` is a getter, and each write reads the clock a dozen times.
 import { performance } from 'node:perf_hooks';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 
@@ -9,7 +9,7 @@ export const systemClock: Clock = Object.freeze({
   wallMs: () => Date.now(),
 });
 
-/** What a running node waits for: its timers keep the process alive until it is shut down. */
+/** The timers of a running node. They keep the process alive until the node is shut down. */
 export const systemTimers: Timers = Object.freeze({
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     const timer = startTimer(delayMs, callback);
@@ -20,7 +20,7 @@ export const systemTimers: Timers = Object.freeze({
   },
 });
 
-/** For adapters, whose sockets keep the process alive while there is something to wait for. */
+/** Timers that do not keep the process alive, for network adapters, whose sockets already do. */
 export const backgroundTimers: Timers = Object.freeze({
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     const timer = startTimer(delayMs, callback).unref();
@@ -34,7 +34,7 @@ export const systemRandom: Random = Object.freeze({
   uniqueId: () => randomUUID(),
 });
 
-/** The longest delay the platform takes. */
+/** The longest delay that `setTimeout` accepts. */
 const MAX_DELAY_MS = 0x7fff_ffff;
 
 function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {

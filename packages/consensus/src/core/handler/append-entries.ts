@@ -1,4 +1,4 @@
-/** The append exchange (§5.3). */
+/** AppendEntries, on the follower and on the leader (§5.3, figure 2). */
 
 import type { Entry } from '../entry.ts';
 import { type LogId, type LogIndex, logId, type NodeId } from '../ids.ts';
@@ -12,7 +12,10 @@ import { commitTo } from '../role/commit.ts';
 import { followLeader, noteLeaderCommit } from '../role/follower.ts';
 import type { Core } from '../state.ts';
 
-/** The request is of this term, so from its leader. Entries are acknowledged only once durable. */
+/**
+ * The receiver's side of AppendEntries. The caller has checked that the request is from the leader of the current term.
+ * The success response is sent only after the entries are durable.
+ */
 export function handleAppendRequest(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
@@ -20,7 +23,7 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
     return;
   }
   if (contradictsCommitted(core, from, newestUpToCommit(core, request))) {
-    out.send(from, answer(core, request), replyId);
+    out.send(from, responseTo(core, request), replyId);
     return;
   }
   noteLeaderCommit(core, request.commitIndex);
@@ -36,11 +39,11 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
   appendNew(core, entries);
   const matchIndex = prevLogId.index + entries.length;
   state.verifiedIndex = Math.max(state.verifiedIndex, matchIndex);
-  out.sendWhenDurable(from, { ...answer(core, request), success: true, matchIndex }, replyId);
+  out.sendWhenDurable(from, { ...responseTo(core, request), success: true, matchIndex }, replyId);
   commitTo(core, Math.min(request.commitIndex, state.verifiedIndex));
 }
 
-/** Bytes of peers are checked before they get here; this keeps a faulty peer from making a hole. */
+/** The decoder already checks this. The second check keeps a faulty peer from creating a gap in the log. */
 function isContiguous({ prevLogId, entries, term }: AppendRequest): boolean {
   let previous: LogId = prevLogId;
   for (const { logId: next } of entries) {
@@ -52,15 +55,19 @@ function isContiguous({ prevLogId, entries, term }: AppendRequest): boolean {
   return true;
 }
 
-/** The request's newest LogId up to the commit index. If it matches, so do all before it (§5.3). */
+/**
+ * Returns the last LogId of the request that is at or below the local commit index, or `prevLogId` if there is none. If
+ * that entry matches the local log, so do all earlier ones (Log Matching, §5.3).
+ */
 function newestUpToCommit({ state }: Core, { prevLogId, entries }: AppendRequest): LogId {
   const known = Math.min(state.commitIndex - prevLogId.index, entries.length);
   return (known > 0 ? entries[known - 1]?.logId : null) ?? prevLogId;
 }
 
 /**
- * Does the entry differ from the one committed here? A leader holds all committed entries (§5.4), so one of the two has
- * lost or swapped its data. The caller refuses the message, and the conflict is reported.
+ * True if `received` conflicts with an entry that is committed on this node; also reports the conflict. A leader has
+ * every committed entry (Leader Completeness, §5.4), so a conflict means that the data of one of the two nodes was lost
+ * or replaced. The caller must reject the message.
  */
 export function contradictsCommitted({ state, out }: Core, by: NodeId, received: LogId): boolean {
   const committed = received.index > state.commitIndex ? null : state.log.logIdAt(received.index);
@@ -71,7 +78,7 @@ export function contradictsCommitted({ state, out }: Core, by: NodeId, received:
   return true;
 }
 
-/** What is committed here equals the leader's log, even where it is purged already: start after it. */
+/** Skips the committed prefix of a request. It matches the leader's log, and may already be purged on this node. */
 function sinceCommit(core: Core, request: AppendRequest): { prevLogId: LogId; entries: readonly Entry[] } {
   const { prevLogId, entries } = request;
   const { commitIndex, log } = core.state;
@@ -82,7 +89,10 @@ function sinceCommit(core: Core, request: AppendRequest): { prevLogId: LogId; en
   return { prevLogId: logId(log.termAt(commitIndex) ?? 0, commitIndex), entries: entries.slice(known) };
 }
 
-/** Skips what is there already: an old, shorter request must not remove newer entries. */
+/**
+ * Appends the entries that the log lacks, and truncates only at a real conflict (figure 2, steps 3 and 4). A delayed,
+ * shorter request must not remove newer entries.
+ */
 function appendNew(core: Core, entries: readonly Entry[]): void {
   const { log } = core.state;
   const knownCount = entries.findIndex((entry) => !log.has(entry.logId));
@@ -94,7 +104,7 @@ function appendNew(core: Core, entries: readonly Entry[]): void {
   appendToLog(core, knownCount === 0 ? entries : entries.slice(knownCount));
 }
 
-function answer(core: Core, request: AppendRequest): AppendResponse {
+function responseTo(core: Core, request: AppendRequest): AppendResponse {
   return {
     type: 'append-response',
     term: core.state.hardState.term,
@@ -110,8 +120,8 @@ function answer(core: Core, request: AppendRequest): AppendResponse {
 }
 
 /**
- * Names the last entry here that may still match: not after the one that was asked for, and not of a later term than
- * it. A whole term of wrong entries costs one exchange.
+ * Builds a rejection with a conflict hint: the last local entry that may still match, which is before `prevLogId` and
+ * has no later term. The leader can then skip a whole term of conflicting entries in one round trip (§5.3).
  */
 function conflict(core: Core, request: AppendRequest, prevLogId: LogId): AppendResponse {
   const { log } = core.state;
@@ -119,15 +129,15 @@ function conflict(core: Core, request: AppendRequest, prevLogId: LogId): AppendR
     prevLogId.term,
     prevLogId.index - (log.termAt(prevLogId.index) === null ? 0 : 1),
   );
-  return { ...answer(core, request), conflictHint: log.logIdAt(index) ?? log.purged };
+  return { ...responseTo(core, request), conflictHint: log.logIdAt(index) ?? log.purged };
 }
 
-/** Refuses a leader of another term. One of an earlier term learns that it is over. */
-export function refuseAppend(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
-  core.out.send(from, { ...answer(core, request), promiseMs: 0 }, replyId);
+/** Rejects a request from another term. The term in the response makes a stale leader step down (§5.1). */
+export function rejectAppend(core: Core, from: NodeId, request: AppendRequest, replyId: number): void {
+  core.out.send(from, { ...responseTo(core, request), promiseMs: 0 }, replyId);
 }
 
-/** What a follower answered to this leader. */
+/** The leader's side of AppendEntries: updates the follower's progress. */
 export function handleAppendResponse(core: Core, leader: Leader, from: NodeId, response: AppendResponse): void {
   const progress = leader.progress.get(from);
   if (progress === undefined || progress.epoch !== response.epoch) {
@@ -137,7 +147,7 @@ export function handleAppendResponse(core: Core, leader: Leader, from: NodeId, r
   if (response.success) {
     onAccepted(core, leader, progress, response.matchIndex);
   } else {
-    onRefused(core, progress, response);
+    onRejected(core, progress, response);
   }
 }
 
@@ -148,7 +158,7 @@ export function onAccepted(core: Core, leader: Leader, progress: Progress, match
   if (progress.acknowledge(matchIndex, leader.rounds.current)) {
     leader.isCommitDirty = true;
     progress.isDeferrable = matchIndex <= core.state.commitIndex;
-    // The newly acknowledged entries may already be committed by others.
+    // The other voters may already have committed the entries that this follower has just acknowledged.
     if (usableCommit(core, progress) > progress.sentCommitIndex) {
       leader.isNoticeDue = true;
     }
@@ -160,7 +170,7 @@ export function onAccepted(core: Core, leader: Leader, progress: Progress, match
   }
 }
 
-function onRefused(core: Core, progress: Progress, response: AppendResponse): void {
+function onRejected(core: Core, progress: Progress, response: AppendResponse): void {
   if (progress.state === 'snapshot' || response.conflictHint === null) {
     return;
   }
@@ -174,9 +184,9 @@ function onRefused(core: Core, progress: Progress, response: AppendResponse): vo
   progress.becomeProbe(lastPossibleMatch(core, response.conflictHint, response.prevIndex) + 1);
 }
 
-/** May lie before this node's log: then only a snapshot helps. */
-function lastPossibleMatch({ state }: Core, hint: LogId, refusedIndex: LogIndex): LogIndex {
-  const maxIndex = Math.min(hint.index, refusedIndex - 1);
+/** Applies a conflict hint to the leader's log. The result may be a purged index; the peer then needs a snapshot. */
+function lastPossibleMatch({ state }: Core, hint: LogId, rejectedIndex: LogIndex): LogIndex {
+  const maxIndex = Math.min(hint.index, rejectedIndex - 1);
   if (maxIndex < state.log.purged.index) {
     return maxIndex;
   }

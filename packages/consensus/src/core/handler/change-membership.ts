@@ -1,4 +1,7 @@
-/** Membership changes by joint consensus (§6): one at a time, the second step by itself. */
+/**
+ * Membership changes by joint consensus (§6). Only one change runs at a time. The leader leaves the joint configuration
+ * automatically once it is committed.
+ */
 
 import { membershipEntry } from '../entry.ts';
 import { logId, NO_LOG_ID, type NodeId } from '../ids.ts';
@@ -35,7 +38,7 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
     committed: membership.committed.logId,
     pending: membership.effective.logId,
   } as const;
-  // Before its own first commit a leader can't know whether an earlier change is decided.
+  // Until it commits an entry of its own term, a leader cannot know whether an earlier change is committed.
   if (commitIndex < leader.blankIndex) {
     if (leader.queuedChanges.length >= MAX_QUEUED_CHANGES) {
       return inProgress;
@@ -50,7 +53,7 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
   if (!plan.ok) {
     return plan.rejection;
   }
-  const rejection = needsMajority ? refuseMinority(core, leader, plan.membership) : null;
+  const rejection = needsMajority ? checkResponsiveMajority(core, leader, plan.membership) : null;
   if (rejection !== null) {
     return rejection;
   }
@@ -59,20 +62,27 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
   return null;
 }
 
-/** Removing a live voter while others are dead can cost the majority, and then can't be undone. */
-function refuseMinority({ state, options, time }: Core, leader: Leader, next: Membership): MembershipRejection | null {
+/**
+ * Rejects a change if the responsive voters would not be a majority of the new voter set. Removing a live voter while
+ * others are down can cost the quorum, and without a quorum the change cannot be undone.
+ */
+function checkResponsiveMajority(
+  { state, options, time }: Core,
+  leader: Leader,
+  next: Membership,
+): MembershipRejection | null {
   const voters = next.configs.at(-1) ?? [];
   if (voters.join() === state.membership.effective.membership.configs.at(-1)?.join()) {
     return null;
   }
-  const heardSinceMs = time.nowMs - options.electionTimeoutMinMs;
+  const contactSinceMs = time.nowMs - options.electionTimeoutMinMs;
   const responsive = voters.filter((id) => {
     const progress = leader.progress.get(id);
-    // A new voter has just answered the request for its store id.
+    // A node that is being added counts as responsive: it has just responded to the request for its instance ID.
     if (id === state.nodeId || progress === undefined || progress.removedAt !== null) {
       return true;
     }
-    return !progress.isUnreachable && progress.contactMs >= heardSinceMs;
+    return !progress.isUnreachable && progress.contactMs >= contactSinceMs;
   });
   return 2 * responsive.length > voters.length ? null : { code: 'no-majority', voters, responsive };
 }
@@ -81,11 +91,11 @@ function appendMembership(core: Core, leader: Leader, membership: Membership): v
   const id = logId(leader.term, core.state.log.lastIndex + 1);
   appendToLog(core, [membershipEntry(id, nextTimeMs(core, leader), membership)]);
   syncProgress(core, leader);
-  // The quorum changes with the voters, and the new one may already be reached.
+  // The quorum depends on the voters, and the new quorum may already have acknowledged more entries.
   leader.isCommitDirty = true;
 }
 
-/** After the commit index moved: leave a joint config, answer a finished change, start what waited. */
+/** Runs after the commit index advances: leaves a joint config, completes the current change, starts queued changes. */
 export function advanceChange(core: Core, leader: Leader): void {
   const { membership, commitIndex } = core.state;
   const { effective } = membership;
@@ -112,23 +122,23 @@ export function advanceChange(core: Core, leader: Leader): void {
 }
 
 /**
- * Forms a cluster: the given nodes are its first voters. Only for a node without a log. A term or a vote does not
- * count: anybody's message leaves one, and must not keep a cluster from being formed.
+ * Bootstraps a cluster with `nodes` as its first voters (openraft's `initialize`). The log must be empty. A stored term
+ * or vote is allowed, because a message from any node can leave one, and that must not prevent the bootstrap.
  */
 export function handleInitialize(core: Core, { id, nodes }: Extract<Input, { type: 'initialize' }>): void {
-  const rejection = refuseInitialize(core, nodes);
+  const rejection = checkInitialize(core, nodes);
   if (rejection !== null) {
     core.out.add({ type: 'membership-rejected', id, rejection });
     return;
   }
   const membership = firstMembership(nodes);
-  // Its time is 0, so that nodes initialised alike hold the same entry 0:1 (§5.3).
+  // The timestamp is 0, so that nodes initialized with the same members create identical entries at 0:1 (§5.3).
   appendToLog(core, [membershipEntry(logId(0, 1), 0, membership)]);
-  // The election waits for this entry: a leader without it would lead nobody.
+  // The first election waits until this entry is durable, because a leader needs the configuration in its log.
   core.state.initializing = { id, seq: core.out.writeSeq() };
 }
 
-function refuseInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
+function checkInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   const { nodeId, hardState, log } = core.state;
   const lastLogId = log.lastLogId();
   if (lastLogId.index !== NO_LOG_ID.index) {

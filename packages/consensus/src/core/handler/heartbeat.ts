@@ -1,10 +1,14 @@
-/** The heartbeat exchange: overtakes appends, and waits for no disk once the term is durable. */
+/**
+ * Heartbeats, on the follower and on the leader. Divergence: as in etcd, a heartbeat is a separate message, not an
+ * empty AppendEntries. It can overtake appends, and its response does not wait for the disk once the hard state is
+ * durable.
+ */
 
 import type { LogIndex, NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import { noteContact } from '../leader/lease.ts';
 import type { Progress } from '../leader/progress.ts';
-import { askAgain, restartProgress } from '../leader/replication.ts';
+import { restartProgress, sendEmptyAppend } from '../leader/replication.ts';
 import type { HeartbeatRequest, HeartbeatResponse } from '../message.ts';
 import { commitTo } from '../role/commit.ts';
 import { followLeader, noteLeaderCommit } from '../role/follower.ts';
@@ -22,8 +26,8 @@ export function handleHeartbeatRequest(core: Core, from: NodeId, request: Heartb
   reply(core, from, request, replyId);
 }
 
-/** Refuses a leader of another term. One of an earlier term learns that it is over. */
-export function refuseHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
+/** Rejects a heartbeat from another term. The term in the response makes a stale leader step down (§5.1). */
+export function rejectHeartbeat(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
   reply(core, from, request, replyId);
 }
 
@@ -55,16 +59,19 @@ export function handleHeartbeatResponse(core: Core, leader: Leader, from: NodeId
   noteContact(core, leader, progress, response);
   noteClock(core, leader, progress, response);
   if (progress.state === 'probe') {
-    // A heartbeat overtakes appends: only one sent after the probe shows that the probe must have been lost.
+    // Heartbeats overtake appends, so only a heartbeat that was sent after the probe suggests that the probe was lost.
     if (response.round > progress.probeRound && core.time.nowMs >= progress.retryMs) {
       resumeProbe(core, leader, progress, response.verifiedIndex);
     }
   } else if (progress.state === 'replicate') {
-    recoverLost(core, leader, progress, response);
+    retransmitIfLost(core, leader, progress, response);
   }
 }
 
-/** A probe that has arrived may still be on its way to the peer's disk: only the answer is asked for again. */
+/**
+ * Resumes a paused probe. If the peer has received the probe, it may still be writing the entries, so the leader
+ * requests only a new acknowledgement and does not resend them.
+ */
 function resumeProbe(core: Core, leader: Leader, progress: Progress, verifiedIndex: LogIndex): void {
   if (verifiedIndex < progress.nextIndex || core.state.log.termAt(verifiedIndex) === null) {
     progress.isPaused = false;
@@ -73,14 +80,15 @@ function resumeProbe(core: Core, leader: Leader, progress: Progress, verifiedInd
   progress.becomeProbe(verifiedIndex + 1);
   progress.isPaused = true;
   progress.probeRound = leader.rounds.current;
-  askAgain(core, leader, progress, verifiedIndex);
+  sendEmptyAppend(core, leader, progress, verifiedIndex);
 }
 
 /**
- * If an append is unanswered two rounds later, it or its answer was lost. Those rounds count from when the one before it
- * was answered: on a thin line it has waited until then, and heartbeats have passed it.
+ * Detects lost appends. If an append has no response two heartbeat rounds later, the append or its response was lost.
+ * The rounds are counted from when the previous append was acknowledged: on a slow link the append was queued until
+ * then, while heartbeats overtook it.
  */
-function recoverLost(
+function retransmitIfLost(
   core: Core,
   leader: Leader,
   progress: Progress,
@@ -88,7 +96,8 @@ function recoverLost(
 ): void {
   const { oldest } = progress.inflights;
   if (oldest === null) {
-    // The follower restarted, and must verify its log anew before it may use a commit index.
+    // The follower has restarted. It must verify its log against this leader again before it can advance its commit
+    // index.
     if (round > progress.matchRound && verifiedIndex < progress.matchIndex) {
       progress.becomeProbe(verifiedIndex + 1);
     }
@@ -96,7 +105,7 @@ function recoverLost(
     if (verifiedIndex <= progress.matchIndex) {
       progress.becomeProbe(verifiedIndex + 1);
     } else {
-      askAgain(core, leader, progress, verifiedIndex);
+      sendEmptyAppend(core, leader, progress, verifiedIndex);
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Snapshots: a node's own compact its log; a leader's replace its log and state (§7). */
+/** Log compaction after a local snapshot, and InstallSnapshot on the follower and on the leader (§7). */
 
 import { isSameLogId, type LogIndex, type NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
@@ -9,33 +9,33 @@ import { updateRole } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 import { contradictsCommitted, onAccepted } from './append-entries.ts';
 
-/** Decides whether the snapshot is needed, before any byte is streamed. The sender leads this term. */
+/** Decides whether an offered snapshot is needed, before it is streamed. The sender is the current term's leader. */
 export function handleSnapshotOffer(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   followLeader(core, from);
-  const isUseless = offer.meta.lastLogId.index <= core.state.commitIndex;
-  const decision = isUseless
-    ? ({ accept: false, response: alreadyThere(core, from, offer) } as const)
+  const isObsolete = offer.meta.lastLogId.index <= core.state.commitIndex;
+  const decision = isObsolete
+    ? ({ accept: false, response: skippedResponse(core, from, offer) } as const)
     : ({ accept: true } as const);
   core.out.add({ type: 'snapshot-decision', replyId, decision });
 }
 
-export function refuseSnapshotOffer(core: Core, offer: SnapshotOffer, replyId: number): void {
+export function rejectSnapshotOffer(core: Core, offer: SnapshotOffer, replyId: number): void {
   core.out.add({ type: 'snapshot-decision', replyId, decision: { accept: false, response: response(core, offer, 0) } });
 }
 
-/** A leader of an earlier term finished its stream too late. */
-export function refuseSnapshot(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
+/** Rejects a completely received snapshot whose sender is not the leader of the current term. */
+export function rejectSnapshot(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   core.out.send(from, response(core, offer, 0), replyId);
 }
 
-/** The stream is complete, so install it. The answer leaves once state, snapshot and log are durable. */
+/** Installs a completely received snapshot. The response is sent after the state, snapshot and log are durable. */
 export function handleSnapshotReceived(core: Core, from: NodeId, offer: SnapshotOffer, replyId: number): void {
   const { state, out } = core;
   followLeader(core, from);
   const { meta } = offer;
   const last = meta.lastLogId;
   if (last.index <= state.commitIndex || state.installing !== null) {
-    out.send(from, alreadyThere(core, from, offer), replyId);
+    out.send(from, skippedResponse(core, from, offer), replyId);
     return;
   }
   const keepSuffix = state.log.has(last);
@@ -58,7 +58,7 @@ export function handleSnapshotReceived(core: Core, from: NodeId, offer: Snapshot
   updateRole(core);
 }
 
-/** The log agrees with the snapshot: what follows it stays (§7). */
+/** The log contains the snapshot's last entry, so the entries after it are retained (figure 13, step 6). */
 function keepAfterSnapshot({ state }: Core, { lastLogId, membership }: SnapshotMeta): void {
   state.log.purgeTo(lastLogId);
   state.membership.commitTo(lastLogId.index);
@@ -73,7 +73,7 @@ function discardLog({ state }: Core, { lastLogId, membership }: SnapshotMeta): v
   state.membership.resetTo(membership);
 }
 
-/** The installation is durable. */
+/** Completes an installation once its write is durable. */
 export function finishInstallation(core: Core): void {
   const { state } = core;
   if (state.installing === null) {
@@ -81,14 +81,14 @@ export function finishInstallation(core: Core): void {
   }
   const { lastLogId } = state.installing.meta;
   state.installing = null;
-  // What a newer leader committed meanwhile may be applied already.
+  // Entries that a newer leader committed during the installation may already be applied.
   if (state.applied.index < lastLogId.index) {
     state.applied = lastLogId;
   }
   state.snapshot = lastLogId;
 }
 
-/** A snapshot of this node's state machine is stored: the log before it may go, except what slow peers still need. */
+/** Compacts the log after a local snapshot is stored, but retains a tail of entries for lagging followers. */
 export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
   const { state } = core;
   if (meta.lastLogId.index <= state.snapshot.index || meta.lastLogId.index > state.applied.index) {
@@ -98,7 +98,7 @@ export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
   purgeWhenSent(core, firstToKeep(core) - 1);
 }
 
-/** Entries that are held back from a spare peer stay until it was sent them, or it would need a snapshot. */
+/** Purges up to `wantedIndex`, but postpones purging deferred entries: without them the peer would need a snapshot. */
 export function purgeWhenSent(core: Core, wantedIndex: LogIndex): void {
   const { role } = core.state;
   let index = wantedIndex;
@@ -112,20 +112,20 @@ export function purgeWhenSent(core: Core, wantedIndex: LogIndex): void {
 }
 
 /**
- * The tail may be this many times longer for a replicating peer. At full speed the usual tail is written in
- * milliseconds, so a short pause would cost a snapshot.
+ * For a follower that is still replicating, the retained tail may be this many times longer than configured. At full
+ * throughput the configured tail is written within milliseconds, so even a short pause would force a snapshot transfer.
  */
-const FOLLOWED_TAILS = 60;
+const EXTENDED_TAIL_FACTOR = 60;
 
-/** A tail configured this short is never extended. */
+/** A tail that is configured with at most this many entries is never extended. */
 const SHORT_TAIL_ENTRIES = 100;
 
-/** How many entries before a snapshot a leader keeps for a peer that is fetching them; 0 when it keeps none for that. */
+/** Returns the length of the extended tail for replicating followers, in entries; 0 if the tail is never extended. */
 export function extendedTailEntries(tailEntries: number): number {
-  return tailEntries > SHORT_TAIL_ENTRIES ? FOLLOWED_TAILS * tailEntries : 0;
+  return tailEntries > SHORT_TAIL_ENTRIES ? EXTENDED_TAIL_FACTOR * tailEntries : 0;
 }
 
-/** The first entry kept for lagging followers, within the limits on entries and bytes. */
+/** Returns the first index to retain for lagging followers, within the limits on entries and bytes. */
 function firstToKeep({ state, options }: Core): LogIndex {
   const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = options;
   const maxBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
@@ -136,7 +136,9 @@ function firstToKeep({ state, options }: Core): LogIndex {
   return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));
 }
 
-/** Never beyond the snapshot, nor beyond what a peer that is receiving a snapshot needs after it. */
+/**
+ * Purges the log up to `wantedIndex`, but not beyond the latest snapshot or a snapshot that is being sent to a peer.
+ */
 export function purge(core: Core, wantedIndex: LogIndex): void {
   const { state, out } = core;
   let index = Math.min(wantedIndex, state.snapshot.index);
@@ -155,7 +157,7 @@ export function purge(core: Core, wantedIndex: LogIndex): void {
   out.add({ type: 'purge', upTo });
 }
 
-/** What the peer made of a snapshot. */
+/** The leader's side of InstallSnapshot: resumes replication, or schedules a retry if the peer made no progress. */
 export function handleSnapshotResponse(core: Core, leader: Leader, from: NodeId, message: SnapshotResponse): void {
   const progress = leader.progress.get(from);
   if (progress === undefined || progress.epoch !== message.epoch) {
@@ -173,7 +175,7 @@ export function handleSnapshotResponse(core: Core, leader: Leader, from: NodeId,
   onAccepted(core, leader, progress, message.matchIndex);
 }
 
-/** The stream broke for good: try again after the next sign of life. */
+/** The snapshot transfer failed. The leader retries after a later heartbeat response from the peer. */
 export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId, epoch: number): void {
   const progress = leader.progress.get(to);
   if (progress === undefined || progress.epoch !== epoch || progress.state !== 'snapshot') {
@@ -182,15 +184,21 @@ export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId,
   pauseSnapshots(core, progress);
 }
 
-/** The failure will often recur, and reads bring constant signs of life, so wait before retrying. */
+/**
+ * Delays the next snapshot transfer by a heartbeat interval. The failure is likely to recur, and the frequent heartbeat
+ * rounds of ReadIndex would otherwise trigger retries in a tight loop.
+ */
 function pauseSnapshots({ options, time }: Core, progress: Progress): void {
   progress.becomeProbe(progress.matchIndex + 1);
   progress.isPaused = true;
   progress.retryMs = time.nowMs + options.heartbeatIntervalMs;
 }
 
-/** Acknowledges only what is durable here, and nothing to a leader whose history conflicts. */
-function alreadyThere(core: Core, from: NodeId, offer: SnapshotOffer): SnapshotResponse {
+/**
+ * Builds the response to a snapshot that is not installed. It acknowledges only entries that are committed and durable
+ * on this node, and none if the snapshot conflicts with a committed entry.
+ */
+function skippedResponse(core: Core, from: NodeId, offer: SnapshotOffer): SnapshotResponse {
   if (contradictsCommitted(core, from, offer.meta.lastLogId)) {
     return response(core, offer, 0);
   }

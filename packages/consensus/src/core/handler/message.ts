@@ -1,18 +1,18 @@
-/** Receiving: the term rule is applied once, here; then each message goes to its handler (§5.1). */
+/** Applies the term rules of §5.1 to an incoming message, then dispatches the message to its handler. */
 
 import type { NodeId } from '../ids.ts';
 import { assertNever } from '../invariants.ts';
 import type { Message } from '../message.ts';
 import { bumpTerm, isOnlyLeader } from '../role/follower.ts';
 import type { Core } from '../state.ts';
-import { handleAppendRequest, handleAppendResponse, refuseAppend } from './append-entries.ts';
-import { handleHeartbeatRequest, handleHeartbeatResponse, refuseHeartbeat } from './heartbeat.ts';
+import { handleAppendRequest, handleAppendResponse, rejectAppend } from './append-entries.ts';
+import { handleHeartbeatRequest, handleHeartbeatResponse, rejectHeartbeat } from './heartbeat.ts';
 import { handleSnapshotResponse } from './install-snapshot.ts';
 import { handleTimeoutNow } from './transfer.ts';
 import { handlePreVoteRequest, handlePreVoteResponse, handleVoteRequest, handleVoteResponse } from './vote.ts';
 
 export function handleMessage(core: Core, from: NodeId, message: Message, replyId: number): void {
-  // Votes have term rules of their own: asking must not disturb a live leader.
+  // Vote requests and pre-votes have their own term rules, so that they cannot disrupt a live leader (thesis §4.2.3).
   if (message.type === 'pre-vote-request') {
     handlePreVoteRequest(core, from, message, replyId);
   } else if (message.type === 'pre-vote-response') {
@@ -29,7 +29,7 @@ type TermMessage = Exclude<Message, { type: 'pre-vote-request' | 'pre-vote-respo
 function handleInTerm(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   const { term } = core.state.hardState;
   if (message.term < term || (message.term > term && !bumpTerm(core, from, message.term))) {
-    refuse(core, from, message, replyId);
+    rejectOtherTerm(core, from, message, replyId);
     return;
   }
   if (isFromLeader(message) && !isOnlyLeader(core, from)) {
@@ -42,13 +42,13 @@ function isFromLeader(message: TermMessage): boolean {
   return message.type === 'append-request' || message.type === 'heartbeat-request';
 }
 
-/** Answers a message of another term with this node's term. */
-function refuse(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
+/** Responds to a request from another term with this node's term. Other messages are dropped. */
+function rejectOtherTerm(core: Core, from: NodeId, message: TermMessage, replyId: number): void {
   if (message.type === 'append-request') {
-    refuseAppend(core, from, message, replyId);
+    rejectAppend(core, from, message, replyId);
   }
   if (message.type === 'heartbeat-request') {
-    refuseHeartbeat(core, from, message, replyId);
+    rejectHeartbeat(core, from, message, replyId);
   }
 }
 

@@ -1,4 +1,4 @@
-/** Appending the application's requests. */
+/** Appends application requests to the leader's log (§5.3). */
 
 import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
@@ -9,10 +9,10 @@ import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
-/** Appends as many as the limit of uncommitted bytes allows, in order; the rest is refused. */
+/** Appends the payloads in order until `maxUncommittedBytes` is reached, and rejects the rest. */
 export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void {
   const { state, out } = core;
-  const rejection = refuseAll(core);
+  const rejection = checkAcceptsProposals(core);
   if (rejection !== null || state.role.name !== 'leader') {
     out.add({ type: 'proposed', accepted: 0, firstLogId: NO_LOG_ID, rejection: rejection ?? notLeader(core) });
     return;
@@ -38,11 +38,11 @@ export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void
     type: 'proposed',
     accepted,
     firstLogId,
-    rejection: accepted === payloads.length ? null : tooMuch(core, uncommittedBytes),
+    rejection: accepted === payloads.length ? null : overLimit(core, uncommittedBytes),
   });
 }
 
-function refuseAll(core: Core): ProposalRejection | null {
+function checkAcceptsProposals(core: Core): ProposalRejection | null {
   const { role, transfer } = core.state;
   if (role.name !== 'leader') {
     return notLeader(core);
@@ -53,13 +53,13 @@ function refuseAll(core: Core): ProposalRejection | null {
   return null;
 }
 
-/** Bytes this leader appended that are not committed; the limit itself when there are too many entries to know. */
+/** Returns the uncommitted bytes that this leader appended, or the limit if some of the sizes are no longer known. */
 function uncommitted(core: Core, { blankIndex }: Leader): number {
   const { sizes, commitIndex, log } = core.state;
   const fromIndex = Math.max(commitIndex + 1, blankIndex);
   return sizes.bytesBetween(fromIndex, log.lastIndex + 1) ?? core.options.maxUncommittedBytes;
 }
 
-function tooMuch(core: Core, uncommittedBytes: number): ProposalRejection {
+function overLimit(core: Core, uncommittedBytes: number): ProposalRejection {
   return { code: 'too-many-uncommitted-bytes', limitBytes: core.options.maxUncommittedBytes, uncommittedBytes };
 }

@@ -1,4 +1,4 @@
-/** Linearizable reads without a log entry (thesis §6.4). */
+/** Linearizable reads without a log entry: ReadIndex (thesis §6.4) and lease reads (thesis §6.4.1). */
 
 import { logId, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
@@ -10,8 +10,8 @@ import { isQuorum, quorumValue } from '../quorum.ts';
 import { notLeader } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
-/** How long a read waits for its witnesses before asking everybody. */
-const WITNESS_MS = 2;
+/** How long a read waits for the preferred peers before the leader sends a heartbeat to all peers. */
+const PREFERRED_PEERS_TIMEOUT_MS = 2;
 
 export function handleRead(core: Core, { id, policy, requestedBy }: Extract<Input, { type: 'read' }>): void {
   const { state, options, out } = core;
@@ -20,11 +20,11 @@ export function handleRead(core: Core, { id, policy, requestedBy }: Extract<Inpu
     return;
   }
   const { leader } = state.role;
-  // To a peer whose line was broken, a round is what gets entries flowing again.
-  const asker = requestedBy === undefined ? undefined : leader.progress.get(requestedBy);
+  // A peer that is not in `replicate` takes the normal path, because the heartbeat round resumes replication to it.
+  const requester = requestedBy === undefined ? undefined : leader.progress.get(requestedBy);
   if (policy === 'lease') {
     readByLease(core, leader, id);
-  } else if (asker?.state === 'replicate' && isQuorumWith(core, asker.peer)) {
+  } else if (requester?.state === 'replicate' && isQuorumWith(core, requester.peer)) {
     grant(core, [id], readIndexOf(core, leader), null);
   } else if (leader.reads.size >= options.maxPendingReads) {
     out.add({ type: 'read-rejected', id, rejection: { code: 'too-many-reads', limit: options.maxPendingReads } });
@@ -34,8 +34,10 @@ export function handleRead(core: Core, { id, policy, requestedBy }: Extract<Inpu
 }
 
 /**
- * Divergence: the question of a voter is as good as its answer to a round. It was in no later term than this node when
- * the reads had begun, so it has helped no later leader to commit anything before them. Of three voters, two are enough.
+ * True if this leader and `peer` alone form a quorum, as two of three voters do.
+ *
+ * Divergence: a voter's ReadIndex request counts as its heartbeat response. The voter was in this leader's term after
+ * its reads began, so it cannot have helped a later leader to commit an entry before those reads.
  */
 function isQuorumWith({ state }: Core, peer: NodeId): boolean {
   return isQuorum(state.membership.effective.membership.configs, (id) => id === state.nodeId || id === peer);
@@ -55,29 +57,32 @@ function readByLease(core: Core, leader: Leader, id: number): void {
 }
 
 /**
- * Grants what a quorum confirmed, and starts the next round for what waits. One round is under way at a time: reads
- * that arrive meanwhile share the next one.
+ * Grants the reads whose heartbeat round a quorum has acknowledged, then starts a round for the waiting reads. Only one
+ * round is in flight at a time, and reads that arrive during it share the next one.
  */
 export function advanceReads(core: Core, leader: Leader): void {
   const { reads } = leader;
   if (reads.open !== null && confirmedRound(core, leader) >= reads.open.round) {
     const { readIndex } = reads.open;
-    reads.witnesses ??= witnessesOf(core, leader, reads.open.round);
+    reads.preferredPeers ??= selectPreferredPeers(core, leader, reads.open.round);
     grant(core, reads.closeRound(), readIndex, null);
   }
   if (reads.open !== null || !reads.hasWaiting) {
     return;
   }
   const round = startReadRound(core, leader);
-  reads.bind(round, readIndexOf(core, leader), core.time.nowMs + patienceMs(core, leader));
+  reads.bind(round, readIndexOf(core, leader), core.time.nowMs + readTimeoutMs(core, leader));
   if (confirmedRound(core, leader) >= round) {
     advanceReads(core, leader);
   }
 }
 
-/** Divergence: openraft waits only a heartbeat interval, so that no read succeeds where a round trip takes longer. */
-function patienceMs({ options }: Core, leader: Leader): number {
-  // The slowest peer counts, since the faster ones may have just failed.
+/**
+ * Returns the timeout of a read round: a heartbeat interval plus the longest round-trip time. Divergence: openraft
+ * waits for only a heartbeat interval, so all of its reads fail if a round trip takes longer.
+ */
+function readTimeoutMs({ options }: Core, leader: Leader): number {
+  // Use the slowest peer, because the faster ones may have just failed.
   let longestMs = 0;
   for (const { roundTripMs } of leader.progress.values()) {
     longestMs = Math.max(longestMs, roundTripMs);
@@ -85,34 +90,34 @@ function patienceMs({ options }: Core, leader: Leader): number {
   return options.heartbeatIntervalMs + longestMs;
 }
 
-/** Divergence: a round for reads goes to no more peers than make a quorum, as long as these answer at once. */
+/** Divergence: a read round goes only to a minimal quorum of peers, as long as those peers respond promptly. */
 function startReadRound(core: Core, leader: Leader): number {
   const { reads } = leader;
-  if (reads.witnesses === null || !core.state.tickEnabled) {
+  if (reads.preferredPeers === null || !core.state.tickEnabled) {
     return startRound(core, leader);
   }
-  reads.askAllMs = core.time.nowMs + WITNESS_MS;
-  return startRoundWith(core, leader, reads.witnesses);
+  reads.broadcastAtMs = core.time.nowMs + PREFERRED_PEERS_TIMEOUT_MS;
+  return startRoundWith(core, leader, reads.preferredPeers);
 }
 
-/** Picks just enough voters for a quorum, from those that answered the round. */
-function witnessesOf({ state }: Core, leader: Leader, round: number): NodeId[] {
+/** Selects a minimal quorum from the voters that acknowledged `round`. */
+function selectPreferredPeers({ state }: Core, leader: Leader, round: number): NodeId[] {
   const { membership } = state.membership.effective;
-  const witnesses: NodeId[] = [];
+  const preferredPeers: NodeId[] = [];
   for (const voter of voterIds(membership)) {
-    const areEnough = isQuorum(membership.configs, (id) => id === state.nodeId || witnesses.includes(id));
+    const areEnough = isQuorum(membership.configs, (id) => id === state.nodeId || preferredPeers.includes(id));
     if (!areEnough && (leader.progress.get(voter)?.ackedRound ?? 0) >= round) {
-      witnesses.push(voter);
+      preferredPeers.push(voter);
     }
   }
-  return witnesses;
+  return preferredPeers;
 }
 
-/** Asks everybody when the witnesses are late. Gives up on a round that a quorum did not answer in time. */
+/** Falls back to all peers if the preferred peers are late, and rejects the reads of a round that has timed out. */
 export function expireReads(core: Core, leader: Leader): void {
   const { reads } = leader;
-  if (core.time.nowMs >= reads.askAllMs) {
-    reads.askAllMs = Number.POSITIVE_INFINITY;
+  if (core.time.nowMs >= reads.broadcastAtMs) {
+    reads.broadcastAtMs = Number.POSITIVE_INFINITY;
     startRound(core, leader);
   }
   const { open } = reads;
@@ -129,7 +134,10 @@ export function expireReads(core: Core, leader: Leader): void {
   }
 }
 
-/** A new leader can't know yet what its predecessors committed: its own blank entry is the least it must have applied. */
+/**
+ * Returns the read index. A new leader does not yet know what earlier leaders committed, so a read waits at least for
+ * the leader's blank entry (thesis §6.4, step 1).
+ */
 function readIndexOf(core: Core, leader: Leader): number {
   return Math.max(core.state.commitIndex, leader.blankIndex);
 }

@@ -1,4 +1,4 @@
-/** What happens because time passed. */
+/** Timers: elections, heartbeats, check-quorum, and the timeouts of reads and leadership transfers. */
 
 import type { Input } from '../input.ts';
 import { startRound } from '../leader/heartbeat-round.ts';
@@ -14,7 +14,7 @@ import type { Core } from '../state.ts';
 import { expireReads } from './read-index.ts';
 import { expireTransfer } from './transfer.ts';
 
-/** When the core wants its next `tick`, monotonic ms; `Infinity` when it waits for nothing. */
+/** Returns the monotonic time at which the core needs its next `tick`; `Infinity` if no timer is running. */
 export function nextDeadlineMs(core: Core): number {
   const { state } = core;
   if (!state.tickEnabled) {
@@ -25,13 +25,14 @@ export function nextDeadlineMs(core: Core): number {
     return Math.min(transferMs, electionDeadlineMs(core));
   }
   const { nextHeartbeatMs, deferredUntilMs, reads } = state.role.leader;
-  const readsMs = Math.min(reads.askAllMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
+  const readsMs = Math.min(reads.broadcastAtMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
   return Math.min(transferMs, nextHeartbeatMs, deferredUntilMs, readsMs);
 }
 
 /**
- * Only a voter campaigns, and not while it installs a snapshot, writes its first entry or is bound by a promise. A
- * promise from before a restart may outlast the current timeout. A sole voter skips the timeout.
+ * Returns when this node starts an election (§5.2). Only a voter campaigns, and not while it installs a snapshot,
+ * writes its bootstrap entry, or is bound by its promise to a leader. A promise from before a restart may be longer
+ * than the current election timeout. A sole voter does not wait for the timeout.
  */
 function electionDeadlineMs(core: Core): number {
   const { state } = core;
@@ -42,8 +43,8 @@ function electionDeadlineMs(core: Core): number {
     return Number.POSITIVE_INFINITY;
   }
   const { configs } = state.membership.effective.membership;
-  const needsNobody = state.role.name === 'follower' && isQuorum(configs, (id) => id === state.nodeId);
-  return Math.max(state.electionResetMs + (needsNobody ? 0 : state.electionTimeoutMs), state.promisedUntilMs);
+  const isSoleVoter = state.role.name === 'follower' && isQuorum(configs, (id) => id === state.nodeId);
+  return Math.max(state.electionResetMs + (isSoleVoter ? 0 : state.electionTimeoutMs), state.promisedUntilMs);
 }
 
 export function handleTick(core: Core): void {
@@ -60,7 +61,7 @@ export function handleTick(core: Core): void {
 }
 
 export function handleSwitch({ state, time }: Core, input: Extract<Input, { type: 'switch' }>): void {
-  // Time without ticks does not count as silence.
+  // The time during which ticks were disabled does not count towards the election timeout.
   if (input.tick && !state.tickEnabled) {
     state.electionResetMs = time.nowMs;
   }

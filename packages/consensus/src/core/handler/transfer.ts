@@ -1,4 +1,4 @@
-/** Handing leadership to another voter (thesis §3.10). */
+/** Leadership transfer (thesis §3.10). */
 
 import type { NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
@@ -10,7 +10,10 @@ import { becomeFollower } from '../role/follower.ts';
 import { notLeader, settleTransfer } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
-/** Stops taking proposals, brings the target up to date, and tells it to campaign; gives up after an election timeout. */
+/**
+ * Starts a transfer. The leader stops accepting proposals, brings the target up to date, and sends it TimeoutNow. The
+ * transfer is aborted after an election timeout.
+ */
 export function handleTransfer(core: Core, id: number, to: NodeId | null): void {
   const rejection = tryTransfer(core, id, to);
   if (rejection !== null) {
@@ -41,7 +44,7 @@ function tryTransfer(core: Core, id: number, wanted: NodeId | null): TransferRej
   return null;
 }
 
-/** A leader whose removal is committed passes the lead on before it steps down. */
+/** Starts a transfer from a leader whose removal is committed, or steps down if there is no target (thesis §4.2.2). */
 export function handOver(core: Core, leader: Leader): void {
   const { state, time, options } = core;
   if (state.transfer?.id !== null && state.transfer !== null) {
@@ -55,7 +58,7 @@ export function handOver(core: Core, leader: Leader): void {
   state.transfer = { id: null, to, deadlineMs: time.nowMs + options.electionTimeoutMaxMs, timeoutNowSent: false };
 }
 
-/** The voter that holds most of the log; ties go to the one heard last. */
+/** Returns the voter with the highest match index. Ties go to the voter that responded most recently. */
 function bestSuccessor(core: Core, leader: Leader): NodeId | null {
   const { nodeId, membership } = core.state;
   let best: NodeId | null = null;
@@ -75,7 +78,7 @@ function bestSuccessor(core: Core, leader: Leader): NodeId | null {
   return best;
 }
 
-/** Sends the take-over request once the target holds the whole log. */
+/** Sends TimeoutNow once the target has acknowledged the whole log. */
 export function advanceTransfer(core: Core, leader: Leader): void {
   const { state, out } = core;
   const { transfer } = state;
@@ -97,7 +100,7 @@ export function advanceTransfer(core: Core, leader: Leader): void {
   }
 }
 
-/** Messages to the target are lost: a transfer that was asked for is not worth waiting for. */
+/** Aborts a requested transfer if its target `peer` is unreachable, instead of waiting for the timeout. */
 export function abandonTransfer(core: Core, peer: NodeId): void {
   const { transfer } = core.state;
   if (transfer !== null && transfer.id !== null && transfer.to === peer) {
@@ -105,7 +108,7 @@ export function abandonTransfer(core: Core, peer: NodeId): void {
   }
 }
 
-/** The target did not take over in time: keep leading, or step down if this node is no longer a voter. */
+/** Aborts a transfer that has timed out. The leader continues, or steps down if its removal is committed. */
 export function expireTransfer(core: Core): void {
   const { state, time } = core;
   if (state.transfer === null || time.nowMs < state.transfer.deadlineMs) {
@@ -120,8 +123,8 @@ export function expireTransfer(core: Core): void {
 }
 
 /**
- * Campaigns at once, without a pre-vote. Only the leader may ask for this, but a node that knows no leader, as after a
- * restart, accepts any voter.
+ * Starts an election immediately, without a pre-vote. Only the leader may request this. A node that knows no leader,
+ * for example after a restart, accepts the request from any voter.
  */
 export function handleTimeoutNow(core: Core, from: NodeId, _message: TimeoutNow): void {
   const { leaderId, membership } = core.state;

@@ -1,4 +1,4 @@
-/** The vote exchange (§5.2, §5.4.1). */
+/** RequestVote (§5.2, §5.4.1) and pre-vote (thesis §9.6): handling of requests and responses. */
 
 import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
 import { quorumContactMs } from '../leader/lease.ts';
@@ -10,12 +10,13 @@ import { isLeaderLive, resetElectionTimer, saveHardState } from '../role/transit
 import type { Core } from '../state.ts';
 
 /**
- * Grants one vote a term, to a candidate whose log is at least as up to date, and never while a live leader is known
- * unless that leader asked for the election. A grant leaves only once it is durable, also a repeated one.
+ * Grants at most one vote per term, and only to a candidate whose log is at least as up to date as this node's. While a
+ * leader is live, the request is rejected unless that leader started the election (thesis §4.2.3). A grant, including a
+ * repeated one, is sent only after the vote is durable.
  */
 export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest, replyId: number): void {
   const { state, out } = core;
-  const isLive = !isTakeOver(core, from, request) && (isLeaderLive(core) || isLeadingQuorum(core));
+  const isLive = !isTransferElection(core, from, request) && (isLeaderLive(core) || isLeadingQuorum(core));
   if (!isLive && request.term > state.hardState.term) {
     bumpTerm(core, from, request.term);
   }
@@ -47,12 +48,13 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
 }
 
 /**
- * Did the leader ask for this election (thesis §3.10)? The leader knows. Others must believe a voter, but only for the
- * next term: a later one was asked for by a leader to which this node promised nothing.
+ * True if the request belongs to a leadership transfer, which overrides the promise to a live leader (thesis §3.10).
+ * The leader knows whether it sent TimeoutNow. Other nodes trust the flag from a voter, but only for the next term: a
+ * transfer into a later term was started by a different leader, and cannot release the promise to this one.
  */
-function isTakeOver({ state }: Core, from: NodeId, { transfer, term }: VoteRequest): boolean {
+function isTransferElection({ state }: Core, from: NodeId, { transfer, term }: VoteRequest): boolean {
   const { role, hardState, membership } = state;
-  // A repeated question gets the same answer.
+  // A retransmitted request gets the same response.
   if (term === hardState.term && hardState.votedFor === from) {
     return true;
   }
@@ -71,8 +73,8 @@ export function handleVoteResponse(core: Core, from: NodeId, response: VoteRespo
   countVote(core, from, response);
 }
 
-/** A leader that has just heard from a quorum counts as live, and refuses votes too. */
-export function isLeadingQuorum(core: Core): boolean {
+/** True if this node is the leader and a quorum has responded within the minimum election timeout. */
+function isLeadingQuorum(core: Core): boolean {
   const { role } = core.state;
   if (role.name !== 'leader') {
     return false;
@@ -80,13 +82,12 @@ export function isLeadingQuorum(core: Core): boolean {
   return core.time.nowMs - quorumContactMs(core, role.leader) < core.options.electionTimeoutMinMs;
 }
 
-/** Is the candidate's log at least as up to date as this node's (§5.4.1)? */
-export function isUpToDate(core: Core, lastLogId: LogId): boolean {
+/** True if the candidate's log is at least as up to date as this node's (§5.4.1). */
+function isUpToDate(core: Core, lastLogId: LogId): boolean {
   return compareLogIds(lastLogId, core.state.log.lastLogId()) >= 0;
 }
 
-/** The pre-vote exchange (thesis §9.6): nobody's term changes by asking. */
-
+/** Reports whether this node would grant its vote. A pre-vote request never changes the term or vote (thesis §9.6). */
 export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteRequest, replyId: number): void {
   const { hardState, log } = core.state;
   const isLive = isLeaderLive(core) || isLeadingQuorum(core);

@@ -1,4 +1,6 @@
-/** Heartbeat rounds: they keep followers from campaigning, prove leadership for reads, and carry the commit index. */
+/**
+ * Heartbeat rounds prevent elections (§5.2), confirm leadership for reads (thesis §6.4), and carry the commit index.
+ */
 
 import { logId, type NodeId } from '../ids.ts';
 import { clusterClockMs } from '../role/log-time.ts';
@@ -6,9 +8,9 @@ import type { Core } from '../state.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 
-/** Sends a heartbeat to every peer and restarts the heartbeat timer. Returns the number of the round. */
+/** Sends a heartbeat to every peer and restarts the heartbeat timer. Returns the round number. */
 export function startRound(core: Core, leader: Leader): number {
-  leader.reads.witnesses = null;
+  leader.reads.preferredPeers = null;
   const { nowMs } = core.time;
   const round = leader.rounds.start(nowMs);
   leader.nextHeartbeatMs = nowMs + core.options.heartbeatIntervalMs;
@@ -18,7 +20,7 @@ export function startRound(core: Core, leader: Leader): number {
   return round;
 }
 
-/** A round for some peers only. The others get theirs when the heartbeat timer says so. */
+/** Starts a round with only `peers`. The heartbeat timer keeps running, so the other peers miss no heartbeat. */
 export function startRoundWith(core: Core, leader: Leader, peers: readonly NodeId[]): number {
   const round = leader.rounds.start(core.time.nowMs);
   for (const peer of peers) {
@@ -30,7 +32,7 @@ export function startRoundWith(core: Core, leader: Leader, peers: readonly NodeI
   return round;
 }
 
-/** Tells the commit index to peers that could use it and that no append has told, or soon will. */
+/** Sends a heartbeat to each peer that can advance its commit index and has not been sent the index in an append. */
 export function sendCommitNotices(core: Core, leader: Leader): void {
   leader.isNoticeDue = false;
   for (const progress of leader.progress.values()) {
@@ -40,7 +42,7 @@ export function sendCommitNotices(core: Core, leader: Leader): void {
   }
 }
 
-/** A commit index never goes beyond what the peer is known to hold, or it would commit what it must truncate. */
+/** Caps the commit index at the peer's match index. Otherwise the peer could commit entries that it must truncate. */
 export function usableCommit(core: Core, progress: Progress): number {
   return Math.min(core.state.commitIndex, progress.matchIndex);
 }

@@ -1,9 +1,9 @@
-/** What only a leader remembers. All of it is lost with the leadership. */
+/** The volatile state of a leader (figure 2). It is discarded when the leader steps down. */
 import type { LogIndex, NodeId, Term } from '../ids.ts';
 import type { MembershipChange } from '../membership/membership.ts';
 import type { Progress } from './progress.ts';
 
-/** A change that waits for this leader's first commit. */
+/** A membership change that waits until the leader has committed its blank entry. */
 export interface QueuedChange {
   readonly id: number;
   readonly change: MembershipChange;
@@ -11,15 +11,17 @@ export interface QueuedChange {
   readonly needsMajority?: boolean;
 }
 
-/** A wall clock is stored as its offset from this node's monotonic clock. */
+/**
+ * The leader's state for entry timestamps (see `log-time.ts`). Clocks are stored as offsets from the monotonic clock.
+ */
 export interface LogTime {
-  /** The clock that the log follows: the median of the voters' clocks, without a jump forward that is held back. */
+  /** The clock that timestamps follow: the median of the voters' clocks, excluding a forward jump that is held back. */
   aheadMs: number;
   /** How far the median has jumped away from the cluster clock; negative if backwards, 0 if no jump is held back. */
   heldJumpMs: number;
-  /** How many voters' clocks the median was last taken from. */
+  /** The number of clocks from which the median was last computed. */
   clockCount: number;
-  /** The log's time, which never decreases, as of the monotonic time `atMs`. */
+  /** The log time, which never decreases, as of the monotonic time `atMs`. */
   timeMs: number;
   atMs: number;
 }
@@ -27,44 +29,47 @@ export interface LogTime {
 export interface Leader {
   /** Equals the current term (I8). */
   readonly term: Term;
-  /** The blank entry that this leader appended first; committing it commits all before it (§8). */
+  /** The index of this leader's blank entry. Committing it commits all earlier entries (§5.4.2, §8). */
   readonly blankIndex: LogIndex;
-  /** Has every other member of the effective membership, and removed ones until they are dropped. */
+  /** One item for every other member of the effective membership, and for removed members until they are dropped. */
   readonly progress: Map<NodeId, Progress>;
-  /** Numbered from 1 in each leadership. */
+  /** The heartbeat rounds, numbered from 1 in each term. */
   readonly rounds: Rounds;
-  /** Holds at most `maxPendingReads`, with at most one round open. */
+  /** The pending ReadIndex requests: at most `maxPendingReads`, with at most one round in flight. */
   readonly reads: ReadQueue;
   /** Greater than every epoch in `progress`; starts at 1. */
   nextEpoch: number;
   readonly time: LogTime;
-  /** The voters already reported as far from the median, until their clocks come back. */
+  /** The voters that were reported as `clock-wrong` and whose clocks have not yet returned to the median. */
   readonly wrongClocks: Set<NodeId>;
-  /** At most one heartbeat interval ahead. */
+  /** When the next heartbeat round is due; at most one heartbeat interval ahead. */
   nextHeartbeatMs: number;
-  /** When the first entries that are held back from a spare peer are due; `Infinity` if there are none. */
+  /** When the earliest deferred append is due; `Infinity` if no append is deferred. */
   deferredUntilMs: number;
-  /** Up to where the log is purged once those entries are sent. */
+  /** The index up to which the log is purged once the deferred entries have been sent. */
   postponedPurgeIndex: LogIndex | null;
-  /** Set whenever the commit index may be able to advance; cleared when that is checked. */
+  /** True if the commit index may be able to advance. Cleared by `commitAcknowledged`. */
   isCommitDirty: boolean;
-  /** A peer may not know the commit index. Cleared when notices are sent. */
+  /** True if a peer may not have received the latest commit index. Cleared by `sendCommitNotices`. */
   isNoticeDue: boolean;
-  /** The one change in progress, until its last entry commits; `id` is `null` if it was inherited. */
+  /**
+   * The membership change in progress, until its last entry commits. `id` is `null` if an earlier leader started it.
+   */
   change: { readonly id: number | null } | null;
-  /** At most 16, and added to only before the blank entry is committed. */
+  /** Changes requested before the blank entry was committed; at most `MAX_QUEUED_CHANGES`. */
   readonly queuedChanges: QueuedChange[];
-  /** A take-over request was sent in this term, so no lease is safe. Never reset. */
+  /**
+   * True once TimeoutNow was sent in this term. The target may then win at any time, so no lease is safe. Never reset.
+   */
   isLeaseRevoked: boolean;
 }
 
-/** When the latest heartbeat rounds were sent: an answer to a round proves leadership at that time. */
+const RETAINED_ROUNDS = 64;
 
-const KEPT = 64;
-
+/** The send times of recent heartbeat rounds. A quorum of responses to a round proves leadership at its send time. */
 export class Rounds {
   #current = 0;
-  readonly #sentMs: number[] = new Array<number>(KEPT).fill(Number.NEGATIVE_INFINITY);
+  readonly #sentMs: number[] = new Array<number>(RETAINED_ROUNDS).fill(Number.NEGATIVE_INFINITY);
 
   get current(): number {
     return this.#current;
@@ -72,22 +77,20 @@ export class Rounds {
 
   start(nowMs: number): number {
     this.#current += 1;
-    this.#sentMs[this.#current % KEPT] = nowMs;
+    this.#sentMs[this.#current % RETAINED_ROUNDS] = nowMs;
     return this.#current;
   }
 
-  /** `-Infinity` for a round too old to be remembered, or never started. */
+  /** Returns when `round` was sent; `-Infinity` if it has not started or is too old to be retained. */
   sentMs(round: number): number {
-    if (round <= this.#current - KEPT || round < 1 || round > this.#current) {
+    if (round <= this.#current - RETAINED_ROUNDS || round < 1 || round > this.#current) {
       return Number.NEGATIVE_INFINITY;
     }
-    return this.#sentMs[round % KEPT] ?? Number.NEGATIVE_INFINITY;
+    return this.#sentMs[round % RETAINED_ROUNDS] ?? Number.NEGATIVE_INFINITY;
   }
 }
 
-/** Reads that wait for a heartbeat round: all that arrive while one is under way share the next one (thesis §6.4). */
-
-/** Reads whose round is under way. */
+/** The reads whose heartbeat round is in flight. */
 export interface OpenReads {
   readonly ids: readonly number[];
   readonly round: number;
@@ -95,14 +98,15 @@ export interface OpenReads {
   readonly deadlineMs: number;
 }
 
+/** Pending ReadIndex requests. All reads that arrive during one heartbeat round share the next round (thesis §6.4). */
 export class ReadQueue {
   /**
-   * The peers that first formed a quorum after the last full round. Reads ask only them, or everybody if `null`. This
-   * affects only speed: a read always needs a quorum of the effective membership.
+   * The peers that first formed a quorum after the last full round. Read rounds go only to these peers, or to all peers
+   * if `null`. This affects only speed: a read always needs a quorum of the effective membership.
    */
-  witnesses: readonly NodeId[] | null = null;
-  /** When to ask everybody, if the witnesses have not answered the current round. */
-  askAllMs: number = Number.POSITIVE_INFINITY;
+  preferredPeers: readonly NodeId[] | null = null;
+  /** When to send a heartbeat to all peers, if the preferred peers have not acknowledged the current round. */
+  broadcastAtMs: number = Number.POSITIVE_INFINITY;
   #waiting: number[] = [];
   #open: OpenReads | null = null;
 
@@ -128,15 +132,15 @@ export class ReadQueue {
     this.#waiting = [];
   }
 
-  /** The round is decided, one way or the other. */
+  /** Ends the round in flight, whether it succeeded or timed out, and returns the IDs of its reads. */
   closeRound(): readonly number[] {
     const ids = this.#open?.ids ?? [];
     this.#open = null;
-    this.askAllMs = Number.POSITIVE_INFINITY;
+    this.broadcastAtMs = Number.POSITIVE_INFINITY;
     return ids;
   }
 
-  /** All reads, e.g. because leadership is lost. */
+  /** Removes all reads and returns their IDs. */
   drain(): readonly number[] {
     const ids = [...this.closeRound(), ...this.#waiting];
     this.#waiting = [];

@@ -1,11 +1,11 @@
-/** How long nobody else can be leader, as far as this leader can prove (thesis §6.4.1). */
+/** Tracks contact with a quorum, for check-quorum (thesis §6.2) and for the read lease (thesis §6.4.1). */
 
 import { quorumValue } from '../quorum.ts';
 import type { Core } from '../state.ts';
 import type { Leader } from './leader.ts';
 import type { Progress } from './progress.ts';
 
-/** The latest time by which a quorum has been heard. */
+/** Returns the latest monotonic time since which every member of some quorum has responded. */
 export function quorumContactMs(core: Core, leader: Leader): number {
   const { state, time } = core;
   return quorumValue(state.membership.effective.membership.configs, (id) =>
@@ -14,8 +14,9 @@ export function quorumContactMs(core: Core, leader: Leader): number {
 }
 
 /**
- * The end of the read lease: until then a quorum will not vote. Each voter reports its own duration, since timeouts may
- * differ. `-Infinity` when forfeit.
+ * Returns the end of the read lease: the time until which a quorum has promised not to vote. Each voter reports the
+ * duration of its own promise, because timeouts may differ between nodes. Returns `-Infinity` before the leader's first
+ * commit and after it has sent TimeoutNow.
  */
 export function leaseUntilMs(core: Core, leader: Leader): number {
   const { state, options, time } = core;
@@ -29,14 +30,17 @@ export function leaseUntilMs(core: Core, leader: Leader): number {
   );
 }
 
-/** Allows for this clock running slower than that of the node that promised. */
+/**
+ * Returns when a promise ends, shortened in case this node's clock runs slower than the clock of the promising node.
+ */
 export function promiseEndMs({ options }: Core, fromMs: number, promiseMs: number): number {
   return fromMs + promiseMs * (1 - options.clockDriftBound);
 }
 
-/** Any answer in the leader's term proves that the peer still follows it. */
-
-/** The peer's promise began when it received the round, so no earlier than the round was sent. */
+/**
+ * Records a response in the leader's term, which proves that the peer still follows this leader. The peer's promise
+ * began when it received the round, so the round's send time is a safe lower bound for the start of the lease.
+ */
 export function noteContact(
   core: Core,
   leader: Leader,

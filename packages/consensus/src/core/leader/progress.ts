@@ -1,17 +1,19 @@
-/** What the leader knows about one peer, and what it may send to it. */
+/** The leader's replication state for one peer: `nextIndex` and `matchIndex` of figure 2, plus flow control. */
 import type { LogIndex, NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import type { HeartbeatRequest } from '../message.ts';
 
 /**
+ * The replication mode of a peer, as in etcd.
+ *
  * ```text
- *            an append was accepted             the log no longer reaches back
- *   probe ------------------------> replicate        probe ----------------> snapshot
- *     ^ <-- refused, lost, unreachable --'             ^ <-- sent or failed ----'
+ *            an append is accepted               the next entry is purged
+ *   probe -------------------------> replicate        probe ----------------> snapshot
+ *     ^ <-- rejected, lost, unreachable --'             ^ <-- sent or failed ----'
  * ```
- * - `probe`: the peer's position is being found; one append at a time.
- * - `replicate`: the position is known; appends are pipelined, `nextIndex` runs ahead of the answers.
- * - `snapshot`: nothing is appended until the snapshot is over.
+ * - `probe`: the leader is searching for the last matching entry, and sends one append at a time.
+ * - `replicate`: the logs match. Appends are pipelined, and `nextIndex` advances ahead of the responses.
+ * - `snapshot`: a snapshot is being sent, and appends are suspended.
  */
 export type ProgressState = 'probe' | 'replicate' | 'snapshot';
 
@@ -28,59 +30,61 @@ export interface ProgressInit {
   readonly limits: ProgressLimits;
 }
 
-/** Each field states its invariant. The random clusters in the tests check the progress after every step. */
+/** Each field states its invariant. The randomized cluster tests check these invariants after every step. */
 export class Progress {
   readonly peer: NodeId;
-  /** Unique within this leadership. Responses with another epoch, as from before a removal, are ignored. */
+  /** Unique within this leader's term. Responses from another epoch, such as from before a removal, are ignored. */
   readonly epoch: number;
-  /** Empty unless in `replicate`. The oldest ends after `matchIndex`. */
+  /** Empty unless the state is `replicate`. The oldest append ends after `matchIndex`. */
   readonly inflights: Inflights;
   /** Starts as `probe`, and changes only through the `become` methods. */
   state: ProgressState = 'probe';
-  /** Everything up to here is durable on the peer. At most the leader's last index. Never decreases. */
+  /** The highest index that is known to be durable on the peer. At most the leader's last index. Never decreases. */
   matchIndex: LogIndex = 0;
-  /** The heartbeat round when `matchIndex` last changed: later rejections are not stale. At most the current one. */
+  /** The round when `matchIndex` last changed; responses to later rounds are not stale. At most the current round. */
   matchRound = 0;
-  /** The heartbeat round when the peer last accepted an append, also one it had before. At most the current one. */
+  /** The round when the peer last accepted an append, including a duplicate. At most the current round. */
   acceptedRound = 0;
-  /** The first entry of the next append. After `matchIndex`, and at most one past the end of the leader's log. */
+  /** The first index of the next append. Greater than `matchIndex`, and at most the leader's last index plus one. */
   nextIndex: LogIndex;
-  /** Only in `probe`: nothing is sent until the peer answers, because a probe is under way or sending failed. */
+  /** In `probe` only: true if sending is paused until the peer responds, after a probe was sent or sending failed. */
   isPaused = false;
-  /** In `probe`: the leader's heartbeat round when the append was sent; 0 when none was. At most the current one. */
+  /** In `probe`: the round when the probe was sent, or 0 if none was sent. At most the current round. */
   probeRound = 0;
-  /** In `probe`: heartbeats don't end a pause before this time. Set after a failed snapshot. */
+  /** In `probe`: heartbeat responses do not end the pause before this time. Set after a failed snapshot transfer. */
   retryMs: number = Number.NEGATIVE_INFINITY;
   /**
-   * The first index of a pending append of unknown size, which may end earlier than planned. After `matchIndex`; `null`
-   * in `snapshot`. Nothing more is sent until its end is known.
+   * The first index of a pending append of unknown size, which may end earlier than planned. Greater than `matchIndex`;
+   * `null` in `snapshot`. No further append is sent until the end of this one is known.
    */
   unsizedFrom: LogIndex | null = null;
-  /** In `snapshot`: the leader's snapshot index when sending began. The log is not purged beyond it. */
+  /** In `snapshot`: the leader's snapshot index when the transfer began. The log is not purged beyond it. */
   snapshotIndex: LogIndex = 0;
-  /** When the peer last answered in this epoch; at first, when the epoch began. Never decreases. */
+  /** When the peer last responded in this epoch; initially, when the epoch began. Never decreases. */
   contactMs: number;
-  /** Messages to the peer were lost, and it was not heard since. */
+  /** True if the peer was reported unreachable and has not responded since. */
   isUnreachable = false;
-  /** The latest heartbeat round that it answered. Never decreases; at most the current one. */
+  /** The latest heartbeat round that the peer acknowledged. Never decreases; at most the current round. */
   ackedRound = 0;
-  /** How long its latest answer to a heartbeat took; at most `electionTimeoutMinMs`. */
+  /** The round-trip time of the peer's latest heartbeat; at most `electionTimeoutMinMs`. */
   roundTripMs = 0;
-  /** The offset of its wall clock from this leader's monotonic clock; `null` while unknown. */
+  /** The offset of the peer's wall clock from the leader's monotonic clock; `null` while unknown. */
   clockAheadMs: number | null = null;
-  /** The peer will not vote or campaign until then: its promise, less clock drift. Never decreases. */
+  /** The end of the peer's promise not to vote or campaign, shortened for clock drift. Never decreases. */
   promisedUntilMs: number = Number.NEGATIVE_INFINITY;
-  /** The highest commit index that the peer was told and could use. At most that of the leader. */
+  /**
+   * The highest commit index that was sent to the peer and that the peer can use. At most the leader's commit index.
+   */
   sentCommitIndex: LogIndex = 0;
-  /** What it acknowledged last was committed without it. */
+  /** True if the entries that the peer last acknowledged were already committed without it. See `shouldDefer`. */
   isDeferrable = false;
   /** When the last append was sent. */
   appendedMs: number = Number.NEGATIVE_INFINITY;
-  /** Until then callers may wait on the peer for the newest entries. */
+  /** Until this time, callers on the peer may be waiting for new entries, so appends are not deferred. */
   waitsUntilMs: number = Number.NEGATIVE_INFINITY;
-  /** Only in `replicate`: entries wait for more, until `Leader.deferredUntilMs` at the earliest. */
+  /** In `replicate` only: true if an append is deferred, until `Leader.deferredUntilMs` at the earliest. */
   isDeferred = false;
-  /** Set for a peer that is no longer a member: it gets the log up to the entry that removed it, then no more. */
+  /** Set once the peer is removed. It still receives the log up to the entry that removed it, until `deadlineMs`. */
   removedAt: { readonly index: LogIndex; readonly deadlineMs: number } | null = null;
   /** Set if this epoch began because the peer reported a loss mark. Sent with every heartbeat. */
   recovery: HeartbeatRequest['recovery'] = null;
@@ -121,7 +125,7 @@ export class Progress {
     this.inflights.clear();
   }
 
-  /** The size of an unsized append is now known, so the next one need not wait for the answer. */
+  /** Records where an unsized append ended, so that the next append need not wait for the response. */
   onSent({ epoch, fromIndex, toIndex }: Extract<Input, { type: 'replicated' }>): void {
     if (epoch !== this.epoch || this.unsizedFrom !== fromIndex || this.state !== 'replicate') {
       return;
@@ -131,12 +135,12 @@ export class Progress {
     this.inflights.endAt(toIndex - 1);
   }
 
-  /** The peer holds everything up to `index`. Returns whether that is news. */
+  /** Records that the peer has all entries up to `index`. Returns true if `matchIndex` advanced. */
   acknowledge(index: LogIndex, round: number): boolean {
     this.acceptedRound = round;
     this.inflights.freeTo(index);
-    // An earlier or duplicate answer does not tell where the unsized append ended. Sending more after it would double
-    // the data in flight each time.
+    // A response to an earlier append does not show where the unsized append ended. Sending more after such a response
+    // would double the data in flight each time.
     if (this.unsizedFrom !== null && index >= this.unsizedFrom) {
       this.unsizedFrom = null;
       this.inflights.clear();
@@ -154,15 +158,14 @@ export class Progress {
   }
 }
 
-/** Appends to one peer that are not answered yet: a window in messages and in bytes. */
-
 interface Inflight {
   lastIndex: LogIndex;
   readonly bytes: number;
-  /** The leader's heartbeat round when it was sent. */
+  /** The leader's heartbeat round when the append was sent. */
   readonly round: number;
 }
 
+/** The flow control window: unacknowledged appends to one peer, limited by count and by bytes. */
 export class Inflights {
   readonly #maxCount: number;
   readonly #maxBytes: number;
@@ -182,7 +185,7 @@ export class Inflights {
     return this.#bytes;
   }
 
-  /** The byte limit may be exceeded by the last message, or one larger than the limit could never be sent. */
+  /** The last append may exceed the byte limit. Otherwise an entry larger than the limit could never be sent. */
   get isFull(): boolean {
     return this.#queue.length >= this.#maxCount || this.#bytes >= this.#maxBytes;
   }
@@ -196,7 +199,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** The newest append ended earlier than planned. */
+  /** Corrects the end of the newest append, which was sent with fewer entries than planned. */
   endAt(lastIndex: LogIndex): void {
     const newest = this.#queue.at(-1);
     if (newest !== undefined) {
@@ -204,7 +207,7 @@ export class Inflights {
     }
   }
 
-  /** Everything up to `index` arrived. */
+  /** Removes the appends that end at or before `index`. */
   freeTo(index: LogIndex): void {
     let done = 0;
     for (const inflight of this.#queue) {

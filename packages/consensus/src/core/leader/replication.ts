@@ -1,11 +1,11 @@
-/** Decides what goes to a peer now. */
+/** Replication on the leader: which entries to send to which peer, and when (§5.3). */
 
 import { type LogIndex, logId, type NodeId } from '../ids.ts';
 import type { Core } from '../state.ts';
 import type { Leader } from './leader.ts';
 import { Progress } from './progress.ts';
 
-/** Sends to every peer whatever its window allows. */
+/** Sends each peer as many entries as its flow control window allows. */
 export function sendAppends(core: Core, leader: Leader): void {
   leader.deferredUntilMs = Number.POSITIVE_INFINITY;
   for (const progress of leader.progress.values()) {
@@ -36,7 +36,7 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
     sendRange(core, leader, progress, endIndex);
     return;
   }
-  progress.isDeferred = progress.nextIndex < endIndex && holdsBack(core, leader, progress);
+  progress.isDeferred = progress.nextIndex < endIndex && shouldDefer(core, leader, progress);
   if (progress.isDeferred) {
     return;
   }
@@ -45,7 +45,7 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
   }
 }
 
-/** Sends one append from `nextIndex` on, without entries when there are none. Returns the index after it. */
+/** Sends one append that starts at `nextIndex`; it is empty if there are no entries. Returns its exclusive end. */
 function sendRange(core: Core, leader: Leader, progress: Progress, endIndex: LogIndex): LogIndex {
   const { state, options } = core;
   const fromIndex = progress.nextIndex;
@@ -67,8 +67,8 @@ function sendRange(core: Core, leader: Leader, progress: Progress, endIndex: Log
   return toIndex;
 }
 
-/** Sends an empty append after what the peer has received, so that it reports again what is durable. */
-export function askAgain(core: Core, leader: Leader, progress: Progress, index: LogIndex): void {
+/** Sends an empty append after `index`, which the peer has received, so that the peer acknowledges it again. */
+export function sendEmptyAppend(core: Core, leader: Leader, progress: Progress, index: LogIndex): void {
   if (core.state.log.termAt(index) === null) {
     progress.becomeProbe(progress.matchIndex + 1);
   } else {
@@ -97,7 +97,7 @@ function replicate({ state, out }: Core, leader: Leader, progress: Progress, { f
   });
 }
 
-/** A probe may be refused, and then the peer ignores its commit index too. */
+/** Returns how far the peer is expected to match. A peer that rejects a probe also ignores the probe's commit index. */
 function knownEnd(progress: Progress): LogIndex {
   return progress.state === 'replicate' && progress.unsizedFrom === null
     ? Number.POSITIVE_INFINITY
@@ -109,48 +109,48 @@ function startSnapshot(core: Core, leader: Leader, progress: Progress): void {
   core.out.add({ type: 'send-snapshot', to: progress.peer, term: leader.term, epoch: progress.epoch });
 }
 
-/**
- * Divergence: in a burst of small writes, a peer that commits do not wait for gets its appends gathered. That spares the
- * leader a message, and the peer a flush, for most of them ("thrifty" in Moraru et al., Egalitarian Paxos, §6.2).
- *
- * Safety does not depend on it. Those who made the last commit are never spare. If one of them fails, a write is late by
- * one interval, and the spare peer that then commits it is none any more.
- */
+/** Appends of this size are never deferred. Peers that receive the same entries together also share their encoding. */
+const DEFERRED_BYTES_MAX = 4096;
 
-/** So much is worth an append of its own. Peers that get the same entries at once also share their encoding. */
-const GATHERED_BYTES_MAX = 4096;
-
-/** For so many intervals after its last question a peer counts as one whose callers wait. */
+/** Deferral is disabled for this many intervals after a peer forwards a request, because its callers are waiting. */
 const WAITING_INTERVALS = 4;
 
-/** Should the entries that the peer lacks wait for more? Then the leader gets a tick when they are due. */
-export function holdsBack({ state, options, time }: Core, leader: Leader, progress: Progress): boolean {
+/**
+ * True if the append to this peer should be deferred; the leader then schedules a tick for when it is due.
+ *
+ * Divergence: during a burst of small writes, the leader batches the appends to a peer that the last commit did not
+ * need. For most writes this saves the leader a message and the peer a disk flush ("thrifty" in Moraru et al.,
+ * Egalitarian Paxos, §6.2).
+ *
+ * Safety does not depend on this. The peers that formed the last commit's quorum are never deferred. If one of them
+ * fails, one write is delayed by an interval, and the peer that then completes the quorum is no longer deferred.
+ */
+function shouldDefer({ state, options, time }: Core, leader: Leader, progress: Progress): boolean {
   const dueMs = progress.appendedMs + options.deferredAppendIntervalMs;
   if (!progress.isDeferrable || time.nowMs >= dueMs || time.nowMs < progress.waitsUntilMs) {
     return false;
   }
   const bytes = state.sizes.bytesBetween(progress.nextIndex, state.log.lastIndex + 1);
-  // Who leads and who votes is no news that can wait.
+  // Leadership transfers and membership changes are never delayed.
   const isUrgent = state.transfer !== null || state.membership.effective.logId.index >= progress.nextIndex;
-  if (bytes === null || bytes >= GATHERED_BYTES_MAX || !state.tickEnabled || isUrgent) {
+  if (bytes === null || bytes >= DEFERRED_BYTES_MAX || !state.tickEnabled || isUrgent) {
     return false;
   }
   leader.deferredUntilMs = Math.min(leader.deferredUntilMs, dueMs);
   return true;
 }
 
-/** The peer has asked for a write or a read: its callers wait until it has the newest entries. */
+/** Suspends deferral for a peer that forwarded a write or a read, because its callers need the newest entries. */
 export function onPeerWaits({ options, time }: Core, progress: Progress | undefined): void {
   if (progress !== undefined) {
     progress.waitsUntilMs = time.nowMs + WAITING_INTERVALS * options.deferredAppendIntervalMs;
   }
 }
 
-/** Keeps the leader's view of its peers in step with the effective membership. */
-
 /**
- * New members get a fresh epoch. A removed member is replicated to up to the entry that removed it, so that it learns
- * of this and does not campaign, but for at most an election timeout.
+ * Updates the progress map to match the effective membership. A new member gets a new epoch. A removed member still
+ * receives the log up to the entry that removed it, for at most an election timeout, so that it learns of its removal
+ * and does not campaign.
  */
 export function syncProgress(core: Core, leader: Leader): void {
   const { state, options, time } = core;
@@ -194,7 +194,7 @@ function startEpoch({ state, options, time }: Core, leader: Leader, peer: NodeId
   return progress;
 }
 
-/** Forgets removed peers that know of their removal, or had their time. */
+/** Stops replicating to removed peers that were sent the commit of their removal, or whose deadline has passed. */
 export function dropRemoved(core: Core, leader: Leader): void {
   for (const [id, { removedAt, sentCommitIndex }] of leader.progress) {
     if (removedAt === null) {

@@ -1,12 +1,12 @@
 /**
- * Which term every log entry has, kept as the boundaries between terms. Terms never decrease along the log (§5.3), so
- * a few numbers describe millions of entries, and the entries themselves stay out of the core.
+ * The term of every log entry, stored as the boundaries between terms. Terms never decrease along the log (§5.3), so a
+ * few numbers describe millions of entries, and the core does not need the entries themselves.
  */
 import { isCounter, type LogId, type LogIndex, logId, type Term } from '../ids.ts';
 
-/** What a log consists of when it is opened. */
+/** The bounds and term boundaries of a stored log. */
 export interface LogIdsInit {
-  /** The last entry that was removed from the front; index 0 when none was. */
+  /** The last purged entry; its index is 0 if nothing was purged. */
   readonly purged: LogId;
   /** The first LogId of every run of equal terms in `(purged, last]`, ascending. */
   readonly boundaries: readonly LogId[];
@@ -24,11 +24,11 @@ export interface LogIdsInit {
 export class LogIds {
   #purged: LogId;
   #lastIndex: LogIndex;
-  /** The first index and the term of every run, for binary search. */
+  /** The first index and the term of each run of equal terms, for binary search. */
   readonly #starts: LogIndex[] = [];
   readonly #terms: Term[] = [];
 
-  /** Throws a `RangeError` when the parts do not fit together. */
+  /** @throws RangeError if the boundaries are inconsistent with `purged` and `last` */
   constructor(init: LogIdsInit) {
     checkInit(init);
     this.#purged = init.purged;
@@ -39,12 +39,12 @@ export class LogIds {
     }
   }
 
-  /** The last entry removed from the front. Its term stays known, to be the previous entry of the first one. */
+  /** The last purged entry. Its term is retained, because it is the `prevLogId` of the first entry (§7). */
   get purged(): LogId {
     return this.#purged;
   }
 
-  /** Where the first entry is, or will be when the log is empty. */
+  /** The index of the first entry, or of the next entry if the log is empty. */
   get firstIndex(): LogIndex {
     return this.#purged.index + 1;
   }
@@ -58,12 +58,12 @@ export class LogIds {
     return this.#terms.at(-1) ?? this.#purged.term;
   }
 
-  /** The last entry; `purged` when the log is empty. */
+  /** Returns the LogId of the last entry, or `purged` if the log is empty. */
   lastLogId(): LogId {
     return logId(this.lastTerm, this.#lastIndex);
   }
 
-  /** `null` where nothing is known: below `purged` and beyond the end. */
+  /** Returns the term at `index`; `null` before `purged` and after the last entry. */
   termAt(index: LogIndex): Term | null {
     if (index === this.#purged.index) {
       return this.#purged.term;
@@ -79,12 +79,12 @@ export class LogIds {
     return term === null ? null : logId(term, index);
   }
 
-  /** Is this very entry in the log, or the last purged one? */
+  /** True if the log has an entry with this index and term, or if `id` is the last purged entry. */
   has(id: LogId): boolean {
     return this.termAt(id.index) === id.term;
   }
 
-  /** Adds `count` entries of one term at the end. Throws a `RangeError` when the term is older than the last one. */
+  /** Appends `count` entries of one term. Throws a `RangeError` if `term` is older than the last term. */
   append(term: Term, count: number): void {
     const lastTerm = this.#terms.at(-1) ?? this.#purged.term;
     if (!isCounter(term) || !isCounter(count) || term < lastTerm) {
@@ -100,7 +100,7 @@ export class LogIds {
     this.#lastIndex += count;
   }
 
-  /** Removes the entry and all after it. Throws a `RangeError` for a purged one. */
+  /** Removes `index` and all later entries. Throws a `RangeError` if `index` is purged. */
   truncateFrom(index: LogIndex): void {
     if (index <= this.#purged.index) {
       throw new RangeError(`cannot truncate from ${index}: the log is purged up to ${this.#purged.index}`);
@@ -115,8 +115,9 @@ export class LogIds {
   }
 
   /**
-   * Removes the entries up to and including `id`; all of them when it lies beyond the end. Never goes backwards.
-   * Throws a `RangeError` when the log has another entry at that index: what follows it would not belong to it.
+   * Removes the entries up to and including `id`, or all entries if `id` is beyond the end. Does nothing if `id` is
+   * already purged.
+   * @throws RangeError if the log has a different entry at that index, because the later entries would not follow `id`
    */
   purgeTo(id: LogId): void {
     if (id.index <= this.#purged.index) {
@@ -129,7 +130,7 @@ export class LogIds {
       this.resetTo(id);
       return;
     }
-    // The run of the first remaining entry loses its head; the runs before it go as a whole.
+    // Drop the runs that are purged completely, and shorten the run of the first remaining entry.
     const first = countAtMost(this.#starts, id.index + 1) - 1;
     this.#starts.splice(0, first);
     this.#terms.splice(0, first);
@@ -137,7 +138,7 @@ export class LogIds {
     this.#purged = id;
   }
 
-  /** Discards everything: the log is empty and goes on after `id`. */
+  /** Discards all entries. The log continues after `id`. */
   resetTo(id: LogId): void {
     this.#starts.length = 0;
     this.#terms.length = 0;
@@ -146,8 +147,8 @@ export class LogIds {
   }
 
   /**
-   * The largest index up to `maxIndex` whose term is at most `term`; the purged index when no entry is like that.
-   * Where a log and a conflicting one can agree at the latest, so that one probe skips a whole term (§5.3).
+   * Returns the largest index up to `maxIndex` whose term is at most `term`, or the purged index if there is none. This
+   * is the last position at which a conflicting log can match, so one probe can skip a whole term (§5.3).
    */
   lastIndexWithTermAtMost(term: Term, maxIndex: LogIndex): LogIndex {
     const runs = countAtMost(this.#terms, term);
@@ -159,7 +160,7 @@ export class LogIds {
     return Math.max(this.#purged.index, Math.min(runEnd, maxIndex));
   }
 
-  /** The first LogId of every run of equal terms: what the constructor takes. */
+  /** Returns the first LogId of each run of equal terms, as the constructor takes them. */
   boundaries(): LogId[] {
     return this.#starts.map((start, run) => logId(this.#terms[run] ?? 0, start));
   }
@@ -171,16 +172,16 @@ function checkInit({ purged, boundaries, last }: LogIdsInit): void {
     const follows = run === 0 ? boundary.index === purged.index + 1 : boundary.index > previous.index;
     const isNewer = run === 0 ? boundary.term >= purged.term : boundary.term > previous.term;
     if (!follows || !isNewer || boundary.index > last.index) {
-      throw new RangeError(`term boundary ${boundary.term}:${boundary.index} does not fit the log`);
+      throw new RangeError(`term boundary ${boundary.term}:${boundary.index} is out of order or outside the log`);
     }
     previous = boundary;
   }
   if (previous.term !== last.term || (boundaries.length === 0 && last.index !== purged.index)) {
-    throw new RangeError(`the last entry ${last.term}:${last.index} does not fit the term boundaries`);
+    throw new RangeError(`the last entry ${last.term}:${last.index} does not match the term boundaries`);
   }
 }
 
-/** How many of the ascending values are at most `limit`. */
+/** Returns the number of values that are at most `limit`, by binary search. */
 function countAtMost(ascending: readonly number[], limit: number): number {
   let low = 0;
   let high = ascending.length;

@@ -1,6 +1,6 @@
 /**
- * How many bytes the newest entries count for, so that windows and batches can be cut to a size without looking at any
- * entry. Sums from the beginning rather than single sizes: any range is one subtraction.
+ * The sizes of the most recent entries, so that the core can limit appends and windows by bytes without reading
+ * entries. The sizes are stored as prefix sums, so the size of any range is one subtraction.
  */
 import { isCounter, type LogIndex } from '../ids.ts';
 
@@ -13,17 +13,17 @@ const INITIAL_SLOTS = 256;
  *   sum          s0   | s1 s2 s3 ...    sn       bytes of (a, b] = sum(b) - sum(a)
  * ```
  *
- * A ring of sums that forgets the oldest. A sum stays exact up to 2^53 bytes, more than a log will ever take in.
+ * The sums are stored in a ring buffer that evicts the oldest. A sum is exact up to 2^53 bytes.
  */
 export class LogSizes {
   readonly #capacity: number;
-  /** The sum of index i is in slot i modulo length; valid from `#baseIndex` to `#lastIndex`. */
+  /** The sum up to index i is in slot i modulo the length. Valid from `#baseIndex` to `#lastIndex`. */
   #sums: Float64Array;
-  /** The entry before the first known one: its sum is known, its size is not. */
+  /** The index before the first entry of known size. */
   #baseIndex: LogIndex;
   #lastIndex: LogIndex;
 
-  /** Knows no size yet; the next one is that of the entry after `lastIndex`. `capacity`: entries, at least 1. */
+  /** Starts empty, expecting the entry after `lastIndex`. `capacity` is the number of sizes to retain, at least 1. */
   constructor(lastIndex: LogIndex, capacity: number = DEFAULT_CAPACITY) {
     if (!isCounter(capacity) || capacity < 1) {
       throw new RangeError(`capacity must be a positive integer, not ${capacity}`);
@@ -34,25 +34,25 @@ export class LogSizes {
     this.#lastIndex = lastIndex;
   }
 
-  /** The oldest entry whose size is known; the one after the last when none is. */
+  /** The index of the oldest entry of known size; the last index plus one if no size is known. */
   get firstKnownIndex(): LogIndex {
     return this.#baseIndex + 1;
   }
 
-  /** Takes in the size of the next entry. */
+  /** Records the size of the next entry. */
   append(bytes: number): void {
     if (!isCounter(bytes)) {
-      throw new RangeError(`an entry cannot have ${bytes} bytes`);
+      throw new RangeError(`entry size must be a non-negative integer, not ${bytes}`);
     }
     const sum = this.#sumAt(this.#lastIndex) + bytes;
     if (this.#lastIndex + 1 - this.#baseIndex === this.#sums.length) {
-      this.#makeRoom();
+      this.#growOrEvict();
     }
     this.#lastIndex += 1;
     this.#setSum(this.#lastIndex, sum);
   }
 
-  /** Forgets the entry and all after it; nothing happens past the end. */
+  /** Removes the sizes from `index` on. Does nothing if `index` is beyond the end. */
   truncateFrom(index: LogIndex): void {
     if (index > this.#lastIndex) {
       return;
@@ -64,14 +64,14 @@ export class LogSizes {
     }
   }
 
-  /** Forgets all; the log goes on after `lastIndex`. */
+  /** Removes all sizes. The log continues after `lastIndex`. */
   resetTo(lastIndex: LogIndex): void {
     this.#baseIndex = lastIndex;
     this.#lastIndex = lastIndex;
     this.#setSum(lastIndex, 0);
   }
 
-  /** The bytes of `[fromIndex, toIndexExclusive)`; `null` when not all sizes are known. */
+  /** Returns the total size of `[fromIndex, toIndexExclusive)`; `null` if any of the sizes is unknown. */
   bytesBetween(fromIndex: LogIndex, toIndexExclusive: LogIndex): number | null {
     if (fromIndex >= toIndexExclusive) {
       return 0;
@@ -82,15 +82,15 @@ export class LogSizes {
     return this.#sumAt(toIndexExclusive - 1) - this.#sumAt(fromIndex - 1);
   }
 
-  /** As `bytesBetween`, of those entries whose size is known. */
+  /** Like `bytesBetween`, but ignores the older entries whose size is unknown. */
   knownBytesBetween(fromIndex: LogIndex, toIndexExclusive: LogIndex): number {
     return this.bytesBetween(Math.max(fromIndex, this.firstKnownIndex), toIndexExclusive) ?? 0;
   }
 
   /**
-   * The largest exclusive end so that the range from `fromIndex` has at most `maxEntries` entries and `maxBytes` bytes,
-   * but one entry in any case: a single large one must get through. `fromIndex` when the given range is empty, `null`
-   * when not all its sizes are known.
+   * Returns the exclusive end of the longest range from `fromIndex` that has at most `maxEntries` entries and
+   * `maxBytes` bytes. The range always has at least one entry, so that an oversized entry can be sent. Returns
+   * `fromIndex` if the given range is empty, and `null` if any of its sizes is unknown.
    */
   endWithin(fromIndex: LogIndex, toIndexExclusive: LogIndex, maxEntries: number, maxBytes: number): LogIndex | null {
     if (fromIndex >= toIndexExclusive) {
@@ -102,7 +102,7 @@ export class LogSizes {
     const maxSum = this.#sumAt(fromIndex - 1) + maxBytes;
     let low = fromIndex + 1;
     let high = Math.max(low, Math.min(toIndexExclusive, fromIndex + maxEntries));
-    // `low` is always allowed, everything above `high` never is.
+    // Invariant: `low` is a valid end, and no end above `high` is.
     while (low < high) {
       const middle = low + Math.ceil((high - low) / 2);
       if (this.#sumAt(middle - 1) <= maxSum) {
@@ -115,8 +115,8 @@ export class LogSizes {
   }
 
   /**
-   * Where the range up to `toIndexExclusive` must begin to have at most `maxEntries` entries and `maxBytes` bytes. Sizes
-   * that are not known don't count.
+   * Returns the start of the longest range before `toIndexExclusive` that has at most `maxEntries` entries and
+   * `maxBytes` bytes. Entries of unknown size count as 0 bytes.
    */
   startWithin(toIndexExclusive: LogIndex, maxEntries: number, maxBytes: number): LogIndex {
     const first = toIndexExclusive - maxEntries;
@@ -129,7 +129,7 @@ export class LogSizes {
       return first;
     }
     let high = toIndexExclusive;
-    // `high` is always allowed, everything below `low` never is.
+    // Invariant: `high` is a valid start, and no start below `low` is.
     while (low < high) {
       const middle = low + Math.floor((high - low) / 2);
       if (this.#sumAt(middle - 1) >= minSum) {
@@ -145,8 +145,8 @@ export class LogSizes {
     return fromIndex > this.#baseIndex && toIndexExclusive <= this.#lastIndex + 1;
   }
 
-  /** Called when all slots are in use: grows up to the capacity, then gives up the oldest. */
-  #makeRoom(): void {
+  /** Frees a slot in a full ring: grows the ring up to its capacity, and after that evicts the oldest sum. */
+  #growOrEvict(): void {
     const slots = Math.min(this.#capacity + 1, this.#sums.length * 2);
     if (slots === this.#sums.length) {
       this.#baseIndex += 1;

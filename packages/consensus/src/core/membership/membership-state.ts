@@ -1,22 +1,22 @@
-/** The memberships a node knows of: the committed one, and those in the log that are not committed yet. */
+/** Tracks the committed membership and the uncommitted memberships in the log. */
 import { frozen } from '../frozen.ts';
 import type { LogIndex, NodeId } from '../ids.ts';
 import { isVoter, isVotingStore, type StoredMembership } from './membership.ts';
 
 /**
- * A membership is effective as soon as it is appended (§6), and no longer when its entry is truncated:
+ * A membership takes effect as soon as it is appended (§6), and is rolled back if its entry is truncated:
  *
  * ```text
  *   committed <= uncommitted[0] < ... < uncommitted[n]      effective = the newest
  * ```
  *
- * Memberships go from here into metrics, events, answers and errors: they are frozen as they come in.
+ * Memberships are frozen on entry, because metrics, events, results and errors expose them to the application.
  */
 export class MembershipState {
   #committed: StoredMembership;
   #uncommitted: StoredMembership[] = [];
 
-  /** `uncommitted`: ascending by index. */
+  /** `uncommitted` must be in ascending order of index. */
   constructor(committed: StoredMembership, uncommitted: readonly StoredMembership[]) {
     this.#committed = frozen(committed);
     for (const stored of uncommitted) {
@@ -28,24 +28,26 @@ export class MembershipState {
     return this.#committed;
   }
 
-  /** The newest, committed or not: the one to act by. */
+  /** The latest membership, whether committed or not. All quorum decisions use it (§6). */
   get effective(): StoredMembership {
-    // A fast path: there are usually none, and every application call gets here.
+    // Fast path: every application call reads this, and there is usually no uncommitted membership.
     return (this.#uncommitted.length === 0 ? undefined : this.#uncommitted.at(-1)) ?? this.#committed;
   }
 
-  /** In the newest membership, or in the committed one: a vote is lost only when the change that ends it is committed. */
+  /**
+   * True if this store is a voter in the effective or the committed membership. A removal counts only once committed.
+   */
   isVoter(id: NodeId, instanceId: string): boolean {
     const memberships = [this.effective.membership, this.#committed.membership];
     return memberships.some((membership) => isVotingStore(membership, id, instanceId));
   }
 
-  /** As `isVoter`, whatever its store is. */
+  /** Like `isVoter`, but ignores the instance ID. */
   hasVoter(id: NodeId): boolean {
     return isVoter(this.effective.membership, id) || isVoter(this.#committed.membership, id);
   }
 
-  /** Takes in the membership of an appended entry. Throws a `RangeError` when it is not newer than the effective one. */
+  /** Records the membership of an appended entry. Throws a `RangeError` unless it is newer than the effective one. */
   append(stored: StoredMembership): void {
     const { index } = this.effective.logId;
     if (stored.logId.index <= index) {
@@ -55,8 +57,8 @@ export class MembershipState {
   }
 
   /**
-   * Drops what stood in the truncated entries and tells whether the effective membership changed. Throws a
-   * `RangeError` when the committed membership would go: committed entries are never truncated.
+   * Removes the memberships from `index` on. Returns true if the effective membership changed.
+   * @throws RangeError if this would remove the committed membership
    */
   truncateFrom(index: LogIndex): boolean {
     if (index <= this.#committed.logId.index) {
@@ -69,7 +71,7 @@ export class MembershipState {
     return this.#uncommitted.length !== before;
   }
 
-  /** Entries up to `index` are committed. Tells whether the committed membership changed. */
+  /** Commits the memberships up to `index`. Returns true if the committed membership changed. */
   commitTo(index: LogIndex): boolean {
     let changed = false;
     for (
@@ -84,12 +86,12 @@ export class MembershipState {
     return changed;
   }
 
-  /** A snapshot says what is committed. What stands in the log after it stays in use. */
+  /** Replaces the committed membership with a snapshot's. Later memberships in the log stay in effect. */
   replaceCommitted(stored: StoredMembership): void {
     this.#committed = frozen(stored);
   }
 
-  /** The log was replaced by a snapshot: its membership is the only one. Not for a snapshot the log reaches beyond. */
+  /** Replaces all memberships with a snapshot's. Use it only if the whole log is discarded. */
   resetTo(stored: StoredMembership): void {
     this.#committed = frozen(stored);
     this.#uncommitted = [];

@@ -1,17 +1,17 @@
-/** The shape of a cluster configuration, and the questions one asks of it. */
+/** Cluster configurations, queries on them, and requests to change them (§6). */
 import { frozen } from '../frozen.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../ids.ts';
 
-/** A JSON value: what application metadata of a node may be. */
+/** A JSON value, as used for a node's application metadata. */
 export type JsonValue = null | boolean | number | string | readonly JsonValue[] | { readonly [key: string]: JsonValue };
 
-/** Where a member lives and how to recognise it. */
+/** The address, identity and metadata of a member. */
 export interface BasicNode {
   /** `host:port` of the node's Raft endpoint. */
   readonly addr: string;
-  /** Identifies the member's store. Messages from another store under this node id are refused. */
+  /** Identifies the member's store. Messages with this node ID and a different instance ID are rejected. */
   readonly instanceId: string;
-  /** The application's own data about the node; `null` when there is none. */
+  /** Application-defined data about the node; `null` if there is none. */
   readonly metadata: JsonValue | null;
 }
 
@@ -22,29 +22,29 @@ export interface BasicNode {
  *   uniform [old] --change--> joint [old, new] --automatic--> uniform [new]
  * ```
  *
- * Ids in `nodes` but in no config are learners.
+ * Nodes that are in `nodes` but in no voter set are learners.
  */
 export interface Membership {
   readonly configs: readonly (readonly NodeId[])[];
   readonly nodes: ReadonlyMap<NodeId, BasicNode>;
-  /** In a joint config: do voters that are about to leave stay as learners (openraft's `retain`)? `false` otherwise. */
+  /** In a joint config: true if the outgoing voters stay as learners (openraft's `retain`). Otherwise `false`. */
   readonly retainRemoved: boolean;
 }
 
-/** A membership together with the entry that brought it. */
+/** A membership and the LogId of the entry that contains it. */
 export interface StoredMembership {
   readonly logId: LogId;
   readonly membership: Membership;
 }
 
-/** No config, no nodes: what a node knows before it is initialised. */
+/** A membership without voters or nodes. */
 export const EMPTY_MEMBERSHIP: Membership = frozen({
   configs: [],
   nodes: new Map<NodeId, BasicNode>(),
   retainRemoved: false,
 });
 
-/** The membership of a node that belongs to no cluster. */
+/** The stored membership of a node that does not belong to a cluster yet. */
 export const NO_MEMBERSHIP: StoredMembership = frozen({ logId: NO_LOG_ID, membership: EMPTY_MEMBERSHIP });
 
 export function isJoint(membership: Membership): boolean {
@@ -56,8 +56,8 @@ export function isVoter(membership: Membership, id: NodeId): boolean {
 }
 
 /**
- * Is this store a voter? A node that rejoins under an old id replays memberships that name the store it replaces, and
- * must not act on them.
+ * True if the store `instanceId` is the voter `id`. A node that rejoins under an old node ID replays memberships that
+ * refer to its previous store, and must not act as that voter.
  */
 export function isVotingStore(membership: Membership, id: NodeId, instanceId: string): boolean {
   return isVoter(membership, id) && membership.nodes.get(id)?.instanceId === instanceId;
@@ -67,32 +67,30 @@ export function isLearner(membership: Membership, id: NodeId): boolean {
   return membership.nodes.has(id) && !isVoter(membership, id);
 }
 
-/** All voters of all configs, ascending, each once. */
+/** Returns the voters of all voter sets, in ascending order and without duplicates. */
 export function voterIds(membership: Membership): NodeId[] {
   return [...new Set(membership.configs.flat())].sort((a, b) => a - b);
 }
 
-/** All learners, ascending. A node is never both voter and learner. */
+/** Returns the learners in ascending order. A node is never both a voter and a learner. */
 export function learnerIds(membership: Membership): NodeId[] {
   return [...membership.nodes.keys()].filter((id) => !isVoter(membership, id)).sort((a, b) => a - b);
 }
 
-/** Requests to change the membership: openraft's `ChangeMembers`, one variant each. */
-
-/** `Node`: what is said of a node that is added or changed. */
+/** A membership change, with the variants of openraft's `ChangeMembers`. `Node` describes an added or updated node. */
 export type MembershipChange<Node = BasicNode> =
-  /** Make these learners voters. */
+  /** Promotes existing learners to voters. */
   | { readonly type: 'add-voter-ids'; readonly ids: readonly NodeId[] }
-  /** Add these nodes, where they are not members yet, and make them voters. */
+  /** Adds the nodes that are not yet members, and makes all of the nodes voters. */
   | { readonly type: 'add-voters'; readonly nodes: ReadonlyMap<NodeId, Node> }
   | { readonly type: 'remove-voters'; readonly ids: readonly NodeId[] }
   | { readonly type: 'replace-all-voters'; readonly ids: readonly NodeId[] }
-  /** Add learners. The node of an existing member stays as it is. */
+  /** Adds learners. Existing members are not updated. */
   | { readonly type: 'add-nodes'; readonly nodes: ReadonlyMap<NodeId, Node> }
-  /** Add learners or overwrite the node (its address) of existing members. */
+  /** Adds learners, or updates the address and metadata of existing members. */
   | { readonly type: 'set-nodes'; readonly nodes: ReadonlyMap<NodeId, Node> }
-  /** Remove learners; fails for a voter. */
+  /** Removes learners. Rejected for a voter. */
   | { readonly type: 'remove-nodes'; readonly ids: readonly NodeId[] }
   | { readonly type: 'replace-all-nodes'; readonly nodes: ReadonlyMap<NodeId, Node> }
-  /** Several changes as one: passes through a single joint config. */
+  /** Applies several changes in order, through a single joint config. */
   | { readonly type: 'batch'; readonly changes: readonly MembershipChange<Node>[] };

@@ -1,6 +1,6 @@
 /**
- * The algebra of configuration changes: which membership comes next. Pure planning; whether a change may start now is
- * for the leader to decide.
+ * Validates a membership change and computes the next membership (§6). These functions are pure; the leader decides
+ * whether a change may start now.
  *
  * ```text
  *   uniform [old] --planChange--> joint [old, new] --leaveJoint--> uniform [new]
@@ -17,25 +17,26 @@ export type MembershipPlan =
   | { readonly ok: false; readonly rejection: MembershipRejection };
 
 /**
- * The membership to append for this change. `retain`: voters that leave stay as learners, unless the change says
- * otherwise of a node by name. Neither argument is modified; ids come out sorted and once.
+ * Returns the membership to append for `change`, with sorted and unique IDs. Does not modify its arguments. If `retain`
+ * is true, outgoing voters stay as learners, unless the change removes them explicitly.
  */
 export function planChange(current: Membership, change: MembershipChange, retain: boolean): MembershipPlan {
   if (voterIds(current).length === 0) {
-    return refused({ code: 'empty-membership' });
+    return rejected({ code: 'empty-membership' });
   }
-  const goal = goalOf(current);
+  const target = targetOf(current);
   const rejection =
-    checkChange(change) ?? applyChange({ current, goal, retain }, change) ?? checkStores(current.nodes, goal.nodes);
+    checkChange(change) ?? applyChange({ current, target, retain }, change) ?? checkStores(current.nodes, target.nodes);
   if (rejection !== null) {
-    return refused(rejection);
+    return rejected(rejection);
   }
-  return goal.voters.length === 0 ? refused({ code: 'empty-membership' }) : planGoal(current, goal, retain);
+  return target.voters.length === 0 ? rejected({ code: 'empty-membership' }) : planTarget(current, target, retain);
 }
 
 /**
- * The uniform membership that ends a joint one. Voters of the old set alone are removed, or stay as learners with
- * `retainRemoved`. Throws a `RangeError` when there is no joint config to leave.
+ * Returns the uniform membership that follows a joint one. Voters that are only in the old set are removed, or stay as
+ * learners if `retainRemoved` is set.
+ * @throws RangeError if `current` is not joint
  */
 export function leaveJoint(current: Membership): Membership {
   const voters = current.configs.at(-1);
@@ -48,19 +49,19 @@ export function leaveJoint(current: Membership): Membership {
 }
 
 /**
- * The next voter sets on the way to `goal`. Each step shares a voter set with the one before, so that any quorum of
- * one meets any quorum of the other (§6).
+ * Returns the next voter sets on the way to `target`. Each step shares a voter set with the previous step, so that
+ * every quorum of one intersects every quorum of the other (§6).
  */
-export function nextConfigs(configs: readonly (readonly NodeId[])[], goal: readonly NodeId[]): readonly NodeId[][] {
-  const target = sortedIds(goal);
+export function nextConfigs(configs: readonly (readonly NodeId[])[], target: readonly NodeId[]): readonly NodeId[][] {
+  const sorted = sortedIds(target);
   const last = configs.at(-1);
-  if (last === undefined || configs.some((config) => isSameSet(config, target))) {
-    return [target];
+  if (last === undefined || configs.some((config) => isSameSet(config, sorted))) {
+    return [sorted];
   }
-  return [sortedIds(last), target];
+  return [sortedIds(last), sorted];
 }
 
-/** Why a membership can't be used, or `null`. For memberships that come from outside: users, peers, disks. */
+/** Validates a membership from a user, a peer or a disk. Returns `null` if it is valid. */
 export function checkMembership(membership: Membership): MembershipRejection | null {
   const { configs, nodes } = membership;
   if (configs.length === 0 || configs.some((config) => config.length === 0)) {
@@ -82,34 +83,34 @@ export function checkMembership(membership: Membership): MembershipRejection | n
   return checkIds(voters) ?? checkNodes(nodes) ?? missingMember(voters, nodes);
 }
 
-function planGoal(current: Membership, goal: Goal, retain: boolean): MembershipPlan {
-  const configs = goal.changesVoters ? nextConfigs(current.configs, goal.voters) : current.configs;
-  const nodes = [...goal.nodes].filter(([id]) => !goal.removed.has(id) || configs.flat().includes(id));
+function planTarget(current: Membership, target: Target, retain: boolean): MembershipPlan {
+  const configs = target.changesVoters ? nextConfigs(current.configs, target.voters) : current.configs;
+  const nodes = [...target.nodes].filter(([id]) => !target.removed.has(id) || configs.flat().includes(id));
   if (configs.length === 1) {
     return { ok: true, membership: membershipOf(configs, nodes, false) };
   }
-  if (!goal.changesVoters) {
+  if (!target.changesVoters) {
     return { ok: true, membership: membershipOf(configs, nodes, current.retainRemoved) };
   }
   const leaving = leavingVoters(configs);
-  const kept = leaving.filter((id) => !goal.removed.has(id));
+  const kept = leaving.filter((id) => !target.removed.has(id));
   const [nodeId] = kept;
   if (nodeId !== undefined && kept.length < leaving.length) {
     // A joint config stores one `retainRemoved` for all leaving voters.
-    const reason = 'would stay while another leaving voter is removed; use two changes';
-    return refused({ code: 'invalid-node', nodeId, reason });
+    const reason = 'would be retained while another outgoing voter is removed; use two changes';
+    return rejected({ code: 'invalid-node', nodeId, reason });
   }
   const retainRemoved = leaving.length === 0 ? retain : nodeId !== undefined;
   return { ok: true, membership: membershipOf(configs, nodes, retainRemoved) };
 }
 
-/** Voters of a joint config that are not in its last voter set. */
+/** Returns the voters of a joint config that are not in its new voter set. */
 function leavingVoters(configs: readonly (readonly NodeId[])[]): NodeId[] {
   const staying = new Set(configs.at(-1));
   return sortedIds(configs.flat()).filter((id) => !staying.has(id));
 }
 
-function refused(rejection: MembershipRejection): MembershipPlan {
+function rejected(rejection: MembershipRejection): MembershipPlan {
   return { ok: false, rejection };
 }
 
@@ -129,25 +130,23 @@ function isSameSet(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id) => b.includes(id));
 }
 
-/** Where a membership change leads, before it is known through which configs: every variant moves the goal. */
-
-/** Built up by `applyChange`, one change after the other. */
-export interface Goal {
+/** The membership that a change leads to, ignoring any joint config on the way. `applyChange` modifies it. */
+interface Target {
   voters: readonly NodeId[];
   changesVoters: boolean;
   readonly nodes: Map<NodeId, BasicNode>;
-  /** Voters that are being removed; they stay in `nodes` while they are in a config. */
+  /** The voters to remove. They stay in `nodes` while they are in a voter set. */
   readonly removed: Set<NodeId>;
 }
 
-export interface ChangeContext {
+interface ChangeContext {
   readonly current: Membership;
-  readonly goal: Goal;
+  readonly target: Target;
   readonly retain: boolean;
 }
 
-/** Nothing changed yet: the newest voter set and all members. */
-export function goalOf(current: Membership): Goal {
+/** Returns the target of an empty change: the newest voter set and all current members. */
+function targetOf(current: Membership): Target {
   return {
     voters: current.configs.at(-1) ?? [],
     changesVoters: false,
@@ -156,14 +155,14 @@ export function goalOf(current: Membership): Goal {
   };
 }
 
-/** Moves the goal. What it refuses depends on the goal so far: the changes of a batch apply in order. */
-export function applyChange(context: ChangeContext, change: MembershipChange): MembershipRejection | null {
-  const { voters } = context.goal;
+/** Applies `change` to the target. The changes of a batch apply in order, so each sees the result of the previous. */
+function applyChange(context: ChangeContext, change: MembershipChange): MembershipRejection | null {
+  const { voters } = context.target;
   switch (change.type) {
     case 'add-voter-ids':
       return setVoters(context, [...voters, ...change.ids]);
     case 'add-voters':
-      addNodes(context.goal, change.nodes);
+      addNodes(context.target, change.nodes);
       return setVoters(context, [...voters, ...change.nodes.keys()]);
     case 'remove-voters':
       return setVoters(
@@ -173,10 +172,10 @@ export function applyChange(context: ChangeContext, change: MembershipChange): M
     case 'replace-all-voters':
       return setVoters(context, change.ids);
     case 'add-nodes':
-      addNodes(context.goal, change.nodes);
+      addNodes(context.target, change.nodes);
       return null;
     case 'set-nodes':
-      setNodes(context.goal, change.nodes);
+      setNodes(context.target, change.nodes);
       return null;
     case 'remove-nodes':
       return removeNodes(context, change.ids);
@@ -197,42 +196,42 @@ function applyBatch(context: ChangeContext, changes: readonly MembershipChange[]
   return null;
 }
 
-function setVoters({ current, goal, retain }: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
-  const before = goal.changesVoters ? goal.voters : voterIds(current);
-  goal.voters = sortedIds(ids);
-  goal.changesVoters = true;
+function setVoters({ current, target, retain }: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
+  const before = target.changesVoters ? target.voters : voterIds(current);
+  target.voters = sortedIds(ids);
+  target.changesVoters = true;
   for (const id of before) {
-    // Only those that were voters before the whole change: a learner that it promotes and demotes is one again.
-    if (!retain && isVoter(current, id) && !goal.voters.includes(id)) {
-      goal.removed.add(id);
+    // Remove only nodes that were voters before the batch. A learner that is promoted and then demoted stays a learner.
+    if (!retain && isVoter(current, id) && !target.voters.includes(id)) {
+      target.removed.add(id);
     }
   }
-  for (const id of goal.voters) {
-    goal.removed.delete(id);
+  for (const id of target.voters) {
+    target.removed.delete(id);
   }
-  return missingMember(goal.voters, goal.nodes);
+  return missingMember(target.voters, target.nodes);
 }
 
-function addNodes(goal: Goal, nodes: ReadonlyMap<NodeId, BasicNode>): void {
+function addNodes(target: Target, nodes: ReadonlyMap<NodeId, BasicNode>): void {
   for (const [id, node] of nodes) {
-    goal.removed.delete(id);
-    if (!goal.nodes.has(id)) {
-      goal.nodes.set(id, copyOf(node));
+    target.removed.delete(id);
+    if (!target.nodes.has(id)) {
+      target.nodes.set(id, copyOf(node));
     }
   }
 }
 
-function setNodes(goal: Goal, nodes: ReadonlyMap<NodeId, BasicNode>): void {
+function setNodes(target: Target, nodes: ReadonlyMap<NodeId, BasicNode>): void {
   for (const [id, node] of nodes) {
-    goal.removed.delete(id);
-    goal.nodes.set(id, copyOf(node));
+    target.removed.delete(id);
+    target.nodes.set(id, copyOf(node));
   }
 }
 
 function removeNodes(context: ChangeContext, ids: readonly NodeId[]): MembershipRejection | null {
-  const { goal } = context;
+  const { target } = context;
   for (const id of ids) {
-    if (!goal.nodes.has(id) || holdsVote(context, id)) {
+    if (!target.nodes.has(id) || holdsVote(context, id)) {
       return { code: 'learner-not-found', nodeId: id };
     }
   }
@@ -243,8 +242,8 @@ function removeNodes(context: ChangeContext, ids: readonly NodeId[]): Membership
 }
 
 function replaceNodes(context: ChangeContext, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
-  const { goal } = context;
-  for (const id of sortedIds([...goal.nodes.keys()])) {
+  const { target } = context;
+  for (const id of sortedIds([...target.nodes.keys()])) {
     if (nodes.has(id)) {
       continue;
     }
@@ -253,20 +252,20 @@ function replaceNodes(context: ChangeContext, nodes: ReadonlyMap<NodeId, BasicNo
     }
     removeNode(context, id);
   }
-  setNodes(goal, nodes);
+  setNodes(target, nodes);
   return null;
 }
 
-/** Must the node stay, because the change does not end its vote? */
-function holdsVote({ current, goal }: ChangeContext, id: NodeId): boolean {
-  return goal.voters.includes(id) || (!goal.changesVoters && isVoter(current, id));
+/** True if the node is still a voter in the target, and therefore cannot be removed. */
+function holdsVote({ current, target }: ChangeContext, id: NodeId): boolean {
+  return target.voters.includes(id) || (!target.changesVoters && isVoter(current, id));
 }
 
-function removeNode({ current, goal }: ChangeContext, id: NodeId): void {
+function removeNode({ current, target }: ChangeContext, id: NodeId): void {
   if (isVoter(current, id)) {
-    goal.removed.add(id);
+    target.removed.add(id);
   } else {
-    goal.nodes.delete(id);
+    target.nodes.delete(id);
   }
 }
 
@@ -274,15 +273,13 @@ function copyOf({ addr, instanceId, metadata }: BasicNode): BasicNode {
   return frozen({ addr, instanceId, metadata });
 }
 
-/** Ascending, each once. */
-export function sortedIds(ids: readonly NodeId[]): NodeId[] {
+/** Returns the IDs in ascending order and without duplicates. */
+function sortedIds(ids: readonly NodeId[]): NodeId[] {
   return [...new Set(ids)].sort((a, b) => a - b);
 }
 
-/** Is what a user, a peer or a disk says about members usable at all? */
-
-/** Refuses ids and nodes that can't be right, whatever the current membership is. */
-export function checkChange(change: MembershipChange): MembershipRejection | null {
+/** Validates the IDs and nodes of a change, independently of the current membership. */
+function checkChange(change: MembershipChange): MembershipRejection | null {
   switch (change.type) {
     case 'add-voter-ids':
     case 'remove-voters':
@@ -295,11 +292,11 @@ export function checkChange(change: MembershipChange): MembershipRejection | nul
     case 'replace-all-nodes':
       return checkNodes(change.nodes);
     case 'batch':
-      return firstRefusal(change.changes.map(checkChange));
+      return firstRejection(change.changes.map(checkChange));
   }
 }
 
-export function checkIds(ids: Iterable<NodeId>): MembershipRejection | null {
+function checkIds(ids: Iterable<NodeId>): MembershipRejection | null {
   for (const nodeId of ids) {
     if (!isNodeId(nodeId)) {
       return { code: 'invalid-node', nodeId, reason: 'the id is not a positive safe integer' };
@@ -308,45 +305,42 @@ export function checkIds(ids: Iterable<NodeId>): MembershipRejection | null {
   return null;
 }
 
-export function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
+function checkNodes(nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   for (const [nodeId, node] of nodes) {
     if (node.addr === '') {
       return { code: 'invalid-node', nodeId, reason: 'the address is empty' };
     }
     if (node.instanceId === '') {
-      return { code: 'invalid-node', nodeId, reason: 'its store is not named' };
+      return { code: 'invalid-node', nodeId, reason: 'the instance ID is empty' };
     }
   }
   return checkIds(nodes.keys());
 }
 
-/** Refuses the first id that is no member. */
-export function missingMember(
-  ids: readonly NodeId[],
-  nodes: ReadonlyMap<NodeId, BasicNode>,
-): MembershipRejection | null {
+/** Returns a rejection for the first ID that is not in `nodes`. */
+function missingMember(ids: readonly NodeId[], nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
   const nodeId = ids.find((id) => !nodes.has(id));
   return nodeId === undefined ? null : { code: 'learner-not-found', nodeId };
 }
 
 /**
- * Refuses a different store under a member's id, since the old store's acknowledgements would count for it. The id is
- * free once the member has left.
+ * Rejects a change that replaces a member's instance ID, because the old store's acknowledgements would count for the
+ * new store. The node ID can be reused after the member is removed.
  */
-export function checkStores(
+function checkStores(
   current: ReadonlyMap<NodeId, BasicNode>,
   next: ReadonlyMap<NodeId, BasicNode>,
 ): MembershipRejection | null {
   for (const [nodeId, { instanceId }] of next) {
     const known = current.get(nodeId)?.instanceId ?? instanceId;
     if (known !== instanceId) {
-      const reason = `is a member with store ${known}, not ${instanceId}; remove it first, then add it as new`;
+      const reason = `is already a member with instance ID ${known}, not ${instanceId}; remove it first, then add it again`;
       return { code: 'invalid-node', nodeId, reason };
     }
   }
   return null;
 }
 
-function firstRefusal(rejections: readonly (MembershipRejection | null)[]): MembershipRejection | null {
+function firstRejection(rejections: readonly (MembershipRejection | null)[]): MembershipRejection | null {
   return rejections.find((rejection) => rejection !== null) ?? null;
 }

@@ -1,4 +1,4 @@
-/** The two ways a log changes at its end. */
+/** Appending to and truncating the local log, including the effect on the membership. */
 
 import { type Entry, entryBytes } from '../entry.ts';
 import type { LogIndex } from '../ids.ts';
@@ -6,7 +6,7 @@ import { invariant } from '../invariants.ts';
 import type { Core } from '../state.ts';
 import { updateRole } from './transition.ts';
 
-/** Appends entries, at least one; a membership among them is effective from now on (§6). The array must not change. */
+/** Appends one or more entries; the array must not be modified afterwards. A membership takes effect at once (§6). */
 export function appendToLog(core: Core, entries: readonly Entry[]): void {
   const { state, out } = core;
   out.append(entries);
@@ -22,7 +22,7 @@ export function appendToLog(core: Core, entries: readonly Entry[]): void {
   }
 }
 
-/** Removes `fromIndex` and everything after it; a membership in there is no longer effective. */
+/** Removes `fromIndex` and all later entries, and rolls back any membership among them (thesis §4.1). */
 export function truncateLog(core: Core, fromIndex: LogIndex): void {
   const { state, out } = core;
   if (fromIndex > state.log.lastIndex) {
@@ -33,7 +33,7 @@ export function truncateLog(core: Core, fromIndex: LogIndex): void {
     'I3',
     () => `truncating committed entries from ${fromIndex}, commit ${state.commitIndex}`,
   );
-  invariant(state.role.name !== 'leader', 'I9', () => `a leader truncating its own log from ${fromIndex}`);
+  invariant(state.role.name !== 'leader', 'I9', () => `a leader tried to truncate its own log from index ${fromIndex}`);
   state.log.truncateFrom(fromIndex);
   state.sizes.truncateFrom(fromIndex);
   out.truncate(fromIndex);

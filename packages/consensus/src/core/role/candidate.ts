@@ -1,4 +1,4 @@
-/** Campaigning: first a pre-vote, then an election in a new term. */
+/** Elections: the pre-vote (thesis §9.6), the election in a new term (§5.2), and becoming the leader. */
 
 import { blankEntry } from '../entry.ts';
 import { logId, type NodeId } from '../ids.ts';
@@ -18,7 +18,7 @@ import { isLocalVoter, resetElectionTimer, saveHardState, setRole, settleTransfe
 
 type Vote = Pick<VoteResponse, 'granted' | 'lostUpTo'>;
 
-/** The election timeout passed, or the user or a leader asked for an election. */
+/** Starts a pre-vote or an election, after an election timeout or on request of the user or the leader. */
 export function campaign(core: Core, { transfer }: { readonly transfer: boolean }): void {
   if (core.state.installing !== null || !isLocalVoter(core) || isSoleVoterWithLoss(core)) {
     return;
@@ -30,7 +30,7 @@ export function campaign(core: Core, { transfer }: { readonly transfer: boolean 
   }
 }
 
-/** Asks whether a candidacy would succeed. Changes no term anywhere (thesis §9.6). */
+/** Starts a pre-vote, which checks whether an election could succeed without changing any term (thesis §9.6). */
 function becomePreCandidate(core: Core): void {
   const { state } = core;
   const ballot = emptyBallot();
@@ -44,7 +44,7 @@ function becomePreCandidate(core: Core): void {
   }
 }
 
-/** Starts a new term with a vote for itself (§5.2). Nobody is asked, and nothing counted, before that vote is durable. */
+/** Starts a new term and votes for this node (§5.2). No request is sent or counted before that vote is durable. */
 function becomeCandidate(core: Core, transfer: boolean): void {
   const { state, out } = core;
   const term = state.hardState.term + 1;
@@ -59,13 +59,13 @@ function becomeCandidate(core: Core, transfer: boolean): void {
   state.ownVoteSeq = out.writeSeq();
 }
 
-/** This node's vote of this term is on disk. */
+/** Counts the candidate's own vote once it is durable. */
 export function countOwnVote(core: Core): void {
   core.state.ownVoteSeq = null;
   countVote(core, core.state.nodeId, { granted: true, lostUpTo: core.state.hardState.lostUpTo });
 }
 
-/** Counts one answer of a pre-vote or a vote. */
+/** Counts one vote or pre-vote, and changes the role if that decides the ballot. */
 export function countVote(core: Core, from: NodeId, vote: Vote): void {
   const { role, hardState, membership } = core.state;
   if (role.name !== 'candidate' && role.name !== 'pre-candidate') {
@@ -90,7 +90,7 @@ function emptyBallot(): Ballot {
   return { votes: new Map(), lossMarks: new Map(), clocks: new Map() };
 }
 
-/** The first answer of a voter stands. */
+/** Records a vote. Only the first response of each voter counts. */
 function recordVote({ votes, lossMarks }: Ballot, from: NodeId, { granted, lostUpTo }: Vote): void {
   if (votes.has(from)) {
     return;
@@ -105,10 +105,10 @@ function otherVoters(core: Core): NodeId[] {
   return voterIds(core.state.membership.effective.membership).filter((id) => id !== core.state.nodeId);
 }
 
-/** Winning an election. */
-
-/** Takes the lead, and appends the blank entry that lets this term commit (§8). `clocks`: as the ballot has them. */
-export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
+/**
+ * Becomes the leader and appends the blank entry of the new term (§8). `clocks` are the voters' clocks from the ballot.
+ */
+function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
   const { state, time } = core;
   const term = state.hardState.term;
   const blankIndex = state.log.lastIndex + 1;

@@ -1,4 +1,4 @@
-/** Committing: the leader's rule (§5.3, §5.4.2), and what follows from it on every node. */
+/** The leader's commit rule (§5.3, §5.4.2), and advancing the commit index on any node. */
 
 import type { LogIndex } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
@@ -7,8 +7,9 @@ import type { Core } from '../state.ts';
 import { updateRole } from './transition.ts';
 
 /**
- * Commits what a quorum of every config holds durably, the leader's own disk being one voter among them. An entry of
- * an earlier term is committed only together with one of this term (figure 8).
+ * Commits the entries that are durable on a majority of every voter set. The leader counts only its own durable
+ * entries, like any other voter. An entry from an earlier term is committed only indirectly, by committing an entry of
+ * the current term (§5.4.2, figure 8). Returns true if the commit index advanced.
  */
 export function commitAcknowledged(core: Core, leader: Leader): boolean {
   if (!leader.isCommitDirty) {
@@ -27,7 +28,7 @@ export function commitAcknowledged(core: Core, leader: Leader): boolean {
   return commitTo(core, index);
 }
 
-/** Marks the log as committed up to `index`, and tells what follows from it. */
+/** Advances the commit index to `index` and emits the resulting effects. Returns true if it advanced. */
 export function commitTo(core: Core, index: LogIndex): boolean {
   const { state } = core;
   if (index <= state.commitIndex) {

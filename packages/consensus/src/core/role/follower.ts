@@ -1,4 +1,4 @@
-/** Following: what every node falls back to. */
+/** Becoming a follower: adopting a later term (§5.1), stepping down, and accepting a leader (§5.2). */
 
 import { COUNTER_MAX, type LogIndex, type NodeId, type Term } from '../ids.ts';
 import { invariant } from '../invariants.ts';
@@ -16,8 +16,8 @@ import {
 } from './transition.ts';
 
 /**
- * Adopts the term and gives up any other role. The election timer keeps running, so that a node that campaigns in vain
- * can't delay the others (§5.2). Only a former leader needs a new timer.
+ * Adopts `term` and becomes a follower or learner. The election timer keeps running, so that a candidate that cannot
+ * win does not delay the elections of other nodes (§5.2). Only a former leader resets its timer.
  */
 export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null): void {
   const { state } = core;
@@ -35,8 +35,9 @@ export function becomeFollower(core: Core, term: Term, leaderId: NodeId | null):
 }
 
 /**
- * Follows this term's leader, and promises not to vote for a while (thesis §4.2.3). The answer carries that promise, so
- * it waits until the promise would survive a restart.
+ * Accepts `leaderId` as the leader of the current term, resets the election timer, and promises not to vote for the
+ * minimum election timeout (thesis §4.2.3). The response carries the promise, so it waits until the promise's duration
+ * is durable in the hard state.
  */
 export function followLeader(core: Core, leaderId: NodeId): void {
   const { state } = core;
@@ -64,10 +65,8 @@ export function noteLeaderCommit({ state }: Core, commitIndex: LogIndex): void {
   state.catchUpIndex ??= commitIndex;
 }
 
-/** Stepping down. */
-
-/** Answers the calls that the core holds for this leader. The runtime settles the rest on `role-changed`. */
-export function leaveLeadership(core: Core, leader: Leader, leaderId: NodeId | null): void {
+/** Rejects the requests that are pending in the leader's state. The runtime settles all others on `role-changed`. */
+function leaveLeadership(core: Core, leader: Leader, leaderId: NodeId | null): void {
   const { state, out } = core;
   commitAcknowledged(core, leader);
   for (const id of leader.reads.drain()) {
@@ -81,21 +80,21 @@ export function leaveLeadership(core: Core, leader: Leader, leaderId: NodeId | n
   }
 }
 
-/** Limits how far other nodes' messages can raise this node's term. */
-
-/** The most that one message from a non-member raises the term. */
+/** The maximum increase of the term that one message from a non-member can cause. */
 const TERM_STEP_MAX = 2 ** 32;
 
-/** Above this, steps are so small that hostile messages can't exhaust the terms. */
+/** Above this term the maximum increase is much smaller, so that hostile messages cannot exhaust the term range. */
 const HIGH_TERM = COUNTER_MAX / 2;
 const HIGH_TERM_STEP_MAX = 1024;
 
-/** Members are followed at once up to here. Non-members can't push anybody this far, and enough terms remain. */
+/** A member's term is adopted in one step up to this value. Non-members cannot realistically push a term this high. */
 const MEMBER_TERM_MAX = HIGH_TERM + HIGH_TERM / 2;
 
 /**
- * Adopts a later term (§5.1), or steps towards it, since one message must not use up all terms. Returns whether it was
- * reached. If not, the sender is answered in this node's term, and its next message takes another step.
+ * Adopts a later term and becomes a follower (§5.1). Returns true if `term` was reached.
+ *
+ * Divergence: the increase per message is limited, so that one message cannot exhaust the term range. If `term` is not
+ * reached, the caller rejects the message, and the sender's next message raises the term further.
  */
 export function bumpTerm(core: Core, from: NodeId, term: Term): boolean {
   const own = core.state.hardState.term;
@@ -106,20 +105,21 @@ export function bumpTerm(core: Core, from: NodeId, term: Term): boolean {
 }
 
 /**
- * Non-members may have pushed one member far ahead. If the others followed it in steps, each step would cost an
- * election. A node that knows no members yet treats everybody as one.
+ * Members are exempt from the step limit. Non-members may have pushed one member's term far ahead, and if the others
+ * followed in steps, each step would cost an election. A node without a membership treats every sender as a member.
  */
 function isMember({ state }: Core, from: NodeId): boolean {
   const { nodes } = state.membership.effective.membership;
   return nodes.size === 0 || nodes.has(from);
 }
 
-/** A term has one leader (§5.2). What a node does when a second one turns up. */
-
 /**
- * Is the sender of a leader's message this term's leader? It is not refused merely for missing from this node's
- * membership, since entries still to come may add it (thesis §4.1). If two nodes claim the term, the known voter wins.
- * If both are voters, somebody voted twice and nothing is safe any more.
+ * True if `from`, which sent a leader's message, is accepted as the leader of the current term. A term has at most one
+ * leader (Election Safety, §5.2).
+ *
+ * A sender is not rejected merely because it is missing from the local membership, since later entries may add it
+ * (thesis §4.1). If two nodes claim the same term, the known voter wins. If both are known voters, some node has voted
+ * twice, and I1 stops this node.
  */
 export function isOnlyLeader(core: Core, from: NodeId): boolean {
   const { state, out } = core;

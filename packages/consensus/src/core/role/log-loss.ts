@@ -9,7 +9,7 @@
  *
  * 1. The log store sets the mark when it discards a corrupt write. The node also sets it when a heartbeat names an
  *    entry that the node acknowledged and does not have.
- * 2. The node answers heartbeats with a `recoveryId`. The leader then forgets the node's acknowledgements, replicates
+ * 2. The node responds to heartbeats with a `recoveryId`. The leader discards the node's acknowledgements, replicates
  *    to it again, and returns the ID with its own last LogId, which bounds what the node can have lost.
  * 3. The node clears the mark when its durable log reaches the mark, or when it wins an election.
  */
@@ -75,7 +75,9 @@ function hasEntry({ state }: Core, entry: LogId): boolean {
   return isIndexOnly ? entry.index <= state.log.lastIndex : state.log.has(entry);
 }
 
-/** A log that reaches the mark rejects every candidate that the lost entries would have rejected. */
+/**
+ * Clears the mark once the durable log reaches it. That log rejects every candidate that the lost entries would have.
+ */
 export function clearLossMarkIfRefilled(core: Core): void {
   const { hardState, log, durableIndex } = core.state;
   if (hardState.lostUpTo === null) {

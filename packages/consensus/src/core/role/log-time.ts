@@ -1,6 +1,7 @@
 /**
- * Time in the log. It follows the median of the voters' clocks, so that no single clock moves it; it never goes back, and
- * runs a tenth slower while it is ahead. What expires by it does so at about the right time, whoever leads.
+ * Timestamps of log entries. The log time follows the median of the voters' wall clocks, so that a single faulty clock
+ * cannot move it. It never goes backwards; while it is ahead of the median, it runs 10% slower. Leases and sessions
+ * that expire by log time therefore expire at about the right time, regardless of which node is the leader.
  *
  * A faulty time server can move all clocks at once, and time that enters the log cannot be taken back. Every node
  * therefore keeps a cluster clock: the last accepted median, advanced by its own monotonic clock. When the median jumps
@@ -20,23 +21,23 @@ import type { Ballot } from './role.ts';
 
 const RATE_WHILE_AHEAD = 0.9;
 
-/** Clocks that are synchronised at all are closer to each other. */
+/** Clocks that differ by more than this are not synchronized: the difference is treated as a fault or a jump. */
 export const CLOCK_TOLERANCE_MS = 10_000;
 
-/** This node's wall clock, as it is told to others. */
+/** Returns this node's wall clock, as sent in messages. */
 export function clockMs({ time }: Core): number {
   return Math.max(0, Math.floor(time.wallMs));
 }
 
-/** This node's cluster clock, as it is sent to others; 0 if unknown. */
+/** Returns this node's cluster clock, as sent in messages; 0 if unknown. */
 export function clusterClockMs({ state, time }: Core): number {
   return state.clusterOffsetMs === null ? 0 : Math.max(1, Math.floor(time.nowMs + state.clusterOffsetMs));
 }
 
-/** A follower adopts the cluster clock of its leader. */
+/** Adopts the leader's cluster clock on a follower. */
 export function followClusterClock({ state, time }: Core, leaderClockMs: number): void {
   const [known, received] = [state.clusterOffsetMs, leaderClockMs - time.nowMs];
-  // A heartbeat that waited in a socket while this process was paused shows an old time.
+  // A heartbeat that was buffered in a socket while this process was paused carries an outdated time.
   const isDelayed = known !== null && isNear(known, time.wallMs - time.nowMs) && received < known - CLOCK_TOLERANCE_MS;
   if (leaderClockMs !== 0 && !isDelayed) {
     state.clusterOffsetMs = received;
@@ -67,7 +68,7 @@ export function startClock(core: Core, leader: Leader, ballotClocks: Ballot['clo
   followClocks(core, leader);
 }
 
-/** The answer was written between the round and now, so a slow one says too little. */
+/** Samples a peer's clock at the midpoint of the round trip. Slow responses are ignored as too imprecise. */
 export function noteClock(core: Core, leader: Leader, progress: Progress, response: HeartbeatResponse): void {
   const { nowMs } = core.time;
   const sentMs = leader.rounds.sentMs(response.round);
@@ -77,7 +78,7 @@ export function noteClock(core: Core, leader: Leader, progress: Progress, respon
   progress.clockAheadMs = response.clockMs - (sentMs + nowMs) / 2;
 }
 
-/** Lets the log follow the median of the voters' clocks, unless the median has jumped. */
+/** Moves the log time to the median of the voters' clocks, unless the median has jumped. */
 export function followClocks(core: Core, leader: Leader): void {
   const { state } = core;
   const clocks = voterClocks(core, leader);
@@ -90,7 +91,7 @@ export function followClocks(core: Core, leader: Leader): void {
     state.clusterOffsetMs ?? (clocks.length === leader.time.clockCount ? leader.time.aheadMs : medianMs);
   leader.time.clockCount = clocks.length;
   const isJump = !isNear(medianMs, acceptedMs);
-  // The log never follows a cluster clock that is ahead of the median, since that one may be the wrong one.
+  // The log time never follows a cluster clock that is ahead of the median, because the cluster clock may be wrong.
   leader.time.aheadMs = isJump ? Math.min(acceptedMs, medianMs) : medianMs;
   leader.time.heldJumpMs = isJump ? Math.round(medianMs - acceptedMs) : 0;
   // If few clocks are known and they disagree, the median may be a faulty clock. As the cluster clock, it would make the
@@ -110,7 +111,7 @@ export function acceptClockJump(core: Core, leader: Leader): void {
   followClocks(core, leader);
 }
 
-/** How far the time of the next entry would be ahead of this node's wall clock. */
+/** Returns how far the timestamp of the next entry would be ahead of this node's wall clock. */
 export function clockSkewMs({ clusterOffsetMs, lastTimeMs }: CoreState, { nowMs, wallMs }: StepTime): number {
   return Math.round(Math.max(clusterOffsetMs === null ? wallMs : nowMs + clusterOffsetMs, lastTimeMs) - wallMs);
 }
@@ -120,7 +121,7 @@ interface VoterClock {
   readonly aheadMs: number;
 }
 
-/** The wall clocks that this leader knows, earliest first. */
+/** Returns the known wall clocks of the voters, earliest first. */
 function voterClocks({ state, time }: Core, leader: Leader): readonly VoterClock[] {
   const clocks: VoterClock[] = [];
   for (const id of voterIds(state.membership.effective.membership)) {
@@ -141,7 +142,7 @@ function isNear(aMs: number, bMs: number): boolean {
   return Math.abs(aMs - bMs) <= CLOCK_TOLERANCE_MS;
 }
 
-/** Reports each wrong clock once. */
+/** Emits `clock-wrong` once each time a clock moves out of tolerance. */
 function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: number): void {
   if (Math.abs(aheadMs) <= CLOCK_TOLERANCE_MS) {
     wrongClocks.delete(nodeId);
@@ -151,7 +152,7 @@ function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: nu
   }
 }
 
-/** For entries that are appended now. */
+/** Advances the log time and returns the timestamp for entries that are appended now. */
 export function nextTimeMs({ state, time: { nowMs } }: Core, { time }: Leader): number {
   const rate = time.heldJumpMs < 0 ? 1 : RATE_WHILE_AHEAD;
   time.timeMs = Math.max(nowMs + time.aheadMs, time.timeMs + (nowMs - time.atMs) * rate);

@@ -1,8 +1,10 @@
-/** The roles a node can have, and what each one remembers. */
+/** The roles of a node (§5.1, figure 4), and the state that belongs to each role. */
 import type { LogId, NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 
 /**
+ * The role of a node.
+ *
  * ```text
  *   learner <--membership--> follower --timeout--> pre-candidate --quorum--> candidate --quorum--> leader
  *                               ^                        |                       |                    |
@@ -12,7 +14,7 @@ import type { Leader } from '../leader/leader.ts';
  */
 export type RoleName = 'learner' | 'follower' | 'pre-candidate' | 'candidate' | 'leader';
 
-/** Answers so far, this node's included once it is durable. */
+/** The responses to a pre-vote or an election. A candidate's own vote is included once it is durable. */
 export interface Ballot {
   readonly votes: Map<NodeId, boolean>;
   /** The loss marks that came with the votes. */

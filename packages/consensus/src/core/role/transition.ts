@@ -1,4 +1,4 @@
-/** The role as seen from outside: who may vote, who leads, and when the next election may start. */
+/** State transitions that all roles share: the role and leader, the election timer, the hard state and transfers. */
 
 import type { HardState } from '../hard-state.ts';
 import type { NodeId } from '../ids.ts';
@@ -7,8 +7,8 @@ import type { Core } from '../state.ts';
 import type { Role, RoleName } from './role.ts';
 
 /**
- * Only a voter campaigns. That includes one whose removal is uncommitted: its vote still counts, and if its log is the
- * longest, nobody else can win (thesis §4.2.2).
+ * True if this node may campaign. That includes a voter whose removal is not yet committed: its vote may still be
+ * needed, and if it has the most up-to-date log, no other node can win (thesis §4.2.2).
  */
 export function isLocalVoter({ state, options }: Core): boolean {
   return state.membership.isVoter(state.nodeId, options.instanceId);
@@ -28,7 +28,10 @@ export function setRole(core: Core, role: Role, leaderId: NodeId | null): void {
   }
 }
 
-/** What was verified against a node that turned out not to lead says nothing about the log of the leader. */
+/**
+ * Records the term's leader. If it replaces another claimant, entries verified against that node must be verified
+ * again.
+ */
 function noteTermLeader({ state }: Core, leaderId: NodeId): void {
   if (state.termLeaderId !== null && state.termLeaderId !== leaderId) {
     state.verifiedIndex = state.commitIndex;
@@ -36,7 +39,7 @@ function noteTermLeader({ state }: Core, leaderId: NodeId): void {
   state.termLeaderId = leaderId;
 }
 
-/** Where to go instead. A leader that is no member any more is not pointed to. */
+/** Builds a `not-leader` rejection with a leader hint. The hint is omitted if the leader is not a member. */
 export function notLeader(core: Core, leaderId: NodeId | null = core.state.leaderId): NotLeader {
   const node = leaderId === null ? undefined : core.state.membership.effective.membership.nodes.get(leaderId);
   if (node === undefined) {
@@ -45,7 +48,7 @@ export function notLeader(core: Core, leaderId: NodeId | null = core.state.leade
   return { code: 'not-leader', leaderId, leaderNode: node };
 }
 
-/** The membership changed: a learner may have become a voter, or a voter a learner. */
+/** Switches between learner and follower after a membership change. A leader keeps its role until it steps down. */
 export function updateRole(core: Core): void {
   const { state } = core;
   const mayVote = isLocalVoter(core);
@@ -61,12 +64,12 @@ export function updateRole(core: Core): void {
   }
 }
 
-/** Within the time promised to a leader no vote is granted, and none asked for. */
+/** True while this node's promise to a leader lasts. It then neither votes nor campaigns (thesis §4.2.3). */
 export function isLeaderLive({ state, time }: Core): boolean {
   return time.nowMs < state.promisedUntilMs;
 }
 
-/** Draws a new timeout: equal ones would split the vote again and again (§5.2). */
+/** Restarts the election timer with a new random timeout, which keeps split votes from repeating (§5.2). */
 export function resetElectionTimer(core: Core): void {
   const { electionTimeoutMinMs, electionTimeoutMaxMs, random } = core.options;
   const span = electionTimeoutMaxMs - electionTimeoutMinMs;
@@ -78,9 +81,10 @@ function isCampaign(name: RoleName): boolean {
   return name === 'candidate' || name === 'pre-candidate';
 }
 
-/** Term, vote and promise: what a node must not forget (figure 2, thesis §6.4.1). */
-
-/** Also stores the longest promise: the next one, or what remains of one from before a restart. */
+/**
+ * Updates and persists the hard state (figure 2). The stored promise is the longer of the configured promise and the
+ * remainder of the current one, which may be from before a restart (thesis §6.4.1).
+ */
 export function saveHardState(core: Core, changes: Partial<Omit<HardState, 'promiseMs'>>): void {
   const { term, votedFor, lostUpTo } = { ...core.state.hardState, ...changes };
   const openMs = Math.ceil(core.state.promisedUntilMs - core.time.nowMs);
@@ -92,9 +96,7 @@ export function saveHardState(core: Core, changes: Partial<Omit<HardState, 'prom
   core.out.saveHardState(hardState);
 }
 
-/** The end of a leadership transfer, on the node that was asked for it. */
-
-/** A transfer is over once there is another leader: it was handed to the target or not. */
+/** Ends the transfer in progress, if any. It succeeded if `leaderId` is its target, and failed otherwise. */
 export function settleTransfer(core: Core, leaderId: NodeId | null): void {
   const { transfer } = core.state;
   if (transfer === null) {
