@@ -9,8 +9,7 @@
  * bytes must never change, so that every release can recognize the formats of other releases.
  */
 
-import type { MakeError } from './bytes.ts';
-import { ByteReader, ByteWriter, putU32 } from './bytes.ts';
+import { ByteReader, ByteWriter, type MakeError, putU32 } from './bytes.ts';
 import { crcIn, crcOf } from './crc.ts';
 
 /** The number and current version of each format. A number is never reused. */

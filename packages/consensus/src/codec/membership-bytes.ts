@@ -11,8 +11,7 @@
 import { SerializationError } from '../base/errors.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../core/membership/membership.ts';
-import type { MakeError } from './bytes.ts';
-import { ByteReader, ByteWriter } from './bytes.ts';
+import { ByteReader, ByteWriter, type MakeError } from './bytes.ts';
 
 const CONFIGS_MAX = 2;
 const ID_BYTES = 8;

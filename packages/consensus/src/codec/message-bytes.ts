@@ -6,8 +6,7 @@
 import type { Entry } from '../core/entry.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
-import type { ByteWriter } from './bytes.ts';
-import { type ByteReader, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
+import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
 import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { crcIn } from './crc.ts';
 import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';

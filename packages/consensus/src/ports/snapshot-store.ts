@@ -1,6 +1,6 @@
 /** The interface for storing snapshots. A snapshot becomes visible only when it is complete. */
-import { type SnapshotMeta, type SnapshotOffer } from '../core/message.ts';
-import { type StoreIdentity, type StoreOptions } from './log-store.ts';
+import type { SnapshotMeta, SnapshotOffer } from '../core/message.ts';
+import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** The metadata of a complete snapshot. */
 export interface StoredSnapshot {

@@ -9,7 +9,7 @@ import { RECORD_HEADER_BYTES } from '../../src/codec/record.ts';
 import { normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
-import { assertBitFlipsAreRejected, assertRefused, join } from './corruption.ts';
+import { assertBitFlipsAreRejected, assertRejected, join } from './corruption.ts';
 
 const maxFrameBytes = 1024 * 1024;
 
@@ -22,7 +22,7 @@ function frameOf(message: Message): Uint8Array {
   return join(encodeFrame({ type: 'message', id: 0, body: encodeMessage(message) }));
 }
 
-/** The zeros are for a frame that was made longer, and waits for more. */
+/** The zeros complete a frame whose length was corrupted upwards, so that the reader does not wait for more bytes. */
 function decode(bytes: Uint8Array): Message[] {
   const reader = new FrameReader({ maxFrameBytes });
   const frames = reader.push(bytes);
@@ -33,7 +33,7 @@ function decode(bytes: Uint8Array): Message[] {
 
 describe('the frame of an append', () => {
   for (const size of [10, 5000]) {
-    test(`refuses whole records of ${size} bytes that belong to another append`, () => {
+    test(`rejects intact records of ${size} bytes that were spliced in from another append`, () => {
       const own = frameOf(appendOf(4, [size, size]));
       const recordBytes = RECORD_HEADER_BYTES + size;
       const first = own.length - 2 * recordBytes;
@@ -42,13 +42,13 @@ describe('the frame of an append', () => {
         for (const count of [1, 2]) {
           const spliced = own.slice();
           spliced.set(frameOf(other).subarray(first, first + count * recordBytes), first);
-          assertRefused(spliced, { decode, error: ProtocolError }, `${count} records of ${whose}`);
+          assertRejected(spliced, { decode, error: ProtocolError }, `${count} records of ${whose}`);
         }
       }
     });
   }
 
-  test('has the checksum of all its bytes, and refuses flipped bits', () => {
+  test('has a checksum over all of its bytes, and is rejected if a bit is flipped', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(6000), { maxLength: 5 }), (sizes) => {
         const message = appendOf(4, sizes);
@@ -62,10 +62,10 @@ describe('the frame of an append', () => {
     );
   });
 
-  test('leaves it to a large record to read its payload', () => {
+  test('leaves the verification of a large payload to its record', () => {
     const bytes = frameOf(appendOf(4, [4096, 4096]));
     bytes[bytes.length - 1] = 0;
     assert.equal(new FrameReader({ maxFrameBytes }).push(bytes).length, 1);
-    assert.throws(() => decode(bytes), /invalid entries of an append: at byte 4132: the checksum/);
+    assert.throws(() => decode(bytes), /invalid entries in append request: at byte 4132: checksum mismatch/);
   });
 });

@@ -1,4 +1,4 @@
-/** Arbitrary values of everything that has a format, all fields and all sizes of integers included. */
+/** Generators of arbitrary values for every binary format, covering all fields and all integer sizes. */
 
 import fc from 'fast-check';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
@@ -15,12 +15,12 @@ import type {
 } from '../../src/ports/network.ts';
 import type { SnapshotHeader, StoredSnapshot } from '../../src/ports/snapshot-store.ts';
 
-/** Objects as programs make them. */
+/** Generates objects with the normal prototype. */
 function record<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record(fields, { noNullPrototype: true }) as fc.Arbitrary<T>;
 }
 
-/** 0 to the most that a peer may name, with the ends and the places where the halves of a u64 meet more often than by chance. */
+/** From 0 to `COUNTER_MAX`, biased towards the limits and the boundary between the two halves of a u64. */
 const counters: fc.Arbitrary<number> = fc.oneof(
   fc.maxSafeNat().map((n) => n % (COUNTER_MAX + 1)),
   fc.nat(1000),
@@ -32,7 +32,7 @@ const texts: fc.Arbitrary<string> = fc.string({ unit: 'binary' }).filter((text) 
 const payloads: fc.Arbitrary<Uint8Array> = fc.uint8Array({ maxLength: 300 });
 const optionalTexts = fc.option(texts);
 
-/** Without -0, which JSON does not know. */
+/** Excludes -0, which JSON cannot represent. */
 const jsonValues: fc.Arbitrary<JsonValue> = fc.jsonValue().map((value): JsonValue => JSON.parse(JSON.stringify(value)));
 
 const nodes: fc.Arbitrary<BasicNode> = record({
@@ -43,7 +43,7 @@ const nodes: fc.Arbitrary<BasicNode> = record({
 
 const ascendingIds = fc.uniqueArray(nodeIds, { maxLength: 9 }).map((ids) => ids.sort((a, b) => a - b));
 
-/** In canonical order, as `decodeMembership` makes them. */
+/** In canonical order, as `decodeMembership` returns them. */
 export const memberships: fc.Arbitrary<Membership> = fc
   .record({
     configs: fc.array(ascendingIds, { maxLength: 2 }),
@@ -68,7 +68,7 @@ export const entries: fc.Arbitrary<Entry> = fc
     ),
   );
 
-/** Entries that follow each other, in terms that never go back. */
+/** Consecutive entries whose terms never decrease. */
 function succession(prevLogId: LogId, made: readonly { entry: Entry; newTerm: boolean }[]): Entry[] {
   let { term, index } = prevLogId;
   return made.map(({ entry, newTerm }) => {
@@ -78,7 +78,7 @@ function succession(prevLogId: LogId, made: readonly { entry: Entry; newTerm: bo
   });
 }
 
-/** Leaves room for entries and terms to follow. */
+/** Small enough that more entries and terms can follow. */
 const beforeTheEnd = counters.map((n) => Math.min(n, COUNTER_MAX - 20));
 
 const appendRequests: fc.Arbitrary<AppendRequest> = fc

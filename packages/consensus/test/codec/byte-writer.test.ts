@@ -4,7 +4,7 @@ import { CorruptionError } from '../../src/base/errors.ts';
 import { ByteReader, ByteWriter, corruptionErrorIn } from '../../src/codec/bytes.ts';
 import { fromHex, toHex } from './corruption.ts';
 
-const damaged = corruptionErrorIn('thing');
+const corrupted = corruptionErrorIn('thing');
 
 function written(write: (writer: ByteWriter) => void, capacity?: number): string {
   const writer = new ByteWriter(capacity);
@@ -13,7 +13,7 @@ function written(write: (writer: ByteWriter) => void, capacity?: number): string
 }
 
 function reader(hex: string): ByteReader {
-  return new ByteReader(fromHex(hex), damaged);
+  return new ByteReader(fromHex(hex), corrupted);
 }
 
 describe('ByteWriter', () => {
@@ -70,7 +70,7 @@ describe('ByteWriter', () => {
       writer.u32(i);
     }
     writer.string('x'.repeat(5000));
-    const read = new ByteReader(writer.finish(), damaged);
+    const read = new ByteReader(writer.finish(), corrupted);
     for (let i = 0; i < 1000; i++) {
       assert.equal(read.u32(), i);
     }
@@ -79,7 +79,7 @@ describe('ByteWriter', () => {
     read.end();
   });
 
-  test('refuses values that do not fit, instead of writing others', () => {
+  test('throws for a value that does not fit instead of truncating it', () => {
     for (const value of [-1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53]) {
       for (const write of ['u8', 'u16', 'u32', 'counter', 'nodeId'] as const) {
         assert.throws(() => new ByteWriter()[write](value), RangeError, `${write} ${value}`);
@@ -96,8 +96,8 @@ describe('ByteWriter', () => {
 });
 
 describe('ByteReader', () => {
-  test('refuses values that no writer makes', () => {
-    const refused: [string, (r: ByteReader) => unknown][] = [
+  test('rejects values that the writer cannot produce', () => {
+    const rejected: [string, (r: ByteReader) => unknown][] = [
       ['0000000000002000', (r) => r.counter()],
       ['ffffffffffffffff', (r) => r.counter()],
       ['0000000000000000', (r) => r.nodeId()],
@@ -109,12 +109,12 @@ describe('ByteReader', () => {
       ['03000000eda080', (r) => r.string()],
       ['02000000c080', (r) => r.string()],
     ];
-    for (const [hex, read] of refused) {
+    for (const [hex, read] of rejected) {
       assert.throws(() => read(reader(hex)), CorruptionError, hex);
     }
   });
 
-  test('refuses to read beyond the end', () => {
+  test('rejects a read beyond the end', () => {
     const reads: ((r: ByteReader) => unknown)[] = [
       (r) => r.u16(),
       (r) => r.u32(),
@@ -133,14 +133,14 @@ describe('ByteReader', () => {
     assert.throws(() => reader('').u8(), CorruptionError);
   });
 
-  test('keeps a byte order mark, which is text like any other', () => {
+  test('preserves a byte order mark', () => {
     assert.equal(reader('03000000efbbbf').string(), '\ufeff');
   });
 
-  test('tells what is left', () => {
+  test('reports unread bytes', () => {
     const read = reader('0102');
     assert.equal(read.u8(), 1);
     assert.equal(read.remaining, 1);
-    assert.throws(() => read.end(), /damaged thing: 1 bytes too many/);
+    assert.throws(() => read.end(), /corrupt thing: 1 unexpected trailing bytes/);
   });
 });

@@ -1,39 +1,39 @@
-/** What can happen to bytes on their way, and that it is never taken for a value. */
+/** Assertions that corrupt bytes are never decoded as a value. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { ConsensusError } from '../../src/base/errors.ts';
 
-/** How to tell that a format refuses damage. */
-export interface Refusal {
+/** A decoder, and the error with which it must reject corrupt input. */
+export interface Rejection {
   readonly decode: (bytes: Uint8Array) => unknown;
   readonly error: new (...args: never[]) => ConsensusError;
 }
 
-/** Flips of more bits than this are sampled. */
+/** For inputs with more bits than this, only a sample of the bits is flipped. */
 const FLIPS_MAX = 400;
 
-/** Every beginning of the bytes, the bytes with one more, and the bytes with one bit flipped are refused. */
-export function assertCorruptionIsRejected(bytes: Uint8Array, refusal: Refusal): void {
+/** Asserts that every truncation, an extra byte, and every single bit flip are rejected. */
+export function assertCorruptionIsRejected(bytes: Uint8Array, rejection: Rejection): void {
   const step = Math.max(1, Math.floor(bytes.byteLength / FLIPS_MAX));
   for (let length = 0; length < bytes.byteLength; length += step) {
-    assertRefused(bytes.slice(0, length), refusal, `cut to ${length} of ${bytes.byteLength} bytes`);
+    assertRejected(bytes.slice(0, length), rejection, `cut to ${length} of ${bytes.byteLength} bytes`);
   }
-  assertRefused(Uint8Array.of(...bytes, 0), refusal, 'one byte more');
-  assertBitFlipsAreRejected(bytes, refusal);
+  assertRejected(Uint8Array.of(...bytes, 0), rejection, 'one byte more');
+  assertBitFlipsAreRejected(bytes, rejection);
 }
 
-export function assertBitFlipsAreRejected(bytes: Uint8Array, refusal: Refusal): void {
+export function assertBitFlipsAreRejected(bytes: Uint8Array, rejection: Rejection): void {
   const bits = 8 * bytes.byteLength;
-  // A step that is no multiple of 8 visits all bits of a byte.
+  // A step that is not a multiple of 8 visits every bit position within a byte.
   const step = bits <= FLIPS_MAX ? 1 : Math.ceil(bits / FLIPS_MAX / 8) * 8 + 3;
   for (let bit = 0; bit < bits; bit += step) {
-    const damaged = Uint8Array.from(bytes);
-    damaged[bit >>> 3] = (damaged[bit >>> 3] ?? 0) ^ (1 << (bit & 7));
-    assertRefused(damaged, refusal, `bit ${bit} flipped`);
+    const corrupted = Uint8Array.from(bytes);
+    corrupted[bit >>> 3] = (corrupted[bit >>> 3] ?? 0) ^ (1 << (bit & 7));
+    assertRejected(corrupted, rejection, `bit ${bit} flipped`);
   }
 }
 
-export function assertRefused(bytes: Uint8Array, { decode, error }: Refusal, how: string): void {
+export function assertRejected(bytes: Uint8Array, { decode, error }: Rejection, how: string): void {
   let value: unknown;
   try {
     value = decode(bytes);
@@ -44,7 +44,7 @@ export function assertRefused(bytes: Uint8Array, { decode, error }: Refusal, how
   assert.fail(`${how}: taken for ${JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? `${v}n` : v))}`);
 }
 
-/** A forgery: bytes whose checksum, at offset 0 and over all that follows, is right. */
+/** Forges a valid checksum at offset 0 over the rest of the bytes. */
 export function withRightChecksum(bytes: Uint8Array): Uint8Array {
   const forged = Uint8Array.from(bytes);
   new DataView(forged.buffer).setUint32(0, crc32(forged.subarray(4)), true);
@@ -52,12 +52,12 @@ export function withRightChecksum(bytes: Uint8Array): Uint8Array {
 }
 
 /**
- * With a right checksum, damaged bytes may still make sense. Then they must be what encoding their value gives: nothing
- * in them was overlooked.
+ * Corrupt bytes with a valid checksum may still decode. The decoded value must then encode to the same bytes, which
+ * shows that the decoder ignored none of them.
  */
 export function assertForgeryIsRejectedOrValid(
   bytes: Uint8Array,
-  { decode, error, encode }: Refusal & { readonly encode: (value: unknown) => Uint8Array },
+  { decode, error, encode }: Rejection & { readonly encode: (value: unknown) => Uint8Array },
 ): void {
   let value: unknown;
   try {

@@ -6,7 +6,7 @@ import { decodeEntries, encodeEntries } from '../../src/codec/record.ts';
 import { joinEntries, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 
-test('the checksum of a range of any length is that of zlib', () => {
+test('computes the same checksum as zlib for a range of any length', () => {
   const bytes = Uint8Array.from({ length: 300 }, (_, at) => at * 167);
   for (let end = 3, previous = 0; end <= bytes.length; end += 1) {
     const expected = crc32(bytes.subarray(3, end), previous);
@@ -17,7 +17,7 @@ test('the checksum of a range of any length is that of zlib', () => {
 
 const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, (_, at) => at * 167 + (at >> 8));
 
-test('two checksums are joined to that of both pieces', () => {
+test('combines two checksums into the checksum of the concatenated chunks', () => {
   const bytes = bytesOf(2 ** 21 + 7);
   for (const length of [0, 1, 2, 255, 256, 4097, 65_535, 2 ** 20 - 1, 2 ** 21]) {
     const [first, second] = [bytes.subarray(0, 7), bytes.subarray(7, 7 + length)];
@@ -25,7 +25,7 @@ test('two checksums are joined to that of both pieces', () => {
   }
 });
 
-test('bytes with a noted checksum are read once, whatever comes before them', () => {
+test('reads bytes with a cached checksum only once, whatever precedes them', () => {
   const bytes = bytesOf(5000);
   let readCount = 0;
   cacheCrc(bytes, (noted) => {
@@ -35,7 +35,7 @@ test('bytes with a noted checksum are read once, whatever comes before them', ()
   assert.deepEqual([crcOf([bytes]), crcOf([bytes], 99), readCount], [crc32(bytes), crc32(bytes, 99), 1]);
 });
 
-test('the checksum of encoded, joined and decoded entries is that of their bytes', () => {
+test('computes the correct checksum for encoded, joined and decoded entries', () => {
   for (const sizes of [[10], [3000, 0, 70_000], Array.from({ length: 90 }, (_, at) => at)]) {
     const entries = sizes.map((size, at) => normalEntry(logId(1, at + 1), 5, bytesOf(size)));
     const encoded = encodeEntries(entries);

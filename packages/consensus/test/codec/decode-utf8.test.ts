@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeUtf8 } from '../../src/codec/value-reader.ts';
 
-test('any part of plain bytes is read as a Buffer reads it', () => {
+test('decodes any range of a Uint8Array as Buffer does', () => {
   const buffer = Buffer.from('a text that is long enough, and then größer');
   const bytes = Uint8Array.of(0, ...buffer).subarray(1);
   for (let start = 0; start <= bytes.length; start += 1) {

@@ -10,15 +10,15 @@ import {
 import {
   assertCorruptionIsRejected,
   assertForgeryIsRejectedOrValid,
-  assertRefused,
+  assertRejected,
   toHex,
   withRightChecksum,
 } from './corruption.ts';
 import { formats } from './formats.ts';
 
 for (const format of formats) {
-  describe(`the bytes of: ${format.name}`, () => {
-    test('gives back every value', () => {
+  describe(`encoding of ${format.name}`, () => {
+    test('round-trips every value', () => {
       fc.assert(
         fc.property(format.values, (value) => {
           assert.deepStrictEqual(format.decode(format.encode(value)), value);
@@ -38,14 +38,14 @@ for (const format of formats) {
       );
     });
 
-    test('refuses every truncation, every flipped bit and every extra byte', () => {
+    test('rejects every truncation, every flipped bit and every extra byte', () => {
       fc.assert(
         fc.property(format.values, (value) => assertCorruptionIsRejected(format.encode(value), format)),
         { numRuns: 10 },
       );
     });
 
-    test('refuses lengths beyond the end, whatever the checksum says', () => {
+    test('rejects lengths beyond the end even if the checksum is valid', () => {
       fc.assert(
         fc.property(format.values, fc.constantFrom(0xffff_ffff, 0x7fff_ffff, 0x0100_0000), (value, length) => {
           const bytes = format.encode(value);
@@ -59,10 +59,10 @@ for (const format of formats) {
       );
     });
 
-    test('refuses or understands to the last bit what has the right checksum', () => {
-      const damages = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
+    test('either rejects forged bytes with a valid checksum or re-encodes them identically', () => {
+      const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
       fc.assert(
-        fc.property(format.values, damages, fc.nat(3), (value, changes, cut) => {
+        fc.property(format.values, corruptions, fc.nat(3), (value, changes, cut) => {
           const bytes = Uint8Array.from(format.encode(value));
           for (const [at, byte] of changes) {
             bytes[at % bytes.byteLength] = byte;
@@ -73,27 +73,27 @@ for (const format of formats) {
       );
     });
 
-    test('throws nothing but its typed error for random bytes', () => {
+    test('throws only its typed error for random bytes', () => {
       fc.assert(
-        fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => assertRefused(bytes, format, toHex(bytes))),
+        fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => assertRejected(bytes, format, toHex(bytes))),
         { numRuns: 100 },
       );
     });
 
-    test('refuses the bytes of every other kind', () => {
+    test('rejects the encoding of every other kind', () => {
       for (const kind of Object.keys(CHECKSUMMED_FORMATS) as ChecksummedKind[]) {
         if (kind !== format.name) {
-          assertRefused(finishChecksummed(beginChecksummed(kind)), format, kind);
+          assertRejected(finishChecksummed(beginChecksummed(kind)), format, kind);
         }
       }
     });
   });
 }
 
-describe('BUG-4 every format says its version', () => {
+describe('format versions', () => {
   for (const format of formats) {
-    test(`bytes of another version of the ${format.name} are refused by its number`, () => {
-      // The seal of a message with entries ends before them: take one that is sealed as a whole.
+    test(`rejects another version of the ${format.name}, and names that version`, () => {
+      // The checksum of a message does not cover its entries, so pick a value that is checksummed as a whole.
       const bytes = fc
         .sample(format.values, { numRuns: 100, seed: 1 })
         .map((value) => Uint8Array.from(format.encode(value)))

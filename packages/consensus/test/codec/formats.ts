@@ -1,4 +1,4 @@
-/** Every sealed format with its encoder, decoder and arbitrary values: one table for the tests that hold for all. */
+/** Every checksummed format with its encoder, decoder and value generator, for the tests that apply to all formats. */
 
 import type fc from 'fast-check';
 import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
@@ -31,9 +31,9 @@ import {
   snapshotHeaders,
   storedSnapshots,
 } from './arbitraries.ts';
-import { join, type Refusal } from './corruption.ts';
+import { join, type Rejection } from './corruption.ts';
 
-export interface Format extends Refusal {
+export interface Format extends Rejection {
   readonly name: string;
   readonly values: fc.Arbitrary<unknown>;
   readonly encode: (value: unknown) => Uint8Array;
@@ -44,10 +44,10 @@ interface TypedFormat<T> {
   readonly values: fc.Arbitrary<T>;
   readonly encode: (value: T) => Uint8Array;
   readonly decode: (bytes: Uint8Array) => T;
-  readonly error?: Refusal['error'];
+  readonly error?: Rejection['error'];
 }
 
-/** Forgets the type, so that formats of different types fit one table; a format only gets values of its own. */
+/** Erases the type so that different formats fit in one table. Each format only receives its own values. */
 function format<T>({ name, values, encode, decode, error = ProtocolError }: TypedFormat<T>): Format {
   return { name, values, decode, error, encode: encode as (value: unknown) => Uint8Array };
 }

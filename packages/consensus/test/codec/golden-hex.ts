@@ -1,6 +1,6 @@
 /**
- * The bytes of version 1 of all formats, by the name of the value in `golden.test.ts`. Most begin with a CRC-32; in a
- * sealed one the kind and the version follow it.
+ * The expected bytes of version 1 of each format, keyed by the name of the value in `golden.test.ts`. Most begin with a
+ * CRC-32; in a checksummed format, the kind and the version follow it.
  */
 export const goldenHex: Readonly<Record<string, string>> = {
   'normal entry': 'df80ee58010100000300000003000000000000000b0000000000000000e897b69a010000010203',

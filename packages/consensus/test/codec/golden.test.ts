@@ -1,7 +1,6 @@
 /**
- * Bytes that releases have written: they must stay readable, and the same values must go on giving the same bytes. When
- * one of these tests fails, a format has changed: give it a new version, and keep the old bytes here as its reader's
- * test.
+ * Released encodings must stay readable, and the same values must keep producing the same bytes. If one of these tests
+ * fails, a format has changed: give it a new version, and keep the old bytes here to test its decoder.
  */
 
 import assert from 'node:assert/strict';
@@ -191,7 +190,7 @@ describe('golden bytes', () => {
     });
   });
 
-  test('there is one for every kind of value', () => {
+  test('has golden bytes for every value', () => {
     const named = [...Object.keys(entries), ...Object.keys(requests), ...messages.map(({ type }) => type), 'frame'];
     const numbered = Object.entries(others).flatMap(([name, list]) => list.map((_, i) => `${name} ${i}`));
     assert.deepEqual(Object.keys(goldenHex).sort(), [...named, ...numbered].sort());

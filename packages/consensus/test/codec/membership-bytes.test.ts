@@ -11,9 +11,9 @@ import {
   type Membership,
 } from '../../src/core/membership/membership.ts';
 import { memberships } from './arbitraries.ts';
-import { assertForgeryIsRejectedOrValid, assertRefused, toHex } from './corruption.ts';
+import { assertForgeryIsRejectedOrValid, assertRejected, toHex } from './corruption.ts';
 
-const refusal = {
+const rejection = {
   error: ProtocolError,
   decode: (bytes: Uint8Array): Membership => decodeMembership(bytes, protocolErrorIn('membership')),
   encode: (value: unknown): Uint8Array => encodeMembership(value as Membership),
@@ -23,18 +23,18 @@ function node(addr: string, metadata: JsonValue | null = null): BasicNode {
   return { addr, instanceId: 'i', metadata };
 }
 
-describe('membership bytes', () => {
-  test('give back every membership', () => {
+describe('membership encoding', () => {
+  test('round-trips every membership', () => {
     fc.assert(
       fc.property(memberships, (membership) => {
-        assert.deepStrictEqual(refusal.decode(encodeMembership(membership)), membership);
+        assert.deepStrictEqual(rejection.decode(encodeMembership(membership)), membership);
       }),
       { numRuns: 300 },
     );
-    assert.deepStrictEqual(refusal.decode(encodeMembership(EMPTY_MEMBERSHIP)), EMPTY_MEMBERSHIP);
+    assert.deepStrictEqual(rejection.decode(encodeMembership(EMPTY_MEMBERSHIP)), EMPTY_MEMBERSHIP);
   });
 
-  test('are the same for equal memberships, in whatever order they were put together', () => {
+  test('is identical for equal memberships, regardless of insertion order', () => {
     fc.assert(
       fc.property(memberships, (membership) => {
         const backwards: Membership = {
@@ -47,37 +47,37 @@ describe('membership bytes', () => {
     );
   });
 
-  test('keep the order of the two configs of a joint one', () => {
+  test('preserves the order of the two voter sets of a joint config', () => {
     const nodes = new Map([1, 2].map((id) => [id, node(`n${id}`)]));
     const joint = { configs: [[2], [1]], nodes, retainRemoved: true };
-    assert.deepStrictEqual(refusal.decode(encodeMembership(joint)), joint);
+    assert.deepStrictEqual(rejection.decode(encodeMembership(joint)), joint);
   });
 
-  test('are refused, or understood to the last bit, where they are damaged', () => {
-    const damages = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 3 });
+  test('either rejects corrupt bytes or re-encodes them identically', () => {
+    const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 3 });
     fc.assert(
-      fc.property(memberships, damages, fc.nat(3), (membership, changes, cut) => {
+      fc.property(memberships, corruptions, fc.nat(3), (membership, changes, cut) => {
         const bytes = Uint8Array.from(encodeMembership(membership));
         for (const [at, byte] of changes) {
           bytes[at % bytes.byteLength] = byte;
         }
-        assertForgeryIsRejectedOrValid(bytes.slice(0, bytes.byteLength - cut), refusal);
+        assertForgeryIsRejectedOrValid(bytes.slice(0, bytes.byteLength - cut), rejection);
       }),
       { numRuns: 1000 },
     );
   });
 
-  test('are refused at once when they announce more than can follow', () => {
+  test('rejects a count that exceeds the remaining bytes', () => {
     for (const bytes of [
       [1, 0xff, 0xff, 0xff, 0xff],
       [0, 0, 0xff, 0xff, 0xff, 0xff],
       [255, 0, 0, 0, 0],
     ]) {
-      assertRefused(Uint8Array.from(bytes), refusal, `${bytes}`);
+      assertRejected(Uint8Array.from(bytes), rejection, `${bytes}`);
     }
   });
 
-  test('are refused where metadata is marked as present but null, or is not canonical JSON', () => {
+  test('rejects metadata that is marked as present but is null, or is not canonical JSON', () => {
     for (const text of ['null', '{"a": 1}', '{"a":1,"a":2}', '[', '1e2', '', `${'['.repeat(50_000)}`]) {
       const writer = new ByteWriter();
       writer.u8(0);
@@ -88,11 +88,11 @@ describe('membership bytes', () => {
       writer.boolean(false);
       writer.boolean(true);
       writer.string(text);
-      assertRefused(writer.finish(), refusal, text.slice(0, 20));
+      assertRejected(writer.finish(), rejection, text.slice(0, 20));
     }
   });
 
-  test('are never made of a membership that they could not give back', () => {
+  test('throws for a membership that would not round-trip', () => {
     const nodes = new Map([[1, node('a')]]);
     const wrong: Membership[] = [
       { configs: [[1], [1], [1]], nodes, retainRemoved: false },
@@ -107,7 +107,7 @@ describe('membership bytes', () => {
     }
   });
 
-  test('are tried before they count: what would come back as an error is refused, and the rest is as it comes back', () => {
+  test('roundTripNodes rejects undecodable nodes, and returns the others as decoded', () => {
     const infinite = new Map([[1, node('a', Number.POSITIVE_INFINITY)]]);
     assert.throws(() => roundTripNodes(infinite), { code: 'SERIALIZATION', message: /marked as present, but is null/ });
     const given = new Map([[1, node('a', { zones: ['b', null] })]]);

@@ -1,4 +1,4 @@
-// The codec's part of scenario N-01: log ids up to the most that a peer may name, and fields that are empty or absent.
+// The codec's part of scenario N-01: log IDs up to `COUNTER_MAX`, and fields that are empty or absent.
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
@@ -10,12 +10,12 @@ import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
 import { messages } from './arbitraries.ts';
-import { assertForgeryIsRejectedOrValid, assertRefused, join } from './corruption.ts';
+import { assertForgeryIsRejectedOrValid, assertRejected, join } from './corruption.ts';
 
 const APPEND_HEADER_BYTES = 63;
 const MAX = COUNTER_MAX;
 
-const refusal = {
+const rejection = {
   error: ProtocolError,
   decode: decodeMessage,
   encode: (value: unknown): Uint8Array => join(encodeMessage(value as Message)),
@@ -30,14 +30,14 @@ function entry(term: number, index: number, size = 0): Entry {
   return normalEntry({ term, index }, 1000, new Uint8Array(size).fill(index));
 }
 
-function withSealedHeader(bytes: Uint8Array): Uint8Array {
+function withChecksummedHeader(bytes: Uint8Array): Uint8Array {
   const forged = Uint8Array.from(bytes);
   new DataView(forged.buffer).setUint32(0, crc32(forged.subarray(4, APPEND_HEADER_BYTES)), true);
   return forged;
 }
 
-describe('message bytes', () => {
-  test('carry log ids up to the most that a peer may name, and absent hints', () => {
+describe('message encoding', () => {
+  test('round-trips log IDs up to COUNTER_MAX, and absent hints', () => {
     const lastLogId = { term: MAX, index: MAX };
     const none = { term: 0, index: 0 };
     const extremes: Message[] = [
@@ -75,7 +75,7 @@ describe('message bytes', () => {
     }
   });
 
-  test('name no number from which a node could count to the end of all numbers', () => {
+  test('rejects counters that are large enough for a node to overflow them', () => {
     const beyond = MAX + 1;
     const lastLogId = { term: 1, index: 1 };
     const hostile: Message[] = [
@@ -97,11 +97,11 @@ describe('message bytes', () => {
       append([blankEntry({ term: 5, index: 11 }, beyond)]),
     ];
     for (const message of hostile) {
-      assertRefused(refusal.encode(message), refusal, message.type);
+      assertRejected(rejection.encode(message), rejection, message.type);
     }
   });
 
-  test('hold the entries of an append as they are for the disk, without a copy', () => {
+  test('reuses the log records of an append without copying them', () => {
     const entries = Array.from({ length: 300 }, (_, i) => entry(5, 11 + i, 256));
     const chunks = encodeMessage(append(entries));
     assert.equal(chunks.length, 2);
@@ -117,7 +117,7 @@ describe('message bytes', () => {
     assert.equal(encodeEntries(message.entries).buffer, received.buffer);
   });
 
-  test('refuse entries that leave a hole or go back', () => {
+  test('rejects entries with a gap or a decreasing term', () => {
     const wrong: AppendRequest[] = [
       append([entry(5, 12)]),
       append([entry(5, 10)]),
@@ -128,46 +128,48 @@ describe('message bytes', () => {
       append([entry(6, 11)]),
     ];
     for (const message of wrong) {
-      assertRefused(refusal.encode(message), refusal, JSON.stringify(message.entries.map(({ logId }) => logId)));
+      assertRejected(rejection.encode(message), rejection, JSON.stringify(message.entries.map(({ logId }) => logId)));
     }
   });
 
-  test('refuse a number or length of entries that does not fit the rest', () => {
-    const bytes = refusal.encode(append([entry(5, 11, 20), entry(5, 12, 20)]));
+  test('rejects an entry count or length that does not match the bytes', () => {
+    const bytes = rejection.encode(append([entry(5, 11, 20), entry(5, 12, 20)]));
     const countAt = APPEND_HEADER_BYTES - 8;
     const lengthAt = APPEND_HEADER_BYTES - 4;
     for (const at of [countAt, lengthAt]) {
       for (const value of [0, 1, 3, 0x7fff_ffff, 0xffff_ffff]) {
         const forged = Uint8Array.from(bytes);
         new DataView(forged.buffer).setUint32(at, value, true);
-        assertRefused(withSealedHeader(forged), refusal, `${value} at ${at}`);
+        assertRejected(withChecksummedHeader(forged), rejection, `${value} at ${at}`);
       }
     }
   });
 
-  test('are refused, or understood to the last bit, where the header of an append is forged', () => {
+  test('either rejects a forged append header or re-encodes it identically', () => {
     const appends = messages.filter((message) => message.type === 'append-request' && message.entries.length > 0);
     fc.assert(
       fc.property(appends, fc.nat(APPEND_HEADER_BYTES - 1), fc.nat(255), (message, at, byte) => {
-        const bytes = Uint8Array.from(refusal.encode(message));
+        const bytes = Uint8Array.from(rejection.encode(message));
         bytes[at] = byte;
-        assertForgeryIsRejectedOrValid(withSealedHeader(bytes), refusal);
+        assertForgeryIsRejectedOrValid(withChecksummedHeader(bytes), rejection);
       }),
       { numRuns: 500 },
     );
   });
 
-  test('say in their error which record is damaged', () => {
-    const bytes = refusal.encode(append([entry(5, 11, 20), entry(5, 12, 20)]));
+  test('names the corrupt record in its error', () => {
+    const bytes = rejection.encode(append([entry(5, 11, 20), entry(5, 12, 20)]));
     bytes[bytes.byteLength - 1] = 0;
     assert.throws(
       () => decodeMessage(bytes),
-      (error) => error instanceof ProtocolError && /entries of an append: at byte 56: the checksum/.test(error.message),
+      (error) =>
+        error instanceof ProtocolError &&
+        /entries in append request: at byte 56: checksum mismatch/.test(error.message),
     );
   });
 
-  test('of an unknown type are refused', () => {
-    const bytes = Uint8Array.from(refusal.encode({ type: 'timeout-now', term: 1 }));
+  test('rejects an unknown message type', () => {
+    const bytes = Uint8Array.from(rejection.encode({ type: 'timeout-now', term: 1 }));
     bytes[6] = Math.max(...Object.values(MESSAGE_TYPES)) + 1;
     new DataView(bytes.buffer).setUint32(0, crc32(bytes.subarray(4)), true);
     assert.throws(
@@ -176,7 +178,7 @@ describe('message bytes', () => {
     );
   });
 
-  test('are never made of values that they could not give back', () => {
+  test('throws for values that would not round-trip', () => {
     for (const term of [-1, 0.5, Number.NaN, 2 ** 53]) {
       assert.throws(() => encodeMessage({ type: 'timeout-now', term }), RangeError);
     }

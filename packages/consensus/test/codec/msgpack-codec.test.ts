@@ -15,14 +15,14 @@ function roundTrip(value: unknown): unknown {
 }
 
 describe('the msgpack codec', () => {
-  test('gives back plain data of all kinds as it was', () => {
+  test('round-trips all kinds of plain data', () => {
     for (let seed = 1; seed <= 300; seed += 1) {
       const value = randomValue(new SeededRandom(seed));
       expectSameValue(roundTrip(value), value, `value of seed ${seed}`);
     }
   });
 
-  test('keeps what is easily lost: a mark at the beginning, -0, holes, the lack of a prototype, an object in two places', () => {
+  test('preserves a byte order mark, -0, holes, a null prototype and shared references', () => {
     const shared = { count: 1 };
     const circular: unknown[] = [];
     circular.push(circular);
@@ -47,7 +47,7 @@ describe('the msgpack codec', () => {
     }
   });
 
-  test('writes every NaN alike, so that equal states have equal checksums', () => {
+  test('encodes every NaN identically, so that equal states have equal checksums', () => {
     const view = new DataView(new ArrayBuffer(8));
     for (const bits of [0x7ff8_0000_0000_0000n, 0xfff8_0000_0000_0000n, 0x7ff8_0000_0000_0001n]) {
       view.setBigUint64(0, bits);
@@ -55,14 +55,14 @@ describe('the msgpack codec', () => {
     }
   });
 
-  test('writes objects with their names, never as records that refer to a structure', () => {
+  test('encodes field names with each object instead of sharing structures', () => {
     const text = Buffer.from(
       codec.encodeRequest([new Map([['m', { first: 1 }]]), { first: 2 }, { first: 3 }]),
     ).toString();
     assert.equal(text.split('first').length - 1, 3);
   });
 
-  test('gives back values that are large, wide or of many shapes', () => {
+  test('round-trips large values, wide values and values of many shapes', () => {
     const numbered = <T>(count: number, make: (i: number) => T): T[] =>
       Array.from({ length: count }, (_, i) => make(i));
     const shapes = numbered(300, (i) => ({ [`only${i}`]: i, [`in${i % 7}`]: [] }));
@@ -84,13 +84,13 @@ describe('the msgpack codec', () => {
     }
   });
 
-  test('BUG-4 tells fields that are absent from fields that are undefined or null', () => {
+  test('distinguishes absent fields from fields that are undefined or null', () => {
     for (const value of [{}, { os: undefined }, { os: null }, { arch: 'arm64', os: undefined }, { arch: 'arm64' }]) {
       assert.deepStrictEqual(roundTrip(value), value);
     }
   });
 
-  test('BUG-4 reads values of an older and a newer shape alike', () => {
+  test('decodes values of an older and a newer shape', () => {
     interface NodeInfo {
       readonly id: number;
       readonly os?: string;
@@ -100,25 +100,25 @@ describe('the msgpack codec', () => {
     assert.equal(infos.decodeRequest(codec.encodeRequest({ id: 1, os: 'linux', cores: 8 })).os, 'linux');
   });
 
-  test('BUG-4 says the version of its format, and refuses another', () => {
+  test('writes its format version, and rejects other versions', () => {
     assert.equal(codec.id, 'msgpack/1');
     for (const format of [0, 2, 255]) {
       const bytes = Uint8Array.from(codec.encodeRequest({ a: 1 }));
       bytes[0] = format;
       assert.throws(
         () => codec.decodeRequest(bytes),
-        (error) => error instanceof SerializationError && error.message.includes(`unknown format ${format}`),
+        (error) => error instanceof SerializationError && error.message.includes(`unknown format version ${format}`),
       );
     }
   });
 
-  test('gives back responses too, none among them', () => {
+  test('round-trips responses, including an absent one', () => {
     for (const response of [undefined, null, 0, 'ok', { at: new Date(5) }, new Map([['a', { b: 1 }]])]) {
       assert.deepStrictEqual(codec.decodeResponse(codec.encodeResponse(response)), response);
     }
   });
 
-  test('needs nothing but the bytes: another codec, in any order, reads the same', () => {
+  test('is stateless: another codec decodes the same values in any order', () => {
     const bytes = [{ a: 1, b: new Map([[{ c: 1 }, { c: 2 }]]) }, { a: 2 }, [{ a: 3, b: new Map() }]].map((value) =>
       codec.encodeRequest(value),
     );
@@ -131,7 +131,7 @@ describe('the msgpack codec', () => {
     assert.deepStrictEqual(other.decodeRequest(bytes[1] ?? new Uint8Array(0)), { a: 2 });
   });
 
-  test('reads bytes in whatever memory they are, and leaves no mark on them', () => {
+  test('decodes bytes in any kind of buffer without modifying it', () => {
     const bytes = codec.encodeRequest({ data: Buffer.from('abc'), more: Uint8Array.of(1) });
     const expected = { data: Buffer.from('abc'), more: Uint8Array.of(1) };
     assert.deepStrictEqual(codec.decodeRequest(bytes), expected);
@@ -157,49 +157,69 @@ describe('the msgpack codec', () => {
   const deep = (levels: number): unknown =>
     Array.from({ length: levels }).reduce<unknown>((inner) => [inner], 'bottom');
 
-  const refused: [string, unknown, RegExp][] = [
-    ['a function', { rows: [{ f: () => 1 }] }, /^request\.rows\[0\]\.f can't be encoded: a function/],
-    ['a symbol', { a: Symbol('x') }, /^request\.a can't be encoded: a symbol/],
-    ['an instance of a class', { price: new Money() }, /^request\.price .* an instance of Money/],
-    ['a subclass of Array', [new Numbers()], /^request\[0\] .* an instance of Numbers/],
-    ['a subclass of Map', new Map([['k', new Registry()]]), /^request\.values\(\)\[0\] .* an instance of Registry/],
-    ['a promise', Promise.resolve(1), /^request can't be encoded: an instance of Promise/],
+  const rejected: [string, unknown, RegExp][] = [
+    ['a function', { rows: [{ f: () => 1 }] }, /^cannot encode request\.rows\[0\]\.f: a function/],
+    ['a symbol', { a: Symbol('x') }, /^cannot encode request\.a: a symbol/],
+    ['an instance of a class', { price: new Money() }, /^cannot encode request\.price:.* an instance of Money/],
+    ['a subclass of Array', [new Numbers()], /^cannot encode request\[0\]:.* an instance of Numbers/],
+    [
+      'a subclass of Map',
+      new Map([['k', new Registry()]]),
+      /^cannot encode request\.values\(\)\[0\]:.* an instance of Registry/,
+    ],
+    ['a promise', Promise.resolve(1), /^cannot encode request: an instance of Promise/],
     ['an error', { e: new Error('x') }, /an instance of Error/],
     ['a regular expression', /x/, /an instance of RegExp/],
     ['a boxed string', Object('x'), /an instance of String/],
     ['a WeakMap', new WeakMap(), /an instance of WeakMap/],
     ['shared memory', new SharedArrayBuffer(1), /an instance of SharedArrayBuffer/],
     ['a class without a name', new (class {})(), /an instance of a class/],
-    ['a fault in a key of a Map', new Map([[() => 1, 1]]), /^request\.keys\(\)\[0\] .* a function/],
-    ['a fault in a Set', new Set([1, () => 1]), /^request\.values\(\)\[1\] .* a function/],
-    ['a field named by a symbol', { a: { [Symbol('b')]: 2 } }, /^request\.a .* a field 'Symbol\(b\)' of its own/],
-    ['what match() returns', { m: 'ada@home'.match(/@(?<host>.*)/) }, /^request\.m .* Array with a field 'groups'/],
-    ['a long array with a field', Object.assign(new Array(100).fill(1), { sum: 100 }), /^request .* a field 'sum'/],
-    ['an item at -1', Object.assign([1, 2], { [-1]: 3 }), /^request .* Array with a field '-1'/],
-    ['an item between two', Object.assign(new Array(100).fill(1), { 1.5: 3 }), /^request .* a field '1\.5'/],
-    ['a Map with a field', Object.assign(new Map(), { label: 'x' }), /^request .* Map with a field 'label'/],
+    ['an invalid key of a Map', new Map([[() => 1, 1]]), /^cannot encode request\.keys\(\)\[0\]:.* a function/],
+    ['an invalid member of a Set', new Set([1, () => 1]), /^cannot encode request\.values\(\)\[1\]:.* a function/],
+    ['a symbol key', { a: { [Symbol('b')]: 2 } }, /^cannot encode request\.a:.* an extra property 'Symbol\(b\)'/],
+    [
+      'the result of match()',
+      { m: 'ada@home'.match(/@(?<host>.*)/) },
+      /^cannot encode request\.m: Array with an extra property 'groups'/,
+    ],
+    [
+      'a long array with a field',
+      Object.assign(new Array(100).fill(1), { sum: 100 }),
+      /^cannot encode request:.* an extra property 'sum'/,
+    ],
+    ['an item at -1', Object.assign([1, 2], { [-1]: 3 }), /^cannot encode request: Array with an extra property '-1'/],
+    [
+      'an item at a fractional index',
+      Object.assign(new Array(100).fill(1), { 1.5: 3 }),
+      /^cannot encode request:.* an extra property '1\.5'/,
+    ],
+    [
+      'a Map with a field',
+      Object.assign(new Map(), { label: 'x' }),
+      /^cannot encode request: Map with an extra property 'label'/,
+    ],
   ];
-  const refusedInRequests: [string, unknown, RegExp][] = [
+  const rejectedInRequests: [string, unknown, RegExp][] = [
     ['too deep nesting', deep(258), /nested deeper than 256/],
     [
       'a field that would change its name',
       { a: JSON.parse('{"__proto__":1}') },
-      /^request\.a .* a field named "__proto__"/,
+      /^cannot encode request\.a:.* a field named "__proto__"/,
     ],
   ];
-  for (const [what, value, message] of refused) {
-    test(`refuses ${what} and names its place`, () => {
+  for (const [what, value, message] of rejected) {
+    test(`rejects ${what} and reports its path`, () => {
       assert.throws(
         () => codec.encodeRequest(value),
         (error) => error instanceof SerializationError && message.test(error.message),
       );
       assert.throws(() => codec.encodeResponse(value), SerializationError);
-      assert.deepStrictEqual(roundTrip({ a: [1] }), { a: [1] }, 'the codec works on');
+      assert.deepStrictEqual(roundTrip({ a: [1] }), { a: [1] }, 'the codec is still usable');
     });
   }
 
-  for (const [what, value, message] of refusedInRequests) {
-    test(`refuses ${what} in requests only, also in their bytes`, () => {
+  for (const [what, value, message] of rejectedInRequests) {
+    test(`rejects ${what} only in requests, when encoding and when decoding`, () => {
       assert.throws(() => codec.encodeRequest(value), { code: 'SERIALIZATION', message });
       const bytes = codec.encodeResponse(value);
       expectSameValue(codec.decodeResponse(bytes), value);
@@ -211,7 +231,7 @@ describe('the msgpack codec', () => {
     assert.deepStrictEqual(roundTrip(deep(256)), deep(256));
   });
 
-  test('turns an exception of a getter into its own error, and works on', () => {
+  test('wraps an exception from a getter in its own error, and remains usable', () => {
     const value = {
       get a(): number {
         throw new TypeError('not now');
@@ -224,7 +244,7 @@ describe('the msgpack codec', () => {
     assert.deepStrictEqual(roundTrip({ b: 2 }), { b: 2 });
   });
 
-  test('throws nothing but SerializationError for bytes that are damaged or made up', () => {
+  test('throws only SerializationError for corrupt or random bytes', () => {
     const attempt = (bytes: Uint8Array): void => {
       let value: unknown;
       try {
@@ -233,7 +253,7 @@ describe('the msgpack codec', () => {
         assert.ok(error instanceof SerializationError, String(error));
         return;
       }
-      // What can be read can be written again: else it would stop all snapshots.
+      // Every decoded value must be encodable again, or it would make every later snapshot fail.
       expectSameValue(roundTrip(value), value);
     };
     for (let seed = 1; seed <= 300; seed += 1) {
@@ -249,17 +269,17 @@ describe('the msgpack codec', () => {
       { numRuns: 300 },
     );
     attempt(Uint8Array.of(1, ...new Uint8Array(100_000).fill(0x91)));
-    assert.deepStrictEqual(roundTrip({ b: 2 }), { b: 2 }, 'the codec works on');
+    assert.deepStrictEqual(roundTrip({ b: 2 }), { b: 2 }, 'the codec is still usable');
   });
 
-  test('refuses bytes that are cut', () => {
+  test('rejects truncated bytes', () => {
     const bytes = codec.encodeRequest({ key: 'some key', list: [1, 2, 3], text: 'x'.repeat(100) });
     for (let length = 0; length < bytes.byteLength; length++) {
       assert.throws(() => codec.decodeRequest(bytes.subarray(0, length)), SerializationError, `${length}`);
     }
   });
 
-  test('never writes again what it returned', () => {
+  test('never overwrites bytes that it has returned', () => {
     fc.assert(
       fc.property(fc.array(fc.string({ maxLength: 3000, size: 'max' }), { minLength: 1, maxLength: 30 }), (texts) => {
         const encoded = texts.map((text) => codec.encodeRequest(text));
@@ -274,7 +294,7 @@ describe('the msgpack codec', () => {
     );
   });
 
-  test('keeps little memory alive besides the value', () => {
+  test('retains little memory besides the encoded value', () => {
     const small = codec.encodeRequest('x'.repeat(256));
     assert.ok(small.buffer.byteLength <= 4096);
     const large = codec.encodeRequest('x'.repeat(5000));
@@ -295,7 +315,7 @@ describe('the msgpack codec', () => {
   });
 });
 
-test('a response that is marked as an error and holds something else is refused', () => {
+test('rejects a response that is marked as an error but contains another value', () => {
   for (const value of [undefined, null, 1, { name: 'Error', message: { toString: 1 } }]) {
     assert.throws(() => codec.decodeResponse(Uint8Array.of(0xff, ...codec.encodeResponse(value))), SerializationError);
   }

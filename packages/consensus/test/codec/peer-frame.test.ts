@@ -11,7 +11,7 @@ import {
   FrameReader,
   type FrameType,
 } from '../../src/codec/peer-frame.ts';
-import { assertBitFlipsAreRejected, assertRefused, join } from './corruption.ts';
+import { assertBitFlipsAreRejected, assertRejected, join } from './corruption.ts';
 
 const maxFrameBytes = 1024 * 1024;
 
@@ -27,11 +27,11 @@ const frames: fc.Arbitrary<Sent> = fc.record({
   body: fc.array(fc.uint8Array({ maxLength: 3000, size: 'max' }), { maxLength: 4 }),
 });
 
-/** The stream, cut at these places. */
+/** Splits the stream at the given offsets. */
 function cut(stream: Uint8Array, places: readonly number[]): Uint8Array[] {
   const ends = [...new Set([...places.map((place) => place % (stream.byteLength + 1)), stream.byteLength])];
   ends.sort((a, b) => a - b);
-  // Copies, so that no frame can be completed from memory behind its chunk.
+  // Copy each chunk, so that the reader cannot complete a frame from memory beyond the chunk.
   return ends.map((end, i) => stream.slice(ends[i - 1] ?? 0, end));
 }
 
@@ -48,19 +48,19 @@ function streamOf(sent: readonly Sent[]): Uint8Array {
   return join(sent.flatMap((frame) => encodeFrame(frame)));
 }
 
-/** Complete and nothing else, or it counts as refused. */
+/** Decodes exactly one complete frame, and throws otherwise. */
 function readWhole(bytes: Uint8Array): Frame[] {
   const reader = new FrameReader({ maxFrameBytes });
   const found = reader.push(bytes);
   if (found.length === 0) {
-    // Nothing was taken for a frame: the rest is awaited, and the next frame shows that this one never ends well.
+    // The reader is waiting for more bytes. Further input must then make it fail instead of returning a frame.
     found.push(...reader.push(new Uint8Array(maxFrameBytes)));
   }
   return found;
 }
 
 describe('frames', () => {
-  test('come out of the stream as they went in, however it is cut', () => {
+  test('round-trip regardless of chunk boundaries', () => {
     fc.assert(
       fc.property(fc.array(frames, { maxLength: 6 }), fc.array(fc.nat(), { maxLength: 20 }), (sent, places) => {
         assert.deepStrictEqual(received(cut(streamOf(sent), places)), expected(sent));
@@ -69,7 +69,7 @@ describe('frames', () => {
     );
   });
 
-  test('come out byte by byte, each as soon as it is complete', () => {
+  test('are returned as soon as they are complete when fed byte by byte', () => {
     const sent: Sent[] = [
       { type: 'hello', id: 1, body: [Uint8Array.of(1, 2, 3)] },
       { type: 'hello', id: 0, body: [] },
@@ -84,7 +84,7 @@ describe('frames', () => {
     assert.deepEqual(completedAt, [FRAME_HEADER_BYTES + 2, 2 * FRAME_HEADER_BYTES + 2]);
   });
 
-  test('of a large body wait for their end in no more room than they need', (t) => {
+  test('buffer no more memory than needed for a large incomplete body', (t) => {
     const body = new Uint8Array(8 * 1024 * 1024).map((_, i) => i);
     const stream = streamOf([{ type: 'request', id: 9, body: [body] }]);
     const reader = new FrameReader({ maxFrameBytes: stream.byteLength });
@@ -99,13 +99,13 @@ describe('frames', () => {
     assert.equal(allocatedBytes, body.byteLength);
   });
 
-  test('are views of the chunk that holds them whole', () => {
+  test('are views of a chunk that contains them completely', () => {
     const stream = streamOf([{ type: 'message', id: 0, body: [new Uint8Array(100)] }]);
     const [frame] = new FrameReader({ maxFrameBytes }).push(stream);
     assert.equal(frame?.body.buffer, stream.buffer);
   });
 
-  test('refuse every flipped bit', () => {
+  test('are rejected for every flipped bit', () => {
     fc.assert(
       fc.property(frames, (sent) => {
         assertBitFlipsAreRejected(streamOf([sent]), { decode: readWhole, error: ProtocolError });
@@ -122,34 +122,34 @@ describe('frames', () => {
     for (let bit = 0; bit < 8 * 16; bit += 1) {
       const header = bytes.slice(0, FRAME_HEADER_BYTES);
       header[bit >>> 3] = (header[bit >>> 3] ?? 0) ^ (1 << (bit & 7));
-      assertRefused(header, { decode, error: ProtocolError }, `bit ${bit} flipped`);
+      assertRejected(header, { decode, error: ProtocolError }, `bit ${bit} flipped`);
     }
   });
 
-  test('cut short are never taken for frames', () => {
+  test('are never returned when truncated', () => {
     const stream = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(50).fill(1)] }]);
     for (let length = 0; length < stream.byteLength; length++) {
       assert.deepEqual(new FrameReader({ maxFrameBytes }).push(stream.slice(0, length)), []);
     }
   });
 
-  test('that are too long are refused as soon as they are announced', () => {
+  test('are rejected from the header alone if they are too long', () => {
     const limit = FRAME_HEADER_BYTES + 10;
     const fits = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(10)] }]);
     assert.equal(new FrameReader({ maxFrameBytes: limit }).push(fits).length, 1);
     const tooLong = streamOf([{ type: 'message', id: 7, body: [new Uint8Array(11)] }]);
     const decode = (bytes: Uint8Array): Frame[] => new FrameReader({ maxFrameBytes: limit }).push(bytes);
-    assertRefused(tooLong.slice(0, FRAME_HEADER_BYTES), { decode, error: ProtocolError }, 'the header alone');
-    assert.throws(() => decode(tooLong), /a frame of 31 bytes, but at most 30 are allowed/);
+    assertRejected(tooLong.slice(0, FRAME_HEADER_BYTES), { decode, error: ProtocolError }, 'the header alone');
+    assert.throws(() => decode(tooLong), /frame of 31 bytes exceeds the limit of 30 bytes/);
   });
 
-  test('of another version, magic, type, flags or group are refused with the reason', () => {
+  test('are rejected with the reason for an unknown version, magic, type, flags or group', () => {
     const reasons: [number, RegExp][] = [
       [0, /not a frame/],
       [1, /version 255/],
       [2, /unknown type 255/],
       [3, /unknown flags 255/],
-      [12, /group 255, but this release has only group 0/],
+      [12, /group 255, but this release supports only group 0/],
     ];
     reasons.forEach(([at, reason]) => {
       const bytes = streamOf([{ type: 'message', id: 7, body: [] }]);
@@ -163,7 +163,7 @@ describe('frames', () => {
     });
   });
 
-  test('after a damaged one are not read any more', () => {
+  test('are no longer read after a corrupt frame', () => {
     const good = streamOf([{ type: 'message', id: 1, body: [] }]);
     const bad = Uint8Array.from(good);
     bad[FRAME_HEADER_BYTES - 1] = (bad[FRAME_HEADER_BYTES - 1] ?? 0) ^ 1;
@@ -173,7 +173,7 @@ describe('frames', () => {
     assert.throws(() => reader.push(good), ProtocolError);
   });
 
-  test('travel in one piece when they are small, and without a copy of a large chunk otherwise', () => {
+  test('are encoded as one chunk if small, and without copying a large chunk otherwise', () => {
     const small = Uint8Array.of(1);
     const large = new Uint8Array(5000);
     assert.equal(encodeFrame({ type: 'message', id: 1, body: [small, small] }).length, 1);
@@ -188,13 +188,13 @@ describe('frames', () => {
     }
   });
 
-  test('have types with numbers of their own', () => {
+  test('have a distinct number for each type', () => {
     const numbers = Object.values(FRAME_TYPES);
     assert.equal(new Set(numbers).size, numbers.length);
   });
 });
 
-test('a long frame is whole whatever the sizes of its chunks, and large ones are not copied while it waits', (t) => {
+test('reassembles a long frame from chunks of any size, without copying large chunks while it is incomplete', (t) => {
   const body = Uint8Array.from({ length: 7 * 1024 * 1024 }, (_, at) => at % 251);
   const bytes = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [body] }));
   const allocated = t.mock.method(Buffer, 'allocUnsafeSlow');
@@ -213,7 +213,7 @@ test('a long frame is whole whatever the sizes of its chunks, and large ones are
   assert.ok((allocatedBytes[0] ?? body.length) <= 2 * 1024 * 1024, `${allocatedBytes[0]} bytes were reserved`);
 });
 
-test('a chunk that is given back may be overwritten, and no frame changes', () => {
+test('allows a chunk passed to onCopied to be overwritten without changing any frame', () => {
   const long: Sent = { type: 'message', id: 0, body: [new Uint8Array(3 * 1024 * 1024).fill(7)] };
   let copiedCount = 0;
   fc.assert(

@@ -19,13 +19,13 @@ import {
   assertBitFlipsAreRejected,
   assertCorruptionIsRejected,
   assertForgeryIsRejectedOrValid,
-  assertRefused,
+  assertRejected,
   join,
   toHex,
   withRightChecksum,
 } from './corruption.ts';
 
-const refusal = {
+const rejection = {
   error: CorruptionError,
   decode: (bytes: Uint8Array): unknown => {
     const { entry, nextOffset } = decodeRecord(bytes, 0);
@@ -42,65 +42,65 @@ function payloadEntry(size: number): Entry {
 }
 
 describe('a log record', () => {
-  test('gives back every entry', () => {
+  test('round-trips every entry', () => {
     fc.assert(
       fc.property(entries, (entry) => {
-        assert.deepStrictEqual(refusal.decode(encodeRecord(entry)), entry);
+        assert.deepStrictEqual(rejection.decode(encodeRecord(entry)), entry);
       }),
       { numRuns: 150 },
     );
   });
 
-  test('carries log ids and times up to 2^53 - 1 and empty payloads', () => {
+  test('round-trips log IDs and timestamps up to 2^53 - 1, and empty payloads', () => {
     const id = { term: Number.MAX_SAFE_INTEGER, index: Number.MAX_SAFE_INTEGER };
     for (const entry of [
       normalEntry(id, Number.MAX_SAFE_INTEGER, new Uint8Array(0)),
       blankEntry({ term: 0, index: 1 }, 0),
       membershipEntry(id, 0, EMPTY_MEMBERSHIP),
     ]) {
-      assert.deepStrictEqual(refusal.decode(encodeRecord(entry)), entry);
+      assert.deepStrictEqual(rejection.decode(encodeRecord(entry)), entry);
     }
   });
 
-  test('refuses every truncation, every flipped bit and every extra byte', () => {
+  test('is rejected for every truncation, every flipped bit and every extra byte', () => {
     fc.assert(
-      fc.property(entries, (entry) => assertCorruptionIsRejected(encodeRecord(entry), refusal)),
+      fc.property(entries, (entry) => assertCorruptionIsRejected(encodeRecord(entry), rejection)),
       { numRuns: 50 },
     );
-    assertBitFlipsAreRejected(encodeRecord(payloadEntry(70_000)), refusal);
+    assertBitFlipsAreRejected(encodeRecord(payloadEntry(70_000)), rejection);
   });
 
-  test('refuses or understands to the last bit what has the right checksum', () => {
-    const damages = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
+  test('with a forged checksum is either rejected or re-encoded identically', () => {
+    const corruptions = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
     fc.assert(
-      fc.property(entries, damages, (entry, changes) => {
+      fc.property(entries, corruptions, (entry, changes) => {
         const bytes = Uint8Array.from(encodeRecord(entry));
         for (const [at, byte] of changes) {
           bytes[at % bytes.byteLength] = byte;
         }
-        assertForgeryIsRejectedOrValid(withRightChecksum(bytes), refusal);
+        assertForgeryIsRejectedOrValid(withRightChecksum(bytes), rejection);
       }),
       { numRuns: 300 },
     );
   });
 
-  test('refuses lengths beyond the end before anything is read or allocated', () => {
+  test('is rejected for a length beyond the end before anything is read or allocated', () => {
     for (const length of [71, 0x7fff_ffff, 0xffff_ffff, MAX_RECORD_BYTES - RECORD_HEADER_BYTES + 1]) {
       const bytes = Uint8Array.from(encodeRecord(payloadEntry(70)));
       new DataView(bytes.buffer).setUint32(8, length, true);
-      assertRefused(withRightChecksum(bytes), refusal, `length ${length}`);
+      assertRejected(withRightChecksum(bytes), rejection, `length ${length}`);
     }
   });
 
-  test('says where in a file the damage is', () => {
+  test('reports the offset of the corruption', () => {
     const bytes = join([encodeRecord(payloadEntry(10)), encodeRecord(payloadEntry(20))]);
     const second = RECORD_HEADER_BYTES + 10;
     bytes[bytes.byteLength - 1] = 0;
     assert.equal(decodeRecord(bytes, 0).nextOffset, second);
-    assert.throws(() => decodeRecord(bytes, second), /damaged log record: at byte 46: the checksum is 0x/);
+    assert.throws(() => decodeRecord(bytes, second), /corrupt log record: at byte 46: checksum mismatch: computed 0x/);
   });
 
-  test('BUG-4 says its format version, and a record of another one is refused by its number', () => {
+  test('has a format version, and is rejected with that number for another version', () => {
     const bytes = Uint8Array.from(encodeRecord(payloadEntry(10)));
     assert.equal(bytes[4], 1);
     bytes[4] = 2;
@@ -110,7 +110,7 @@ describe('a log record', () => {
     );
   });
 
-  test('has payloads that are views of the bytes, plain Uint8Arrays even of a Buffer', () => {
+  test('is decoded with a payload that is a plain Uint8Array view, even of a Buffer', () => {
     const bytes = Buffer.from(encodeRecord(payloadEntry(10)));
     const { payload } = decodeRecord(bytes, 0).entry;
     assert.equal(Object.getPrototypeOf(payload), Uint8Array.prototype);
@@ -118,7 +118,7 @@ describe('a log record', () => {
     assert.equal(payload.byteOffset, bytes.byteOffset + RECORD_HEADER_BYTES);
   });
 
-  test('is never made of an entry that it could not give back', () => {
+  test('cannot be encoded from an entry that would not round-trip', () => {
     const id = { term: 1, index: 1 };
     const payload = Uint8Array.of(1);
     const wrong: Entry[] = [
@@ -142,7 +142,7 @@ describe('a log record', () => {
 describe('a batch of records', () => {
   const batches = fc.array(entries, { maxLength: 12 });
 
-  test('is the records back to back', () => {
+  test('is the concatenation of its records', () => {
     fc.assert(
       fc.property(batches, (batch) => {
         assert.equal(toHex(encodeEntries(batch)), toHex(join(batch.map(encodeRecord))));
@@ -150,7 +150,7 @@ describe('a batch of records', () => {
     );
   });
 
-  test('gives back all entries, and only all of them', () => {
+  test('round-trips its entries, and requires the exact count', () => {
     fc.assert(
       fc.property(batches, (batch) => {
         const bytes = encodeEntries(batch);
@@ -163,7 +163,7 @@ describe('a batch of records', () => {
     );
   });
 
-  test('refuses every truncation, every flipped bit and every extra byte', () => {
+  test('is rejected for every truncation, every flipped bit and every extra byte', () => {
     fc.assert(
       fc.property(fc.array(entries, { minLength: 1, maxLength: 4 }), (batch) =>
         assertCorruptionIsRejected(encodeEntries(batch), {
@@ -175,7 +175,7 @@ describe('a batch of records', () => {
     );
   });
 
-  test('is encoded once for an array, and not at all when it was decoded', () => {
+  test('is encoded once per array, and not at all for a decoded array', () => {
     const batch = [payloadEntry(100), payloadEntry(200)];
     const bytes = encodeEntries(batch);
     assert.equal(encodeEntries(batch), bytes);
@@ -188,7 +188,7 @@ describe('a batch of records', () => {
 describe('joined lists of entries', () => {
   const lists = [entriesAt(1, 3), entriesAt(4, 1), entriesAt(5, 2)];
 
-  test('keep the very bytes of each, when each was encoded before, also when they are joined again', () => {
+  test('reuse the encoded bytes of each list, even when joined again', () => {
     const encoded = lists.map((list) => encodeEntries(list));
     const joined = joinEntries([joinEntries(lists.slice(0, 2)), ...lists.slice(2)]);
     assert.deepEqual(joined, lists.flat());
@@ -199,7 +199,7 @@ describe('joined lists of entries', () => {
     assert.deepEqual(Buffer.from(encodeEntries(joined)), Buffer.concat(encoded));
   });
 
-  test('are encoded as one when one was not', () => {
+  test('are encoded as a whole if one list was not encoded before', () => {
     const fresh = [entriesAt(1, 2), entriesAt(3, 2)];
     encodeEntries(fresh[0] ?? []);
     assert.deepEqual(
@@ -208,7 +208,7 @@ describe('joined lists of entries', () => {
     );
   });
 
-  test('of one list are that list', () => {
+  test('return a single list unchanged', () => {
     const [list = []] = lists;
     assert.equal(joinEntries([list]), list);
   });

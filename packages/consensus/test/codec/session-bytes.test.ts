@@ -14,12 +14,12 @@ import {
 const MARK = encodeRegistration(1).subarray(0, 4);
 const requests = fc.oneof(
   fc.uint8Array(),
-  // Whatever an application sends, also what looks like ours.
+  // Arbitrary application payloads, including ones that look like a session header.
   fc.uint8Array().map((bytes) => new Uint8Array([...MARK, ...bytes])),
 );
 
-describe('the bytes of requests in client sessions', () => {
-  test('give back the request, whatever it begins with', () => {
+describe('the encoding of requests in client sessions', () => {
+  test('round-trips a request with any leading bytes', () => {
     fc.assert(
       fc.property(requests, fc.nat(), fc.integer({ min: 1, max: 4096 }), (request, sessionId, unanswered) => {
         const plain = wrapPlain(request);
@@ -35,7 +35,7 @@ describe('the bytes of requests in client sessions', () => {
     );
   });
 
-  test('throw nothing but SerializationError when they are made up', () => {
+  test('throws only SerializationError for random bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array(), (bytes) => {
         try {

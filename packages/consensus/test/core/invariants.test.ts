@@ -11,8 +11,7 @@ import {
 import { Outbox } from '../../src/core/outbox.ts';
 import { truncateLog } from '../../src/core/role/append.ts';
 import { becomeLeader } from '../../src/core/role/candidate.ts';
-import type { Core, CoreState } from '../../src/core/state.ts';
-import { createState } from '../../src/core/state.ts';
+import { type Core, type CoreState, createState } from '../../src/core/state.ts';
 import {
   appendRequest,
   at,
@@ -43,7 +42,7 @@ const healthy: InitialStateInit = {
   applied: 2,
 };
 
-/** A core taken apart, so that its state can be broken. */
+/** Creates the parts of a core, so that a test can corrupt its state. */
 function openCore(init: InitialStateInit = healthy): Core {
   const options = coreOptions();
   const state = createState(options, initialState(init), 0);
@@ -52,12 +51,12 @@ function openCore(init: InitialStateInit = healthy): Core {
 
 const NOTHING_BEFORE: Watermark = { term: 0, commitIndex: 0, appliedIndex: 0, purgedIndex: 0 };
 
-/** Checks a state that is healthy but for this. */
+/** Runs the checks on a valid state with one modification. */
 function check(broken: Partial<CoreState>, before: Partial<Watermark> = {}): void {
   checkState({ ...openCore().state, ...broken }, { ...NOTHING_BEFORE, ...before });
 }
 
-test('a healthy state violates nothing', () => {
+test('accepts a valid state', () => {
   const { state } = openCore();
   const watermark = { ...NOTHING_BEFORE };
   checkState(state, watermark);
@@ -72,23 +71,23 @@ describe('I1 a term has one leader', () => {
     return core;
   };
 
-  test('I1 a heartbeat of a second one', () => {
+  test('I1 throws for a heartbeat from a second leader', () => {
     const message = heartbeatRequest(3);
     assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, replyId: 0 }, at(0)));
   });
 
-  test('I1 an append of a second one', () => {
+  test('I1 throws for an append from a second leader', () => {
     const message = appendRequest(3);
     assertViolates('I1', () => follower().step({ type: 'message', from: 3, message, replyId: 0 }, at(0)));
   });
 
-  test('I1 a snapshot of a second one', () => {
+  test('I1 throws for a snapshot from a second leader', () => {
     const offer = { term: 3, epoch: 1, meta: snapshotMeta(logId(3, 9), [1, 2, 3]) };
     assertViolates('I1', () => follower().step({ type: 'snapshot-offered', from: 3, offer, replyId: 0 }, at(0)));
     assertViolates('I1', () => follower().step({ type: 'snapshot-received', from: 3, offer, replyId: 0 }, at(0)));
   });
 
-  test('I1 the next term may have another one', () => {
+  test('I1 accepts a different leader in the next term', () => {
     const core = follower();
     core.step({ type: 'message', from: 3, message: heartbeatRequest(4), replyId: 0 }, at(0));
     assert.equal(core.state.leaderId, 3);
@@ -99,7 +98,7 @@ test('I2 the term never decreases', () => {
   assertViolates('I2', () => check({}, { term: 4 }));
 });
 
-describe('I3 what is committed stays', () => {
+describe('I3 committed entries stay committed', () => {
   test('I3 the commit index never decreases', () => {
     assertViolates('I3', () => check({}, { commitIndex: 4 }));
   });
@@ -117,25 +116,25 @@ test('I4 the applied index never decreases', () => {
   const core = makeCore(healthy);
   const { applied } = core.state;
   core.step({ type: 'applied', logId: logId(1, 1) }, at(0));
-  assert.deepEqual(core.state.applied, applied, 'a state that was replaced applies entries again');
+  assert.deepEqual(core.state.applied, applied, 'a replaced state machine applies entries again');
 });
 
 describe('I5 purged <= applied, snapshot <= applied, applied <= commit', () => {
-  test('I5 applied beyond commit', () => {
+  test('I5 throws if applied exceeds commit', () => {
     assertViolates('I5', () => makeCore(healthy).step({ type: 'applied', logId: logId(2, 4) }, at(0)));
   });
 
-  test('I5 a snapshot beyond applied', () => {
+  test('I5 throws if the snapshot exceeds applied', () => {
     assertViolates('I5', () => check({ snapshot: logId(2, 3) }));
   });
 
-  test('I5 purged beyond applied', () => {
+  test('I5 throws if purged exceeds applied', () => {
     const { state } = openCore();
     state.log.purgeTo(logId(2, 3));
     assertViolates('I5', () => checkState(state, { ...NOTHING_BEFORE }));
   });
 
-  test('I5 an installation under way counts as applied', () => {
+  test('I5 counts a snapshot that is being installed as applied', () => {
     const meta = snapshotMeta(logId(2, 3), [1, 2, 3]);
     check({ installing: { meta, seq: 1 }, snapshot: logId(2, 3) });
     const beyond = snapshotMeta(logId(2, 4), [1, 2, 3]);
@@ -144,16 +143,16 @@ describe('I5 purged <= applied, snapshot <= applied, applied <= commit', () => {
 });
 
 describe('I6 commit <= last, durable <= last', () => {
-  test('I6 commit beyond the log', () => {
+  test('I6 throws if commit exceeds the last index', () => {
     assertViolates('I6', () => check({ commitIndex: 5 }));
   });
 
-  test('I6 durable beyond the log', () => {
+  test('I6 throws if durable exceeds the last index', () => {
     assertViolates('I6', () => check({ durableIndex: 5 }));
   });
 });
 
-test('I7 no entry is of a later term than the node is in: a store that lost its hard state is refused', () => {
+test('I7 throws for an entry of a later term than the hard state, as after a lost hard state', () => {
   assertViolates('I7', () =>
     makeCore({ ...healthy, hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } }),
   );
@@ -167,14 +166,14 @@ function openLeader(): Core {
   return core;
 }
 
-describe('I8 a leader leads its own term, and follows itself', () => {
-  test('I8 its term moved on', () => {
+describe('I8 a leader leads the current term, and its leaderId is its own', () => {
+  test('I8 throws if the current term has advanced', () => {
     const { state } = openLeader();
     state.hardState = { term: 4, votedFor: null, promiseMs: 0, lostUpTo: null };
     assertViolates('I8', () => checkState(state, { ...NOTHING_BEFORE }));
   });
 
-  test('I8 it follows another node', () => {
+  test('I8 throws if leaderId is another node', () => {
     const { state } = openLeader();
     state.leaderId = 2;
     assertViolates('I8', () => checkState(state, { ...NOTHING_BEFORE }));
@@ -182,25 +181,25 @@ describe('I8 a leader leads its own term, and follows itself', () => {
 });
 
 describe('I9 a leader only appends', () => {
-  test('I9 it does not truncate its log', () => {
+  test('I9 throws if a leader truncates its log', () => {
     assertViolates('I9', () => truncateLog(openLeader(), 5));
   });
 
-  test('I9 its log ends with an entry of its term', () => {
+  test("I9 throws unless the leader's last entry is of its term", () => {
     const { state } = openLeader();
     state.log.truncateFrom(5);
     assertViolates('I9', () => checkState({ ...state, durableIndex: 4 }, { ...NOTHING_BEFORE }));
   });
 });
 
-test('I10 a value outside of its union is a bug', () => {
-  // What the types rule out, as a faulty caller would hand it in.
+test('I10 throws for a value outside of its union type', () => {
+  // An input that the types forbid, as a faulty caller might pass it.
   const input = { type: 'dance' } as never;
   assertViolates('I10', () => assertNever(input));
   assertViolates('I10', () => makeCore(healthy).step(input, at(0)));
 });
 
-test('a core that violated an invariant does nothing any more, whatever comes', () => {
+test('rejects every later input after an invariant violation', () => {
   const core = makeCore(healthy);
   core.step({ type: 'message', from: 2, message: heartbeatRequest(3), replyId: 0 }, at(0));
   const term = { ...core.state.hardState };

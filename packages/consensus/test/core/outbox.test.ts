@@ -4,7 +4,7 @@ import { type Entry, sourceListsOf } from '../../src/core/entry.ts';
 import { DurableLog, Outbox } from '../../src/core/outbox.ts';
 import { entries } from '../support/fake-node.ts';
 
-test('the write of a batch knows the appends that it was made of, so that none is encoded again', () => {
+test('keeps the source lists of a coalesced write, so that they are not encoded again', () => {
   const received: (readonly Entry[])[] = [entries(1, 1, 3), entries(1, 3, 6)];
   const out = new Outbox(new DurableLog(0), 0);
   for (const list of received) {

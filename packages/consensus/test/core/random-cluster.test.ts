@@ -1,4 +1,4 @@
-/** Random clusters: many seeds, each a different mix of load and faults; the oracle looks on at every step. */
+/** Randomized cluster tests. Each seed is a different mix of load and faults, and the oracle checks every step. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runRandomCluster } from '../support/random-faults.ts';
@@ -18,7 +18,7 @@ function runSeed(seed: number): void {
 
 for (let from = 1; from <= SEEDS; from += SEEDS_PER_TEST) {
   const to = from + SEEDS_PER_TEST - 1;
-  test(`I-01 I-02 I-04 safe under random faults, converges when healed: seeds ${from} to ${to}`, () => {
+  test(`I-01 I-02 I-04 stays safe under random faults and converges when they end: seeds ${from} to ${to}`, () => {
     for (let seed = from; seed <= to; seed += 1) {
       runSeed(seed);
     }
@@ -35,7 +35,7 @@ test('the same seed gives the same trace', () => {
   assert.notDeepEqual(traceOf(7), traceOf(8));
 });
 
-test('the seeds reach what they are meant to test', () => {
+test('the seeds cover the situations that they are meant to test', () => {
   const reached = new Map<string, number>();
   const count = (what: string): void => void reached.set(what, (reached.get(what) ?? 0) + 1);
   for (let seed = 1; seed <= 100; seed += 1) {

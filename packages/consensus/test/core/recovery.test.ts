@@ -1,4 +1,4 @@
-/** What a node makes of lost messages, slow disks and a successor, and what it starts with. */
+/** Recovery from lost messages, slow disks and leader changes, and the state at startup. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { membershipEntry } from '../../src/core/entry.ts';
@@ -26,7 +26,7 @@ import { appendsTo, SoloCore } from '../support/solo-core.ts';
 const VOTERS = [1, 2, 3];
 
 describe('lost messages', () => {
-  test('pipelined appends that were lost are sent again', () => {
+  test('resends pipelined appends that were lost', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.propose('a');
@@ -36,10 +36,10 @@ describe('lost messages', () => {
       node.tickAt(round * HEARTBEAT_MS);
       return appendsTo(node.beat(2, 1), 2);
     });
-    assert.deepEqual(rounds, [[], [{ prev: 1, toIndex: 5 }]], 'after two rounds without them');
+    assert.deepEqual(rounds, [[], [{ prev: 1, toIndex: 5 }]], 'after two rounds without a response');
   });
 
-  test('appends that wait for a thin line are not taken for lost because heartbeats pass them', () => {
+  test('does not resend appends that are queued on a slow link while heartbeats overtake them', () => {
     const node = new SoloCore({ voters: [1, 2] }, { checkQuorum: false });
     node.becomeSettledLeader();
     node.propose('a');
@@ -47,17 +47,21 @@ describe('lost messages', () => {
     for (const round of [1, 2, 3]) {
       node.tickAt(round * HEARTBEAT_MS);
     }
-    // The first one has taken all this time, and the heartbeats come right behind it.
+    // The first append took this long to arrive, and the heartbeats arrive directly after it.
     node.acknowledge(2, 2);
     assert.deepEqual(appendsTo(node.beat(2, 2), 2), []);
     const rounds = [4, 5].map((round) => {
       node.tickAt(round * HEARTBEAT_MS);
       return appendsTo(node.beat(2, 2), 2);
     });
-    assert.deepEqual(rounds, [[], [{ prev: 2, toIndex: 4 }]], 'it is lost if later ones pass it, too');
+    assert.deepEqual(
+      rounds,
+      [[], [{ prev: 2, toIndex: 4 }]],
+      'the append is resent if later heartbeats also overtake it',
+    );
   });
 
-  test('a probe that has arrived is not sent again while the peer writes it', () => {
+  test('does not resend a probe that the peer has received and is still writing', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.step({ type: 'peer-unreachable', peer: 2 });
@@ -69,7 +73,7 @@ describe('lost messages', () => {
     assert.deepEqual(rounds, [[{ prev: 1, toIndex: 4 }], [{ prev: 3, toIndex: 4 }]]);
   });
 
-  test('when only a part of an append has arrived, the peer is asked before the rest is sent again', () => {
+  test('requests an acknowledgement before resending the rest of a partly received append', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.propose('a', 'b');
@@ -82,7 +86,7 @@ describe('lost messages', () => {
     assert.deepEqual(appendsTo(node.beat(2, 2), 2), [{ prev: 2, toIndex: 4 }]);
   });
 
-  test('an append is not sent again when it arrived, but asked about when its answer is lost', () => {
+  test('requests a new acknowledgement instead of resending an append whose response was lost', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.propose('a');
@@ -96,7 +100,7 @@ describe('lost messages', () => {
     assert.equal(node.core.state.commitIndex, 2);
   });
 
-  test('an entry is committed in an idle cluster although the only answer to it was lost', () => {
+  test('commits an entry in an idle cluster although its only acknowledgement was lost', () => {
     const cluster = new CoreCluster({ voters: VOTERS });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -137,7 +141,7 @@ describe('lost messages', () => {
     assert.deepEqual(cluster.node(2).appliedTexts, ['x']);
   });
 
-  test('a follower whose log ends before that of the leader begins gets a snapshot, not the same question', () => {
+  test("sends a snapshot instead of repeating the probe if the follower's log ends before the leader's begins", () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(3, 9), logTerms: [3, 3] });
     node.becomeLeader();
     const effects = node.receive(
@@ -149,7 +153,7 @@ describe('lost messages', () => {
   });
 });
 
-describe('leaders and their surroundings', () => {
+describe('leader changes and slow disks', () => {
   test('a leader that lost its quorum steps down in its term', () => {
     const cluster = new CoreCluster({ voters: VOTERS });
     const leader = cluster.elect(1);
@@ -172,12 +176,12 @@ describe('leaders and their surroundings', () => {
     cluster.isolate(3);
     leader.propose('y');
     cluster.deliver();
-    assert.equal(leader.commitIndex, 2, 'its own disk is needed now');
+    assert.equal(leader.commitIndex, 2, "the commit now needs the leader's own disk");
     leader.releaseDisk();
     assert.equal(leader.commitIndex, 3);
   });
 
-  test('the only voter left by the removal of its leader waits until that promise is over', () => {
+  test('a voter that becomes the sole voter waits until its promise to the removed leader expires', () => {
     const node = new SoloCore({ voters: [1, 2], hardState: { term: 1, votedFor: 1 } }, { nodeId: 2, leaseReads: true });
     const uniform = membershipEntry(logId(1, 2), 0, membershipOf([2]));
     node.nowMs = 100;
@@ -188,7 +192,7 @@ describe('leaders and their surroundings', () => {
     assert.equal(node.core.state.role.name, 'leader');
   });
 
-  test('a removed leader that hands over owes its caller an answer until it hears of the outcome', () => {
+  test("a removed leader completes the caller's request only when it learns the outcome of the handover", () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4] });
     node.becomeSettledLeader();
     const change = { type: 'remove-voters', ids: [1] } as const;
@@ -199,14 +203,14 @@ describe('leaders and their surroundings', () => {
         node.acknowledge(peer);
       }
     }
-    assert.equal(node.core.state.role.name, 'leader', 'the target does not hold everything yet');
+    assert.equal(node.core.state.role.name, 'leader', 'the target does not have the whole log yet');
     node.acknowledge(4);
     assert.equal(node.core.state.role.name, 'learner');
     const effects = node.tickAt(ELECTION_MAX_MS);
     assert.equal(onlyEffect(effects, 'transfer-rejected').id, 2);
   });
 
-  test('a leader again before its transfer is over accepts proposals', () => {
+  test('a node that is re-elected before its transfer ends accepts proposals', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     node.step({ type: 'transfer', id: 1, to: 2 });
@@ -217,8 +221,8 @@ describe('leaders and their surroundings', () => {
   });
 });
 
-describe('a node that starts', () => {
-  test('with a snapshot newer than its term takes over the term, without a vote', () => {
+describe('a starting node', () => {
+  test('adopts the term of a newer snapshot, without a vote', () => {
     const hardState: { term: Term; votedFor: NodeId } = { term: 2, votedFor: 3 };
     const node = new SoloCore({ voters: VOTERS, purged: logId(3, 9), hardState });
     assert.deepEqual(node.core.state.hardState, {
@@ -229,7 +233,7 @@ describe('a node that starts', () => {
     });
   });
 
-  test('with a log that differs from its state does not start: that log must be discarded', () => {
+  test('throws if its log conflicts with its state machine', () => {
     const stored = initialState({ voters: VOTERS, logTerms: [1, 1, 1] });
     const init = { ...stored, applied: logId(2, 2) };
     assert.throws(() => new OpenCore(coreOptions(), init, at(0)), {
@@ -238,7 +242,7 @@ describe('a node that starts', () => {
     });
   });
 
-  test('with a log newer than its term has lost its term, and does not start', () => {
+  test('throws if its log is newer than its term, which means that the hard state was lost', () => {
     assert.throws(() => new SoloCore({ voters: VOTERS, logTerms: [3], hardState: { term: 2, votedFor: null } }), {
       invariant: 'I7',
     });

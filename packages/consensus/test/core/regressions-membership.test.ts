@@ -1,4 +1,4 @@
-/** More mistakes of other implementations that must stay impossible: around snapshots, limits and memberships. */
+/** Regression tests for bugs of other implementations that concern snapshots, limits and memberships. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../src/core/effect.ts';
@@ -27,8 +27,8 @@ function change(node: SoloCore, id: number, wanted: MembershipChange): Effect[] 
   return node.step({ type: 'change-membership', id, change: wanted, retain: false });
 }
 
-describe('features 3.7 a snapshot that fails is sent again, but not without pause', () => {
-  /** Node 3 needs a snapshot, which is under way. */
+describe('a failed snapshot transfer is retried after a pause', () => {
+  /** A leader that is sending a snapshot to node 3. */
   function sendingLeader(): SoloCore {
     const node = new SoloCore({ voters: [1, 2, 3], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
@@ -41,15 +41,15 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
 
   const outcomes: [name: string, fail: (node: SoloCore) => Effect[]][] = [
     [
-      'refused',
+      'rejected',
       (node) => {
         const { epoch } = node.progressOf(3);
         return node.receive(3, { type: 'snapshot-response', term: 2, epoch, matchIndex: 0 });
       },
     ],
-    ['broken off', (node) => node.step({ type: 'snapshot-send-failed', to: 3, epoch: node.progressOf(3).epoch })],
+    ['aborted', (node) => node.step({ type: 'snapshot-send-failed', to: 3, epoch: node.progressOf(3).epoch })],
     [
-      'broken off with the line',
+      'aborted with its connection',
       (node) => {
         const { epoch } = node.progressOf(3);
         return node.step({ type: 'snapshot-send-failed', to: 3, epoch }, { type: 'peer-unreachable', peer: 3 });
@@ -57,7 +57,7 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     ],
   ];
   for (const [name, fail] of outcomes) {
-    test(`features 3.7 one that is ${name} each time is not tried more often because of reads`, () => {
+    test(`reads do not speed up the retries of a transfer that is ${name} each time`, () => {
       const node = sendingLeader();
       let sent = 0;
       for (let nowMs = 0; nowMs < 20 * HEARTBEAT_MS; nowMs += 1) {
@@ -71,7 +71,7 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
       assert.ok(sent >= 5 && sent <= 20, `sent ${sent} times within 20 heartbeat intervals`);
     });
 
-    test(`features 3.7 one that is ${name} is not tried again while the peer is silent`, () => {
+    test(`a transfer that is ${name} is not retried while the peer does not respond`, () => {
       const node = sendingLeader();
       const effects = fail(node);
       for (let nowMs = 0; nowMs < 10 * ELECTION_MAX_MS; nowMs += HEARTBEAT_MS) {
@@ -81,7 +81,7 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
     });
   }
 
-  test('features 3.7 what is sent next is the newest one, and replication goes on after it', () => {
+  test('the retry sends the latest snapshot, and replication continues after it', () => {
     const node = sendingLeader();
     node.applyAll();
     outcomes[1]?.[1](node);
@@ -96,9 +96,10 @@ describe('features 3.7 a snapshot that fails is sent again, but not without paus
   });
 });
 
-describe('features 3.10 what waits for a quorum is limited', () => {
-  test('features 3.10 entries that a new leader replaced count no longer', () => {
-    // A request counts for 98 bytes, the blank entry for 48: two requests fit while that is committed, no third one.
+describe('the limit on uncommitted bytes', () => {
+  test('no longer counts entries that a new leader replaced', () => {
+    // A request counts as 98 bytes and the blank entry as 48. Once the blank entry is committed, exactly two requests
+    // fit.
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { maxUncommittedBytes: 250 } });
     const old = cluster.elect(1);
     cluster.isolate(1);
@@ -118,12 +119,12 @@ describe('features 3.10 what waits for a quorum is limited', () => {
   });
 });
 
-describe('features 3.16 a removed node knows it', () => {
+describe('a removed node learns of its removal', () => {
   for (const { name, isAway } of [
-    { name: 'and is passive', isAway: false },
-    { name: 'also if it was away, as long as it comes back within an election timeout', isAway: true },
+    { name: 'and stays passive', isAway: false },
+    { name: 'even if it was unreachable, provided that it returns within an election timeout', isAway: true },
   ]) {
-    test(`features 3.16 ${name}`, () => {
+    test(`${name}`, () => {
       const cluster = new CoreCluster({ voters: [1, 2, 3] });
       const leader = cluster.elect(1);
       if (isAway) {
@@ -138,7 +139,7 @@ describe('features 3.16 a removed node knows it', () => {
       const { result } = onlyEffect(leader.history, 'membership-changed');
       assert.deepEqual(removed.core.state.membership.committed.logId, result.logId);
 
-      // Even when everybody else is gone, and after a restart.
+      // It stays passive even when all other nodes are down, and after a restart.
       for (const id of [1, 2]) {
         cluster.crash(id);
       }
@@ -149,7 +150,7 @@ describe('features 3.16 a removed node knows it', () => {
   }
 });
 
-describe('features 3.17 no answer to an earlier stream moves the one of a member that was added again', () => {
+describe('responses from an earlier epoch do not affect a member that was added again', () => {
   /** Node 3 was a voter, then removed, then added again, all in term 1. */
   function readdedMember(): { node: SoloCore; oldEpoch: number } {
     const node = new SoloCore({ voters: [1, 2, 3] });
@@ -163,7 +164,7 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
     return { node, oldEpoch: epoch };
   }
 
-  test('features 3.17 neither a rejection nor the end of a stream', () => {
+  test('ignores a rejection and the end of a stream', () => {
     const { node, oldEpoch } = readdedMember();
     const before = { ...node.progressOf(3) };
     const rejection = appendResponse(1, { epoch: oldEpoch, success: false, prevIndex: before.nextIndex - 1 });
@@ -173,7 +174,7 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
     assert.deepEqual({ ...node.progressOf(3) }, before);
   });
 
-  test('features 3.17 nor the end of a snapshot, while another one is being sent', () => {
+  test('ignores the end of an earlier snapshot while a new one is being sent', () => {
     const { node, oldEpoch } = readdedMember();
     node.acknowledge(2);
     node.applyAll();
@@ -187,7 +188,7 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
     assert.equal(node.progressOf(3).state, 'snapshot');
   });
 
-  test('features 3.17 and no vote is counted by it: nothing is committed that it does not hold', () => {
+  test('does not commit entries that the member does not have', () => {
     const { node, oldEpoch } = readdedMember();
     node.acknowledge(2);
     change(node, 3, { type: 'replace-all-voters', ids: [1, 3] });
@@ -200,7 +201,7 @@ describe('features 3.17 no answer to an earlier stream moves the one of a member
   });
 });
 
-test('features 3.18 a joint config is finished also by a leader that is not in the new one, which then hands over', () => {
+test('a leader that is not in the new config completes the joint config, then transfers leadership', () => {
   const joint = membershipEntry(
     logId(1, 2),
     0,
@@ -228,9 +229,9 @@ test('features 3.18 a joint config is finished also by a leader that is not in t
   }
 });
 
-describe('features 3.19 the first commit of a leader comes before its first change', () => {
-  test('features 3.19 two leaders that each began a change can not both finish it', () => {
-    // Of four voters, node 1 begins to add node 5 and is cut off. Node 2 leads without having heard of that.
+describe('a leader commits an entry before its first membership change', () => {
+  test('two leaders that each began a change cannot both complete it', () => {
+    // Node 1, one of four voters, begins to add node 5 and is isolated. Node 2 becomes leader without that entry.
     const cluster = new CoreCluster({ voters: [1, 2, 3, 4], nodes: { 5: { voters: [] } } });
     const first = cluster.elect(1);
     cluster.partition([1, 5], [2, 3, 4]);
@@ -241,7 +242,7 @@ describe('features 3.19 the first commit of a leader comes before its first chan
     second.change(2, { type: 'remove-voters', ids: [1] });
     cluster.deliver();
     assert.equal(onlyEffect(second.history, 'membership-changed').id, 2);
-    // Node 1 can reach node 5 and one of the others again: not enough to finish, nor to lead.
+    // Node 1 can reach node 5 and one other node again, which is not enough to commit the change or to lead.
     cluster.partition([1, 3, 5], [2, 4]);
     cluster.advance(10 * ELECTION_MAX_MS);
     assert.deepEqual(effectsOf(first.history, 'membership-changed'), []);
@@ -253,7 +254,7 @@ describe('features 3.19 the first commit of a leader comes before its first chan
     }
   });
 
-  test('features 3.19 a change waits, too, when the leader does not know whether an earlier one is committed', () => {
+  test('a change waits while the leader does not know whether an earlier change is committed', () => {
     const inherited = { logId: logId(1, 2), membership: membershipOf([1, 2, 3], [4]) };
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1], logMemberships: [inherited] });
     node.becomeLeader();
@@ -267,7 +268,7 @@ describe('features 3.19 the first commit of a leader comes before its first chan
     assert.deepEqual([done?.id, [...(done?.result.membership.nodes.keys() ?? [])]], [1, [1, 2, 3, 4, 5]]);
   });
 
-  test('features 3.19 a change that waits is refused when the leadership is lost', () => {
+  test('a queued change is rejected when the leader steps down', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     node.becomeLeader();
     change(node, 1, { type: 'add-nodes', nodes: nodesOf([4]) });
@@ -276,14 +277,14 @@ describe('features 3.19 the first commit of a leader comes before its first chan
   });
 });
 
-describe('features 3.19 a change waits for the first commit of the leader', () => {
-  test('it is queued, and appended when the blank entry is committed', () => {
+describe("a change before the leader's first commit", () => {
+  test('is queued, and appended when the blank entry is committed', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     node.becomeLeader();
     const change = { type: 'add-nodes', nodes: nodesOf([4]) } as const;
     const asked = node.step({ type: 'change-membership', id: 1, change, retain: false });
     assert.deepEqual(effectsOf(asked, 'membership-rejected'), []);
-    assert.equal(node.core.state.log.lastIndex, 2, 'nothing but the blank entry');
+    assert.equal(node.core.state.log.lastIndex, 2, 'only the blank entry is appended');
     const committed = node.acknowledge(2);
     assert.equal(onlyEffect(committed, 'membership-effective').isCommitted, false);
     assert.deepEqual(
@@ -292,7 +293,7 @@ describe('features 3.19 a change waits for the first commit of the leader', () =
     );
   });
 
-  test('of several that wait one is carried out, and the others are refused', () => {
+  test('is rejected if another queued change starts first', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     node.becomeLeader();
     for (const id of [4, 5]) {
@@ -306,15 +307,15 @@ describe('features 3.19 a change waits for the first commit of the leader', () =
     );
   });
 
-  test('more than a few that wait are refused at once', () => {
+  test('is rejected immediately if the queue is full', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
     node.becomeLeader();
-    const refused = Array.from({ length: 20 }, (_, id) => {
+    const rejected = Array.from({ length: 20 }, (_, id) => {
       const change = { type: 'add-nodes', nodes: nodesOf([10 + id]) } as const;
       return effectsOf(node.step({ type: 'change-membership', id, change, retain: false }), 'membership-rejected');
     }).flat();
     assert.deepEqual(
-      refused.map(({ id }) => id),
+      rejected.map(({ id }) => id),
       [16, 17, 18, 19],
     );
   });

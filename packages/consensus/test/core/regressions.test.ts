@@ -1,4 +1,4 @@
-/** Mistakes that other implementations made, or that this one once made. Each must stay impossible. */
+/** Regression tests for bugs that other implementations, or earlier versions of this one, have had. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { membershipEntry } from '../../src/core/entry.ts';
@@ -25,7 +25,7 @@ import { SoloCore } from '../support/solo-core.ts';
 
 const VOTERS = [1, 2, 3];
 
-describe('features 3.1 a commit needs a true quorum', () => {
+describe('a commit needs a quorum', () => {
   test('acknowledgements of one half of a joint config are not enough', () => {
     const node = new SoloCore({ voters: VOTERS, learners: [4, 5] });
     node.becomeSettledLeader();
@@ -45,7 +45,7 @@ describe('features 3.1 a commit needs a true quorum', () => {
     assert.ok(node.core.state.commitIndex > commitIndex);
   });
 
-  test('a removed member is not counted any more', () => {
+  test('a removed member no longer counts', () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4, 5] });
     node.becomeSettledLeader();
     removeVoters(node, [4, 5], [2, 3, 4, 5]);
@@ -61,7 +61,7 @@ describe('features 3.1 a commit needs a true quorum', () => {
   });
 });
 
-/** Removes the voters; `acknowledging` take part in the two steps. */
+/** Removes the voters. The nodes in `acknowledging` acknowledge both steps of the change. */
 function removeVoters(node: SoloCore, ids: readonly NodeId[], acknowledging: readonly NodeId[]): void {
   node.step({ type: 'change-membership', id: 99, change: { type: 'remove-voters', ids }, retain: false });
   for (let step = 0; step < 2; step += 1) {
@@ -72,8 +72,8 @@ function removeVoters(node: SoloCore, ids: readonly NodeId[], acknowledging: rea
   assert.equal(node.core.state.membership.committed, node.core.state.membership.effective);
 }
 
-describe('features 3.2 a node votes once a term, whatever happens to it', () => {
-  test('term and vote are one record, and the grant leaves after it', () => {
+describe('a node votes at most once per term', () => {
+  test('stores the term and vote as one record, and sends the grant afterwards', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.isDiskSlow = true;
     const effects = node.receive(2, voteRequest(4, NO_LOG_ID));
@@ -86,7 +86,7 @@ describe('features 3.2 a node votes once a term, whatever happens to it', () => 
     );
   });
 
-  test('a vote that is still being written binds like one that is', () => {
+  test('honors a vote that is not yet durable', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.isDiskSlow = true;
     node.receive(2, voteRequest(4, NO_LOG_ID));
@@ -98,7 +98,7 @@ describe('features 3.2 a node votes once a term, whatever happens to it', () => 
     );
   });
 
-  test('a vote that reached the disk binds after a crash', () => {
+  test('honors a durable vote after a crash', () => {
     const node = new SoloCore({ voters: VOTERS, hardState: { term: 4, votedFor: 2 } });
     node.nowMs = ELECTION_MIN_MS;
     const effects = node.receive(3, voteRequest(4, logId(3, 9)));
@@ -110,8 +110,8 @@ describe('features 3.2 a node votes once a term, whatever happens to it', () => 
   });
 });
 
-describe('features 3.3 a partitioned node does not push up the term', () => {
-  test('not when it is isolated for long', () => {
+describe('a partitioned node does not raise the term', () => {
+  test('during a long isolation', () => {
     const cluster = new CoreCluster({ voters: VOTERS });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -123,7 +123,7 @@ describe('features 3.3 a partitioned node does not push up the term', () => {
     assert.equal(cluster.node(3).core.state.leaderId, 1);
   });
 
-  test('not when it passed the pre-vote and is isolated then', () => {
+  test('when it is isolated after winning the pre-vote', () => {
     const cluster = new CoreCluster({ voters: VOTERS });
     cluster.elect(1);
     cluster.isolate(1);
@@ -137,7 +137,7 @@ describe('features 3.3 a partitioned node does not push up the term', () => {
     cluster.heal();
     cluster.isolate(3);
     cluster.advance(20 * ELECTION_MAX_MS);
-    assert.equal(cluster.node(3).term, 2, 'it asks, and goes no further');
+    assert.equal(cluster.node(3).term, 2, 'it only sends further pre-votes');
     cluster.heal();
     cluster.advance(5 * ELECTION_MAX_MS);
     assert.ok(cluster.leader !== null);
@@ -149,8 +149,8 @@ describe('features 3.3 a partitioned node does not push up the term', () => {
   });
 });
 
-describe('features 3.11 nothing that was asked for is forgotten', () => {
-  test('a leader that steps down answers reads, changes that wait, and transfers', () => {
+describe('every request gets a result', () => {
+  test('a leader that steps down rejects pending reads, queued changes and transfers', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeLeader();
     node.step({ type: 'read', id: 1, policy: 'read-index' });
@@ -170,7 +170,7 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     assert.equal(onlyEffect(effects, 'transfer-rejected').id, 4);
   });
 
-  test('acknowledgements in the very batch that ends the leadership still commit', () => {
+  test('acknowledgements in the batch that ends the leadership still commit entries', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     node.propose('x');
@@ -182,7 +182,7 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     assert.deepEqual(onlyEffect(effects, 'commit').logId, logId(1, 2));
   });
 
-  test('each batch of proposals gets one answer, also when only a part is accepted', () => {
+  test('each batch of proposals gets one result, even if only a part is accepted', () => {
     const node = new SoloCore({ voters: VOTERS }, { maxUncommittedBytes: 200 });
     node.becomeSettledLeader();
     const payloads = ['a', 'b', 'c', 'd', 'e'].map(bytesOf);
@@ -191,7 +191,7 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
     assert.deepEqual(answer.rejection, { code: 'too-many-uncommitted-bytes', limitBytes: 200, uncommittedBytes: 196 });
     assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 0);
     node.acknowledge(2);
-    assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 1, 'room again');
+    assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 1, 'capacity is available again');
   });
 
   test('one request larger than the limit is accepted when nothing else is uncommitted', () => {
@@ -208,8 +208,8 @@ describe('features 3.11 nothing that was asked for is forgotten', () => {
   });
 });
 
-describe('features 3.13 reads are never stale', () => {
-  test('an answer to an earlier round confirms nothing', () => {
+describe('reads are never stale', () => {
+  test('a response to an earlier round does not confirm a read', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     const { epoch } = node.progressOf(2);
@@ -219,10 +219,10 @@ describe('features 3.13 reads are never stale', () => {
     assert.deepEqual(effectsOf(node.receive(2, late), 'read-granted'), []);
     const current = { ...late, round: round + 1 };
     assert.equal(effectsOf(node.receive(2, current), 'read-granted').length, 1);
-    assert.deepEqual(effectsOf(node.receive(3, current), 'read-granted'), [], 'and it is answered once');
+    assert.deepEqual(effectsOf(node.receive(3, current), 'read-granted'), [], 'the read is granted only once');
   });
 
-  test('a new leader reads no earlier than at its own blank entry', () => {
+  test("a new leader's read index is at least its blank entry", () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1], committed: 1 });
     node.becomeLeader();
     node.step({ type: 'read', id: 1, policy: 'read-index' });
@@ -230,7 +230,7 @@ describe('features 3.13 reads are never stale', () => {
     assert.deepEqual(granted?.readLogId, logId(2, 3));
   });
 
-  test('a lease is none before the first commit of the term', () => {
+  test('there is no lease before the first commit of the term', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1], committed: 1 }, { leaseReads: true });
     node.becomeLeader();
     node.beat(2, 0);
@@ -239,7 +239,7 @@ describe('features 3.13 reads are never stale', () => {
     assert.ok(node.core.leaseUntilMs() > node.nowMs);
   });
 
-  test('a read is bound to what was committed when its round began, not when it was asked for', () => {
+  test('the read index is the commit index at the start of the round, not at the time of the request', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     node.step({ type: 'read', id: 1, policy: 'read-index' });
@@ -255,8 +255,8 @@ describe('features 3.13 reads are never stale', () => {
   });
 });
 
-describe('features 3.16 a non-voter disturbs nobody', () => {
-  test('learners, removed nodes and strangers never campaign, asked or not', () => {
+describe('a non-voter does not disrupt the cluster', () => {
+  test('learners, removed nodes and non-members never campaign, even on request', () => {
     const removed = { membership: { logId: logId(1, 1), membership: membershipOf([2, 3]) } };
     for (const init of [{ voters: [2, 3], learners: [1] }, removed, {}]) {
       const node = new SoloCore(init);
@@ -270,7 +270,7 @@ describe('features 3.16 a non-voter disturbs nobody', () => {
     }
   });
 
-  test('a removed node that does not know is refused while a leader lives', () => {
+  test('a removed node that is unaware of its removal gets no votes while a leader is live', () => {
     const cluster = new CoreCluster({ voters: VOTERS });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -281,15 +281,15 @@ describe('features 3.16 a non-voter disturbs nobody', () => {
     const asked = effectsOf(cluster.node(3).history, 'send').filter(
       ({ message }) => message.type === 'pre-vote-request',
     );
-    assert.ok(asked.length > 0, 'it asks, in vain');
+    assert.ok(asked.length > 0, 'the removed node requests votes');
     assert.equal(cluster.node(3).term, 1);
     assert.equal(cluster.leader, leader);
     assert.equal(leader.term, 1);
   });
 });
 
-describe('features 3.17 progress belongs to one stream', () => {
-  test('an answer from before a removal says nothing about the node that was added again', () => {
+describe('progress belongs to one epoch', () => {
+  test('ignores a response from before the removal of a node that was added again', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.becomeSettledLeader();
     const old = node.progressOf(3);
@@ -304,14 +304,14 @@ describe('features 3.17 progress belongs to one stream', () => {
     const { rounds } = node.leader();
     const beat = heartbeatResponse(1, { verifiedIndex: 2, round: rounds.current });
     node.receive(3, { ...beat, epoch: old.epoch });
-    assert.equal(node.progressOf(3).ackedRound, 0, 'nor does an old heartbeat');
+    assert.equal(node.progressOf(3).ackedRound, 0, 'an old heartbeat response is ignored too');
     node.receive(3, { type: 'snapshot-response', term: 1, epoch: old.epoch, matchIndex: 2 });
-    assert.equal(node.progressOf(3).matchIndex, 0, 'nor an old snapshot');
+    assert.equal(node.progressOf(3).matchIndex, 0, 'an old snapshot response is ignored too');
   });
 });
 
-describe('features 3.18 a joint config does not last', () => {
-  test('a new leader that inherits one, uncommitted, commits and leaves it by itself', () => {
+describe('a joint config is always left', () => {
+  test('a new leader commits and leaves an uncommitted joint config that it inherits', () => {
     const joint = membershipEntry(logId(1, 2), 0, membershipOf([VOTERS, [1, 2, 4]]));
     const stored = { entries: [entryOf(1, 1), joint], committed: 1 };
     const old = { logId: NO_LOG_ID, membership: membershipOf(VOTERS, [4]) };
@@ -330,7 +330,7 @@ describe('features 3.18 a joint config does not last', () => {
     assert.equal(cluster.node(3).role, 'learner');
   });
 
-  test('one that was committed by the leader before, too', () => {
+  test('a new leader leaves a joint config that the previous leader committed', () => {
     const node = new SoloCore({
       membership: { logId: logId(1, 1), membership: membershipOf([VOTERS, [1, 2]]) },
       logTerms: [1],
@@ -342,7 +342,7 @@ describe('features 3.18 a joint config does not last', () => {
   });
 
   test('a leader that stepped down with its removal uncommitted can be elected again', () => {
-    // Nodes 2 and 3 still need the vote of node 1, whose log is longer: nobody else can win (thesis §4.2.2).
+    // Nodes 2 and 3 still need the vote of node 1, whose log is longer, so only node 1 can win (thesis §4.2.2).
     const joint = membershipEntry(logId(1, 2), 0, membershipOf([[1], [2, 3]]));
     const uniform = membershipEntry(logId(1, 3), 0, membershipOf([2, 3]));
     const old = { logId: NO_LOG_ID, membership: membershipOf([1], [2, 3]) };

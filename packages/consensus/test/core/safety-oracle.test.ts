@@ -1,4 +1,4 @@
-/** The oracle of random clusters is fed with each violation it is there to find. */
+/** Tests that the safety oracle of the randomized clusters detects each kind of violation. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Entry } from '../../src/core/entry.ts';
@@ -10,7 +10,7 @@ import { type ObservedNode, SafetyOracle } from '../support/safety-oracle.ts';
 
 const CONFIG = { membership: membershipOf([1, 2, 3]) };
 
-/** A node as the oracle sees it; everything may be changed by hand. */
+/** A fake node for the oracle, whose fields the tests modify directly. */
 class FakeNode implements ObservedNode {
   readonly id: NodeId;
   isAlive = true;
@@ -53,7 +53,7 @@ function assertFinds(property: string, action: () => void): void {
   assert.throws(action, { name: 'SafetyViolation', property });
 }
 
-describe('the safety oracle finds', () => {
+describe('the safety oracle detects', () => {
   test('two leaders in one term', () => {
     const { nodes, oracle } = threeNodes();
     for (const node of nodes.slice(0, 2)) {
@@ -63,7 +63,7 @@ describe('the safety oracle finds', () => {
     assertFinds('election safety', () => oracle.observe(nodes[1]));
   });
 
-  test('a message in the name of another leader', () => {
+  test("a leader's message from a node that is not the term's leader", () => {
     const { nodes, oracle } = threeNodes();
     nodes[0].role = 'leader';
     oracle.observe(nodes[0]);
@@ -79,7 +79,7 @@ describe('the safety oracle finds', () => {
     assertFinds('one vote a term', () => oracle.observe(nodes[0]));
   });
 
-  test('a term that goes back', () => {
+  test('a decreasing term', () => {
     const { nodes, oracle } = threeNodes();
     nodes[0].disk.hardState = { term: 2, votedFor: null };
     oracle.observe(nodes[0]);
@@ -95,7 +95,7 @@ describe('the safety oracle finds', () => {
     assertFinds('log matching', () => oracle.observe(nodes[1]));
   });
 
-  test('the same entry after different ones', () => {
+  test('the same entry with different predecessors', () => {
     const { nodes, oracle } = threeNodes();
     const last = entryOf(2, 2);
     nodes[0].store([entryOf(1, 1), last]);
@@ -104,7 +104,7 @@ describe('the safety oracle finds', () => {
     assertFinds('log matching', () => oracle.observe(nodes[1]));
   });
 
-  test('a leader that loses an entry of its own', () => {
+  test('a leader that loses one of its entries', () => {
     const { nodes, oracle } = threeNodes();
     const entries = entriesOf([1, 1]);
     nodes[0].store(entries);
@@ -147,7 +147,7 @@ describe('the safety oracle finds', () => {
     assertFinds('durable commits', () => oracle.observe(nodes[0]));
   });
 
-  test('a commit index that goes back', () => {
+  test('a decreasing commit index', () => {
     const { nodes, oracle } = threeNodes();
     commitOn(nodes, entriesOf([1]));
     oracle.observe(nodes[0]);
@@ -155,18 +155,18 @@ describe('the safety oracle finds', () => {
     assertFinds('monotonic commit', () => oracle.observe(nodes[0]));
   });
 
-  test('a grant that is not on disk', () => {
+  test('a granted vote that is not durable', () => {
     const { oracle } = threeNodes();
     assertFinds('durable votes', () => oracle.sent(sends(1, voteResponse(2, true))));
   });
 
-  test('an acknowledgement of what is not on disk', () => {
+  test('an acknowledgement of entries that are not durable', () => {
     const { oracle } = threeNodes();
     assertFinds('durable appends', () => oracle.sent(sends(1, appendResponse(1, { matchIndex: 1 }))));
   });
 });
 
-test('the safety oracle accepts a committed entry that all have', () => {
+test('the safety oracle accepts a committed entry that is on all nodes', () => {
   const { nodes, oracle } = threeNodes();
   commitOn(nodes, entriesOf([1]));
   nodes[0].applied = [...nodes[0].entries];

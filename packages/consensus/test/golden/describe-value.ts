@@ -1,6 +1,6 @@
-/** Values as JSON, also those that JSON does not know. */
+/** Converts values to JSON, including those that JSON cannot represent. */
 
-/** Maps, sets, bytes, dates, big integers, `undefined` and numbers that JSON lacks are marked as what they are. */
+/** Tags maps, sets, bytes, dates, bigints, `undefined` and special numbers with their type. */
 export function describeValue(value: unknown): unknown {
   if (typeof value === 'bigint') {
     return { $bigint: String(value) };

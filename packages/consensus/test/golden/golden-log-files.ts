@@ -1,4 +1,4 @@
-/** A log in files: two segments, and every kind of frame. */
+/** A file log with two segments and every kind of frame. */
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { jointMembership, uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';

@@ -1,4 +1,4 @@
-/** Snapshots of states in memory, one of each kind. */
+/** Snapshots of in-memory states, one of each kind. */
 
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
@@ -16,7 +16,7 @@ type StateOptions<State> = Omit<MemStateMachineOptions<State, string, null>, 'ap
 
 const codec: Codec<string, null> = msgpackCodec();
 
-/** Small, so that a small snapshot has several. */
+/** Small enough that even a small snapshot has several. */
 const BLOCK_BYTES = 512;
 
 /** Every kind of value that a state may hold. */
@@ -95,7 +95,7 @@ function appliedEntries(): Entry[] {
   ];
 }
 
-/** A state of a class, which the application turns into parts itself. */
+/** A state that is a class instance, which the application serializes itself. */
 class Tally {
   readonly counts: readonly number[];
 
@@ -119,7 +119,7 @@ const UNFINISHED: SnapshotMeta = {
   membership: { logId: logId(2, 1), membership: uniformMembership([1, 2, 3]) },
 };
 
-/** Written in part, as by a process that was killed: it can be resumed. */
+/** A partly written snapshot, as a killed process leaves it. It can be resumed. */
 const unfinished: GoldenStore = {
   name: 'unfinished-snapshot',
 

@@ -1,4 +1,4 @@
-/** A state on the disk. */
+/** An on-disk state. */
 
 import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';

@@ -1,10 +1,10 @@
-/** Data as a release wrote it, and what every later one must read. */
+/** Stored data from one release, which every later release must be able to read. */
 
 /** One directory with data of one kind. */
 export interface GoldenStore {
   readonly name: string;
-  /** Writes it, the same whenever and wherever that is done. */
+  /** Writes the data deterministically. */
   make(directory: string): Promise<void>;
-  /** Everything that is in it, as JSON. May change the directory. */
+  /** Returns the directory's contents as JSON. May modify the directory. */
   read(directory: string): Promise<unknown>;
 }

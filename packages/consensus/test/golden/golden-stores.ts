@@ -1,4 +1,4 @@
-/** All kinds of data that a release leaves on a disk. */
+/** All kinds of data that a release stores on disk. */
 import { goldenLogFiles } from './golden-log-files.ts';
 import { GOLDEN_SNAPSHOTS } from './golden-snapshots.ts';
 import { goldenState } from './golden-state.ts';
@@ -6,7 +6,7 @@ import type { GoldenStore } from './golden-store.ts';
 
 export const GOLDEN_STORES: readonly GoldenStore[] = [goldenLogFiles, goldenState, ...GOLDEN_SNAPSHOTS];
 
-/** Of a directory of one version: for each store a directory and a file with what is in it. */
+/** In the directory of a version, each store has a data directory and a file with its expected contents. */
 export function expectedPath(versionPath: string, { name }: GoldenStore): string {
   return `${versionPath}/${name}.json`;
 }

@@ -16,14 +16,14 @@ function readJson(path: string): unknown {
   return JSON.parse(readFileSync(path, 'utf8'));
 }
 
-/** All bytes for which the library answers: what LMDB keeps around its rows may differ from one machine to the next. */
+/** Reads the files whose bytes the library controls. LMDB's own files may differ between machines. */
 function storedBytes(directory: string): ReadonlyMap<string, string> {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
   const own = names.filter((name) => /(\.(snapshot|unfinished|log)|high-water)$/.test(name));
   return new Map(own.map((name) => [name, readFileSync(join(directory, name)).toString('base64')]));
 }
 
-/** Reading may change the files. */
+/** Works on a copy, because reading may modify the files. */
 function copyOf(t: TestContext, path: string): string {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-golden-'));
   t.after(() => rmSync(directory, { recursive: true }));
@@ -32,15 +32,15 @@ function copyOf(t: TestContext, path: string): string {
 }
 
 for (const version of VERSIONS) {
-  describe(`data on the disk of format ${version}`, () => {
+  describe(`stored data of format ${version}`, () => {
     const place = join(PLACE, version);
     for (const store of GOLDEN_STORES.filter((each) => existsSync(dataPath(place, each)))) {
-      test(`${store.name} holds what was written`, async (t) => {
+      test(`${store.name} reads back as it was written`, async (t) => {
         assert.deepEqual(await store.read(copyOf(t, dataPath(place, store))), readJson(expectedPath(place, store)));
       });
     }
 
-    test('every directory is read', () => {
+    test('has a reader for every directory', () => {
       const kinds = readdirSync(place, { withFileTypes: true }).filter((entry) => entry.isDirectory());
       const names = GOLDEN_STORES.map(({ name }) => name);
       assert.ok(kinds.length > 0);
@@ -51,18 +51,18 @@ for (const version of VERSIONS) {
   });
 }
 
-test('the newest of these directories is of the present formats: else make the next one with tools/proofs/make-golden.ts', () => {
+test('the newest golden directory has the current formats (if not, add one with tools/proofs/make-golden.ts)', () => {
   assert.deepEqual(readJson(join(PLACE, VERSIONS.at(-1) ?? '', 'formats.json')), CHECKSUMMED_FORMATS);
   for (const store of GOLDEN_STORES) {
     assert.ok(existsSync(dataPath(join(PLACE, VERSIONS.at(-1) ?? ''), store)), `${store.name} is missing`);
   }
 });
 
-describe('what is written today', () => {
+describe('data written by this release', () => {
   const newest = join(PLACE, VERSIONS.at(-1) ?? '');
 
   for (const store of GOLDEN_STORES) {
-    test(`${store.name} is what the newest of these directories holds: else its format has changed`, async (t) => {
+    test(`${store.name} matches the newest golden directory (if not, its format has changed)`, async (t) => {
       const directory = mkdtempSync(join(tmpdir(), 'zlayer-golden-'));
       t.after(() => rmSync(directory, { recursive: true }));
       await store.make(directory);
@@ -73,7 +73,7 @@ describe('what is written today', () => {
   }
 });
 
-test('the data of a version takes little room', () => {
+test('the golden data of each version is small', () => {
   for (const version of VERSIONS) {
     const files = readdirSync(join(PLACE, version), { recursive: true, withFileTypes: true });
     const data = files.filter((file) => file.isFile() && !file.name.endsWith('.json'));

@@ -1,4 +1,5 @@
 /** What leaves a node: nobody can change by it what is inside, and it is the same whichever node was asked. */
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { MemHub } from '../../src/network/memory/index.ts';
@@ -147,7 +148,7 @@ test('a response that can not travel is refused by every node, also by the one t
   for (const { node } of nodes) {
     const message =
       'the outcome is unknown: the request was applied, but its response cannot be encoded or decoded: ' +
-      "response.callback can't be encoded: a function; use plain data";
+      'cannot encode response.callback: a function; use plain data';
     await assert.rejects(node.propose(1), { code: 'INDETERMINATE', message });
   }
 });

@@ -58,7 +58,7 @@ describe('§5.1 a server that sees a newer term adopts it, and reverts to follow
   }
 });
 
-describe('§5.1 a server refuses requests of an older term, and names its own', () => {
+describe('§5.1 a server rejects requests of an older term, and responds with its own term', () => {
   test('§5.1 a vote request', () => {
     const core = makeCore({ voters: [1, 2, 3], hardState: { term: 5, votedFor: null } });
     const message = voteRequest(4, logId(4, 9));
@@ -86,7 +86,7 @@ describe('§5.1 a server refuses requests of an older term, and names its own', 
   });
 });
 
-test('§5.1 answers of an older term are ignored', () => {
+test('§5.1 responses of an older term are ignored', () => {
   const core = leaderOfTerm3();
   const message = appendResponse(2, { epoch: 1, matchIndex: 3 });
   assert.deepEqual(core.step({ type: 'message', from: 2, message, replyId: 0 }, at(0)), []);
@@ -111,7 +111,7 @@ test('§5.1 terms never decrease, also across restarts', () => {
   }
 });
 
-test('§5 figure 2: a new term is on disk before anything is said in it', () => {
+test('§5 figure 2: a new term is durable before any message is sent in it', () => {
   const core = makeCore({ voters: [1, 2, 3], logTerms: [2] }, { nodeId: 3 });
   const requests: Message[] = [
     heartbeatRequest(3),
@@ -125,7 +125,7 @@ test('§5 figure 2: a new term is on disk before anything is said in it', () => 
   }
 });
 
-test('§5 figure 2: term, vote and log are on disk before a request is answered', () => {
+test('§5 figure 2: term, vote and log are durable before the server responds', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   const effects = core.step({ type: 'message', from: 2, message: voteRequest(1, NO_LOG_ID), replyId: 0 }, at(0));
   assert.deepEqual(sentMessages(effects), []);

@@ -19,7 +19,7 @@ import {
 } from '../support/core-kit.ts';
 import type { OpenCore } from '../support/open-core.ts';
 
-/** A candidate of term 1 among five. Pre-votes come before what this section describes: see thesis §9.6. */
+/** A candidate in term 1 among five servers. The pre-vote that precedes this is covered by thesis §9.6. */
 function candidateOfFive(): OpenCore {
   const core = makeCore({ voters: [1, 2, 3, 4, 5] }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
@@ -45,7 +45,7 @@ test('§5.2 heartbeats of a leader keep a follower from campaigning', () => {
   }
 });
 
-test('§5.2 so do append requests', () => {
+test('§5.2 append requests also keep a follower from campaigning', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   core.step({ type: 'message', from: 2, message: appendRequest(1), replyId: 0 }, at(900));
   assert.ok(core.deadlineMs >= 900 + ELECTION_MIN_MS);
@@ -71,7 +71,7 @@ test('§5.2 a candidate wins with the votes of a majority', () => {
   assert.equal(roleOf(core), 'leader');
 });
 
-test('§5.2 each server votes for at most one candidate a term, the first to ask', () => {
+test('§5.2 each server votes for at most one candidate per term, first come, first served', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   const ask = (from: number): ReturnType<OpenCore['step']> =>
     core.step({ type: 'message', from, message: voteRequest(1, NO_LOG_ID), replyId: 0 }, at(0));
@@ -80,13 +80,13 @@ test('§5.2 each server votes for at most one candidate a term, the first to ask
   assert.deepEqual(sentMessages(ask(3)), [{ to: 3, message: voteResponse(1, false) }]);
 });
 
-test('§5.2 a vote resets the election timer, also one in the current term', () => {
+test('§5.2 granting a vote resets the election timer, also in the current term', () => {
   const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
   core.step({ type: 'message', from: 2, message: voteRequest(1, NO_LOG_ID), replyId: 0 }, at(ELECTION_MIN_MS));
   assert.ok(core.deadlineMs >= 2 * ELECTION_MIN_MS);
 });
 
-test('§5.2 the first answer of a voter counts, whatever it says later', () => {
+test('§5.2 only the first response of each voter counts', () => {
   const core = candidateOfFive();
   answer(core, 2, true);
   answer(core, 3, false);
@@ -96,7 +96,7 @@ test('§5.2 the first answer of a voter counts, whatever it says later', () => {
   assert.equal(roleOf(core), 'leader');
 });
 
-test('§5.2 a new leader sends heartbeats to all at once', () => {
+test('§5.2 a new leader immediately sends heartbeats to all servers', () => {
   const core = candidateOfFive();
   answer(core, 2, true);
   const heartbeats = sentMessages(answer(core, 3, true)).filter(({ message }) => message.type === 'heartbeat-request');
@@ -115,7 +115,7 @@ test('§5.2 a leader repeats its heartbeats', () => {
   assert.ok(sent.length >= 2 * 100);
 });
 
-describe('§5.2 a candidate that hears of a leader', () => {
+describe('§5.2 a candidate that receives a message from a leader', () => {
   test('§5.2 follows it when its term is at least as large', () => {
     const core = candidateOfFive();
     core.step({ type: 'message', from: 3, message: appendRequest(1), replyId: 0 }, at(0));

@@ -54,7 +54,7 @@ test('§5.3 followers apply what they learn to be committed, in log order', () =
   }
 });
 
-test('§5.3 the leader retries for as long as it takes until a follower holds everything', () => {
+test('§5.3 the leader retries indefinitely until a follower has all entries', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.filter = ({ to, cargo }) =>
@@ -68,7 +68,7 @@ test('§5.3 the leader retries for as long as it takes until a follower holds ev
 });
 
 describe('§5.3 the consistency check', () => {
-  test('§5.3 a follower refuses entries when it lacks the one before them', () => {
+  test('§5.3 a follower rejects entries if it lacks the preceding entry', () => {
     const node = follower([1]);
     node.receive(2, appendRequest(2, { prevLogId: logId(2, 2), entries: entriesOf([2], 3) }));
     assert.deepEqual(node.logTerms, [1]);
@@ -76,13 +76,13 @@ describe('§5.3 the consistency check', () => {
     assert.equal(answer?.message.type === 'append-response' && answer.message.success, false);
   });
 
-  test('§5.3 and when that one is of another term', () => {
+  test('§5.3 it rejects them if the preceding entry has another term', () => {
     const node = follower([1, 1]);
     node.receive(2, appendRequest(2, { prevLogId: logId(2, 2), entries: entriesOf([2], 3) }));
     assert.ok(!node.entries.some(({ logId: id }) => id.term === 2));
   });
 
-  test('§5.3 it accepts them after an equal entry', () => {
+  test('§5.3 it accepts them if the preceding entry matches', () => {
     const node = follower([1, 2]);
     node.receive(2, appendRequest(2, { prevLogId: logId(2, 2), entries: entriesOf([2], 3) }));
     assert.deepEqual(node.logTerms, [1, 2, 2]);
@@ -95,31 +95,31 @@ describe('§5.3 the consistency check', () => {
     assert.deepEqual(node.disk.log.entries, [entryOf(1, 1), entryOf(2, 2)]);
   });
 
-  test('§5.3 it keeps what follows an entry that does not conflict', () => {
+  test('§5.3 it keeps the entries after an entry that does not conflict', () => {
     const node = follower([1, 1, 1]);
     node.receive(2, appendRequest(2, { prevLogId: logId(1, 1), entries: entriesOf([1], 2) }));
     assert.deepEqual(node.logTerms, [1, 1, 1]);
   });
 });
 
-test('§5.3 figure 2: the commit index of a follower is at most the last entry that it got', () => {
+test("§5.3 figure 2: a follower's commit index is at most the index of the last new entry", () => {
   const node = follower([1, 1, 1]);
   node.receive(2, appendRequest(1, { prevLogId: NO_LOG_ID, entries: entriesOf([1, 1]), commitIndex: 3 }));
   assert.equal(node.commitIndex, 2);
 });
 
-test('§5.3 what a follower got from an earlier leader is not committed by the word of a new one', () => {
+test("§5.3 a new leader's commit index does not commit unverified entries from an earlier leader", () => {
   const node = follower([]);
   node.receive(2, appendRequest(1, { entries: entriesOf([1, 1, 1]) }));
   node.receive(3, heartbeatRequest(2, { commitIndex: 3 }));
   assert.equal(node.commitIndex, 0);
-  // The new leader has another entry at index 3, and says so in time.
+  // The new leader has a different entry at index 3, which it sends later.
   node.receive(3, appendRequest(2, { prevLogId: logId(1, 2), entries: entriesOf([2], 3), commitIndex: 3 }));
   assert.equal(node.commitIndex, 3);
   assert.deepEqual(node.logTerms, [1, 1, 2]);
 });
 
-test('§5.3 a faulty leader can not make a hole, nor terms that decrease', () => {
+test('§5.3 a faulty leader cannot create a gap or decreasing terms', () => {
   const node = follower([1, 2]);
   const prevLogId = logId(2, 2);
   const faulty = [
@@ -147,7 +147,7 @@ test('§5.3 one rejection is enough to skip all conflicting entries of a term', 
   cluster.advance(300);
   assert.deepEqual(cluster.node(2).logTerms, cluster.node(1).logTerms);
   const appends = effectsOf(cluster.node(1).history, 'replicate');
-  // The end of the log, then everything after what both have.
+  // The first probe is at the end of the log; the second sends everything after the common prefix.
   assert.deepEqual(
     appends.map(({ prevLogId }) => prevLogId),
     [logId(4, 51), logId(1, 1)],
@@ -166,7 +166,7 @@ test('§5.3 a leader never overwrites or deletes entries of its own log', () => 
   assert.deepEqual(cluster.node(2).logTerms, leader.logTerms);
 });
 
-test('§5.3 log matching: the same index and term mean the same entry, and the same before it', () => {
+test('§5.3 log matching: the same index and term imply the same entry and the same preceding entries', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1).propose('a', 'b');
   cluster.isolate(1);
@@ -186,12 +186,12 @@ test('§5.3 (thesis §10.2.1) the leader sends entries before they are on its ow
   leader.propose('x');
   assert.equal(cluster.underWay('append-request', 1, 2).length, 1);
   cluster.deliver();
-  // Two of three hold it: that is a majority without the leader's disk.
+  // Two of three servers have the entry, which is a majority without the leader's disk.
   assert.equal(leader.commitIndex, 2);
   assert.equal(leader.disk.log.lastLogId.index, 1);
 });
 
-test('§5.3 (thesis §10.2.1) the leader counts itself only when its disk is done', () => {
+test('§5.3 (thesis §10.2.1) the leader counts itself only once its write is durable', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.isolate(3);

@@ -14,7 +14,7 @@ import {
 } from '../support/core-kit.ts';
 import { TestNode } from '../support/core-node.ts';
 
-test('§5.4.1 a candidate whose log lacks a committed entry can not win', () => {
+test('§5.4.1 a candidate whose log lacks a committed entry cannot win', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.isolate(3);
@@ -61,7 +61,7 @@ test('§5.4.2 an entry of an earlier term is not committed by counting replicas'
   assert.deepEqual(commits, [0, 0, 3]);
 });
 
-test('§5.4.3 state machine safety: nobody applies another entry at an index that was applied', () => {
+test('§5.4.3 state machine safety: no server applies a different entry at an applied index', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1).propose('a');
   cluster.deliver();
@@ -76,7 +76,7 @@ test('§5.4.3 state machine safety: nobody applies another entry at an index tha
   }
 });
 
-test('§5.5 requests are idempotent: a repeated append changes nothing, and is answered alike', () => {
+test('§5.5 requests are idempotent: a repeated append changes nothing, and gets the same response', () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   const request = appendRequest(1, { entries: entriesOf([1, 1]), commitIndex: 1 });
   node.receive(2, request);
@@ -89,7 +89,7 @@ test('§5.5 requests are idempotent: a repeated append changes nothing, and is a
   assert.equal(node.commitIndex, commitIndex);
 });
 
-test('§5.5 a follower that crashed gets what it missed when it is back', () => {
+test('§5.5 a crashed follower receives the missed entries when it restarts', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.crash(3);
@@ -116,7 +116,7 @@ test('§5.5 a follower that crashed before its write was durable has acknowledge
   assert.deepEqual(cluster.node(2).logTerms, [1, 1]);
 });
 
-test('§5.6 a leader elected under timeouts far above the round trip stays for good', () => {
+test('§5.6 a leader stays in place if the election timeout is far above the round-trip time', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
   cluster.elect(1);
   cluster.advance(100_000);

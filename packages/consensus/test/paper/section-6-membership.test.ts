@@ -22,7 +22,7 @@ import { TestNode } from '../support/core-node.ts';
 const votersOf = (node: TestNode): readonly (readonly number[])[] =>
   node.core.state.membership.effective.membership.configs;
 
-/** Five nodes that all know the joint config {1,2,3} and {3,4,5}. */
+/** Five nodes that all have the joint config of {1,2,3} and {3,4,5}. */
 function jointCluster(): CoreCluster {
   const joint = membershipOf([
     [1, 2, 3],
@@ -32,7 +32,7 @@ function jointCluster(): CoreCluster {
   return new CoreCluster({ voters: [], nodes: { 1: stored, 2: stored, 3: stored, 4: stored, 5: stored } });
 }
 
-test('§6 a change goes through a joint config to the new one, which the leader appends by itself', () => {
+test('§6 a change passes through a joint config to the new config, which the leader appends automatically', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], learners: [4, 5] });
   const leader = cluster.elect(1);
   leader.change(7, { type: 'replace-all-voters', ids: [3, 4, 5] });
@@ -61,7 +61,7 @@ test('§6 a server uses the latest config in its log, committed or not', () => {
   assert.deepEqual(votersOf(node), entry.membership?.configs);
 });
 
-test('§6 and the one before it again, when that entry is removed', () => {
+test('§6 a server falls back to the previous config if that entry is removed', () => {
   const node = new TestNode({ id: 3, voters: [1, 2, 3] });
   const entry = membershipEntry(
     logId(1, 1),
@@ -77,7 +77,7 @@ test('§6 and the one before it again, when that entry is removed', () => {
 });
 
 describe('§6 agreement needs a majority of the old and of the new config', () => {
-  /** Joint {1,2,3} and {3,4,5}; node 3 was elected by all, but its entries reached nobody yet. */
+  /** The joint config of {1,2,3} and {3,4,5}. All nodes elected node 3, but none has received its entries yet. */
   const jointLeader = (): CoreCluster => {
     const cluster = jointCluster();
     cluster.filter = ({ cargo }) => !(cargo.type === 'message' && cargo.message.type === 'append-request');
@@ -165,7 +165,7 @@ test('§6 new servers join without a vote, until they have caught up', () => {
   const leader = cluster.elect(1);
   leader.propose('a', 'b');
   leader.change(1, { type: 'add-nodes', nodes: membershipOf([], [2]).nodes });
-  // Committed by the only voter, whatever the learner does.
+  // The sole voter commits the entry regardless of the learner.
   assert.equal(onlyEffect(leader.history, 'membership-changed').id, 1);
   assert.equal(leader.commitIndex, 4);
   cluster.advance(500);
@@ -181,7 +181,7 @@ test('§6 a leader that is not in the new config manages it without counting its
   cluster.deliverOnce();
   assert.deepEqual(votersOf(leader), [[2, 3]]);
   assert.equal(leader.commitIndex, 2);
-  // One acknowledgement and the leader's own disk would be two of three, but are one of two.
+  // One acknowledgement and the leader's own disk would be two of three, but only one of the two voters.
   cluster.isolate(3);
   cluster.deliver();
   assert.deepEqual([leader.commitIndex, leader.role], [2, 'leader']);
@@ -191,16 +191,16 @@ test('§6 a leader that is not in the new config manages it without counting its
   assert.ok(cluster.leader?.id === 2 || cluster.leader?.id === 3);
 });
 
-test('§6 one change at a time: another one is refused meanwhile', () => {
+test('§6 a second change is rejected while one is in progress', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], learners: [4] });
   const leader = cluster.elect(1);
   leader.change(1, { type: 'add-voter-ids', ids: [4] });
   leader.change(2, { type: 'remove-voters', ids: [2] });
-  const refused = onlyEffect(leader.history, 'membership-rejected');
-  assert.deepEqual([refused.id, refused.rejection.code], [2, 'change-in-progress']);
+  const rejected = onlyEffect(leader.history, 'membership-rejected');
+  assert.deepEqual([rejected.id, rejected.rejection.code], [2, 'change-in-progress']);
 });
 
-test('§6 removed servers can not disrupt: votes are refused while a leader is heard of', () => {
+test('§6 removed servers cannot disrupt the cluster, because votes are rejected while a leader is live', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   for (let requests = 1; requests <= 100; requests += 1) {
@@ -215,7 +215,7 @@ test('§6 removed servers can not disrupt: votes are refused while a leader is h
   }
 });
 
-test('§6 removed servers learn of it, and are passive from then on', () => {
+test('§6 removed servers learn of their removal, and stay passive', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4] });
   cluster.elect(1).change(1, { type: 'remove-voters', ids: [4] });
   cluster.advance(10 * ELECTION_MAX_MS);
@@ -224,7 +224,7 @@ test('§6 removed servers learn of it, and are passive from then on', () => {
   assert.equal(removed.term, 1);
   assert.ok(effectsOf(removed.history, 'role-changed').every(({ role }) => role !== 'pre-candidate'));
   assert.deepEqual([cluster.leader?.id, cluster.leader?.term], [1, 1]);
-  // And the leader leaves them alone.
+  // The leader no longer sends them messages.
   cluster.leader?.propose('x');
   cluster.leader?.step({ type: 'heartbeat' });
   assert.deepEqual(
@@ -233,7 +233,7 @@ test('§6 removed servers learn of it, and are passive from then on', () => {
   );
 });
 
-test('§6 an answer from before a removal says nothing about the server that was added again', () => {
+test('§6 a response from before a removal is ignored after the server is added again', () => {
   const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
   const leader = cluster.elect(1);
   const nodes = membershipOf([], [3]).nodes;

@@ -18,7 +18,7 @@ function install(node: TestNode, index: number): void {
   node.receiveSnapshot(2, offer, { meta: offer.meta, entries });
 }
 
-test('§7 each server snapshots on its own what it has applied, and drops that part of the log', () => {
+test('§7 each server snapshots its applied entries independently, and discards that part of the log', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1).propose('a', 'b');
   cluster.deliver();
@@ -28,7 +28,7 @@ test('§7 each server snapshots on its own what it has applied, and drops that p
   assert.deepEqual(cluster.node(1).logTerms, [1, 1, 1]);
 });
 
-test('§7 the last included LogId stays known, for the consistency check of the first entry after it', () => {
+test('§7 the last included LogId is retained for the consistency check of the next entry', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   leader.propose('a');
@@ -59,8 +59,8 @@ test('§7 a follower whose next entry was discarded gets the snapshot, then the 
   assert.deepEqual(cluster.node(3).appliedTexts, ['a', 'b', 'c']);
 });
 
-describe('§7 a follower that gets a snapshot', () => {
-  test('§7 discards its whole log when the snapshot has news', () => {
+describe('§7 a follower that receives a snapshot', () => {
+  test('§7 discards its whole log if the snapshot contains new information', () => {
     const node = new TestNode({ id: 1, voters: [1, 2, 3], logTerms: [1, 1] });
     install(node, 4);
     assert.equal(onlyEffect(node.history, 'install-snapshot').discardLog, true);
@@ -69,7 +69,7 @@ describe('§7 a follower that gets a snapshot', () => {
     assert.equal(node.appliedIndex, 4);
   });
 
-  test('§7 also a longer log that conflicts with it', () => {
+  test('§7 also discards a longer log that conflicts with the snapshot', () => {
     const node = new TestNode({ id: 1, voters: [1, 2, 3], logTerms: [1, 1, 1, 1, 1, 1] });
     install(node, 4);
     assert.equal(onlyEffect(node.history, 'install-snapshot').discardLog, true);
@@ -85,14 +85,14 @@ describe('§7 a follower that gets a snapshot', () => {
     assert.equal(node.commitIndex, 4);
   });
 
-  test('§7 does not go back to one that is older than what it has committed', () => {
+  test('§7 ignores a snapshot that is older than its commit index', () => {
     const node = new TestNode({ id: 1, voters: [1, 2, 3], logTerms: [2, 2, 2, 2], committed: 4 });
     install(node, 3);
     assert.deepEqual(effectsOf(node.history, 'install-snapshot'), []);
     assert.deepEqual(node.logTerms, [2, 2, 2, 2]);
   });
 
-  test('§7 refuses one of an older term', () => {
+  test('§7 rejects a snapshot from an older term', () => {
     const node = new TestNode({ id: 1, voters: [1, 2, 3], hardState: { term: 5, votedFor: null } });
     install(node, 4);
     assert.deepEqual(effectsOf(node.history, 'install-snapshot'), []);
@@ -100,7 +100,7 @@ describe('§7 a follower that gets a snapshot', () => {
     assert.equal(node.core.state.leaderId, null);
   });
 
-  test('§7 answers only when state, snapshot and log are durable', () => {
+  test('§7 responds only when the state, snapshot and log are durable', () => {
     const node = new TestNode({ id: 1, voters: [1, 2, 3], hardState: { term: 3, votedFor: null } });
     node.holdDisk();
     install(node, 4);
@@ -112,7 +112,7 @@ describe('§7 a follower that gets a snapshot', () => {
     );
   });
 
-  test('§7 takes its configuration from it', () => {
+  test("§7 adopts the snapshot's configuration", () => {
     const node = new TestNode({ id: 1 });
     assert.equal(node.role, 'learner');
     install(node, 4);
@@ -121,7 +121,7 @@ describe('§7 a follower that gets a snapshot', () => {
   });
 });
 
-test('§7 an append from before the snapshot does no harm', () => {
+test('§7 is not affected by a delayed append from before the snapshot', () => {
   const node = new TestNode({ id: 1, voters: [1, 2, 3] });
   install(node, 4);
   node.receive(2, appendRequest(3, { prevLogId: logId(2, 1), entries: entriesOf([2, 2], 2) }));

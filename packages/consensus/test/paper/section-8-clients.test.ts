@@ -5,7 +5,7 @@ import { logId } from '../../src/core/ids.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import { effectsOf, nodesOf } from '../support/core-kit.ts';
 
-test('§8 a node that does not lead refuses a request, and names the leader', () => {
+test('§8 a node that is not the leader rejects a request, and names the leader', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const { accepted, rejection } = cluster.node(2).propose('x');
@@ -33,7 +33,7 @@ test('§8 blank entries are never shown to the state machine', () => {
   assert.equal(cluster.node(2).appliedIndex, 2);
 });
 
-test('§8 a read is answered only after heartbeats with a majority', () => {
+test('§8 a read is served only after heartbeats with a majority', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   const before = leader.history.length;
@@ -45,7 +45,7 @@ test('§8 a read is answered only after heartbeats with a majority', () => {
   ]);
 });
 
-test('§8 a deposed leader never answers a read', () => {
+test('§8 a deposed leader never serves a read', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const old = cluster.elect(1);
   cluster.isolate(1);

@@ -16,7 +16,7 @@ test('thesis §3.10 the prior leader stops accepting requests', () => {
   assert.equal(onlyEffect(leader.history, 'membership-rejected').rejection.code, 'transfer-in-progress');
 });
 
-test('thesis §3.10 the target is told only once it holds the whole log', () => {
+test('thesis §3.10 TimeoutNow is sent only once the target has the whole log', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.hold(1, 2);
@@ -30,7 +30,7 @@ test('thesis §3.10 the target is told only once it holds the whole log', () => 
   assert.deepEqual(cluster.node(2).appliedTexts, ['x']);
 });
 
-test('thesis §3.10 the target campaigns at once, in the next term, without a pre-vote', () => {
+test('thesis §3.10 the target campaigns immediately, in the next term, without a pre-vote', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1).step({ type: 'transfer', id: 1, to: 2 });
   cluster.deliverOnce();
@@ -38,7 +38,7 @@ test('thesis §3.10 the target campaigns at once, in the next term, without a pr
   assert.deepEqual(cluster.underWay('vote-request', 2, 3), [voteRequest(2, logId(1, 1), true)]);
 });
 
-test('thesis §3.10 the voters grant that election although their leader is alive', () => {
+test('thesis §3.10 the voters grant their votes although their leader is alive', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   const { nowMs } = cluster.clock;
@@ -48,7 +48,7 @@ test('thesis §3.10 the voters grant that election although their leader is aliv
   assert.deepEqual(effectsOf(leader.history, 'transfer-done'), [{ type: 'transfer-done', id: 9 }]);
 });
 
-test('thesis §3.10 after an election timeout it is given up, and the prior leader goes on', () => {
+test('thesis §3.10 the transfer is aborted after an election timeout, and the prior leader resumes', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.isolate(2);
@@ -63,7 +63,7 @@ test('thesis §3.10 after an election timeout it is given up, and the prior lead
   assert.deepEqual(cluster.node(3).appliedTexts, ['missed by 2', 'x']);
 });
 
-test('thesis §3.10 a leader chooses the most complete voter by itself', () => {
+test('thesis §3.10 without a target, the leader chooses the most up-to-date voter', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   cluster.isolate(2);
@@ -74,7 +74,7 @@ test('thesis §3.10 a leader chooses the most complete voter by itself', () => {
   assert.equal(cluster.node(3).role, 'leader');
 });
 
-test('thesis §3.10 a request to take over from an older term is ignored', () => {
+test('thesis §3.10 TimeoutNow from an older term is ignored', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   cluster.elect(2);

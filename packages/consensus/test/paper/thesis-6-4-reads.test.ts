@@ -16,7 +16,7 @@ function rejections(node: TestNode): [number, string][] {
 }
 
 describe('thesis §6.4 read index', () => {
-  test('thesis §6.4 the read index is the commit index when the request came', () => {
+  test('thesis §6.4 the read index is the commit index when the request arrived', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     leader.propose('x');
@@ -30,7 +30,7 @@ describe('thesis §6.4 read index', () => {
     );
   });
 
-  test('thesis §6.4 before its own first commit a leader names its blank entry', () => {
+  test("thesis §6.4 before a leader's first commit, the read index is its blank entry", () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
     cluster.filter = ({ cargo }) => !(cargo.type === 'message' && cargo.message.type === 'append-request');
@@ -44,13 +44,13 @@ describe('thesis §6.4 read index', () => {
     );
   });
 
-  test('thesis §6.4 an answer to an earlier round does not confirm a later read', () => {
+  test('thesis §6.4 a response to an earlier round does not confirm a later read', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.advance(HEARTBEAT_MS - 1);
     leader.step({ type: 'heartbeat' });
     cluster.deliverOnce();
-    // The answers of the round before are under way when the read comes.
+    // The responses to the previous round are in flight when the read arrives.
     leader.step({ type: 'read', id: 1, policy: 'read-index' });
     cluster.deliverOnce(({ to }) => to === 1);
     assert.deepEqual(grants(leader), []);
@@ -58,7 +58,7 @@ describe('thesis §6.4 read index', () => {
     assert.equal(grants(leader).length, 1);
   });
 
-  test('thesis §6.4 reads that come while a round is under way share the next one', () => {
+  test('thesis §6.4 reads that arrive during a round share the next round', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     const before = leader.history.length;
@@ -75,7 +75,7 @@ describe('thesis §6.4 read index', () => {
     assert.equal(rounds.size, 2);
   });
 
-  test('thesis §6.4 the only voter needs to ask nobody', () => {
+  test('thesis §6.4 a sole voter needs no messages', () => {
     const cluster = new CoreCluster({ voters: [1] });
     const leader = cluster.elect(1);
     leader.step({ type: 'read', id: 1, policy: 'read-index' });
@@ -91,7 +91,7 @@ describe('thesis §6.4 read index', () => {
     assert.deepEqual(rejections(leader), [[1, 'quorum-not-enough']]);
   });
 
-  test('thesis §6.4 a leader that is deposed refuses the reads that wait', () => {
+  test('thesis §6.4 a deposed leader rejects its pending reads', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     leader.step({ type: 'read', id: 1, policy: 'read-index' });
@@ -136,7 +136,7 @@ describe('thesis §6.4.1 leases', () => {
     assert.deepEqual(rejections(leader), [[2, 'lease-expired']]);
   });
 
-  test('thesis §6.4.1 nobody else can be elected while the lease holds', () => {
+  test('thesis §6.4.1 no other node can be elected while the lease holds', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { ...options, preVote: false } });
     const leader = cluster.elect(1);
     cluster.deliver();
@@ -150,7 +150,7 @@ describe('thesis §6.4.1 leases', () => {
     assert.equal(grants(leader).length, 1);
   });
 
-  test('thesis §6.4.1 a transfer ends the lease, since its election does not wait for it', () => {
+  test('thesis §6.4.1 a transfer ends the lease, because its election does not wait for the lease', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options });
     const leader = cluster.elect(1);
     cluster.deliver();
@@ -159,7 +159,7 @@ describe('thesis §6.4.1 leases', () => {
     assert.deepEqual(rejections(leader), [[1, 'lease-expired']]);
   });
 
-  test('thesis §6.4.1 a new leader has none before its first commit', () => {
+  test('thesis §6.4.1 a new leader has no lease before its first commit', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options });
     cluster.filter = ({ cargo }) => !(cargo.type === 'message' && cargo.message.type === 'append-request');
     const leader = cluster.elect(1);
@@ -168,7 +168,7 @@ describe('thesis §6.4.1 leases', () => {
     assert.deepEqual(rejections(leader), [[1, 'lease-expired']]);
   });
 
-  test('thesis §6.4.1 a follower confirms nothing in a term that it could forget', () => {
+  test('thesis §6.4.1 a follower does not confirm a leader before the term is durable', () => {
     const node = new TestNode({ id: 3, voters: [1, 2, 3] });
     node.holdDisk();
     node.receive(1, heartbeatRequest(1));
@@ -176,13 +176,13 @@ describe('thesis §6.4.1 leases', () => {
     assert.deepEqual(node.outbox, []);
     node.releaseDisk();
     assert.equal(node.outbox.length, 2);
-    // Later ones wait for nothing.
+    // Later responses are sent immediately.
     node.holdDisk();
     node.receive(1, heartbeatRequest(1, { round: 3 }));
     assert.equal(node.outbox.length, 3);
   });
 
-  test('thesis §6.4.1 leases are off unless switched on', () => {
+  test('thesis §6.4.1 leases are disabled by default', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.deliver();

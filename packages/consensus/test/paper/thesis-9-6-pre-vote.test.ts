@@ -24,7 +24,7 @@ function answer(core: OpenCore, from: number, { granted, term }: { granted: bool
   core.step({ type: 'message', from, message, replyId: 0 }, at(core.deadlineMs - 1));
 }
 
-test('thesis §9.6 a timeout makes a pre-candidate: it asks, and its term stays', () => {
+test('thesis §9.6 a timeout starts a pre-vote without changing the term', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   const effects = core.step({ type: 'tick' }, at(core.deadlineMs));
   assert.equal(roleOf(core), 'pre-candidate');
@@ -36,7 +36,7 @@ test('thesis §9.6 a timeout makes a pre-candidate: it asks, and its term stays'
   ]);
 });
 
-test('thesis §9.6 only with a majority of pre-votes its term grows and it campaigns', () => {
+test('thesis §9.6 a pre-candidate increments its term and campaigns only with a majority of pre-votes', () => {
   const core = makeCore({ voters: [1, 2, 3, 4, 5] });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: true, term: 1 });
@@ -46,7 +46,7 @@ test('thesis §9.6 only with a majority of pre-votes its term grows and it campa
   assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
-test('thesis §9.6 a majority of rejections ends it', () => {
+test('thesis §9.6 a majority of rejections ends the pre-vote', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: false, term: 0 });
@@ -55,7 +55,7 @@ test('thesis §9.6 a majority of rejections ends it', () => {
   assert.equal(core.state.hardState.term, 0);
 });
 
-test('thesis §9.6 a rejection that names a newer term is believed', () => {
+test('thesis §9.6 a pre-candidate adopts the newer term of a rejection', () => {
   const core = makeCore({ voters: [1, 2, 3] });
   core.step({ type: 'elect' }, at(0));
   answer(core, 2, { granted: false, term: 7 });
@@ -81,28 +81,28 @@ describe('thesis §9.6 a voter', () => {
     return sentMessages(effects).map(({ message }) => message.type === 'pre-vote-response' && message.granted);
   };
 
-  test('thesis §9.6 grants a pre-vote to a log that is up to date, without promising anything', () => {
+  test('thesis §9.6 grants a pre-vote to an up-to-date log, without recording a vote', () => {
     const core = voter();
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2))), [true]);
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2))), [true]);
   });
 
-  test('thesis §9.6 refuses it to an older log', () => {
+  test('thesis §9.6 rejects a pre-vote for an older log', () => {
     assert.deepEqual(ask(voter(), preVoteRequest(3, logId(1, 9))), [false]);
   });
 
-  test('thesis §9.6 refuses it while it hears of a leader', () => {
+  test('thesis §9.6 rejects a pre-vote while a leader is live', () => {
     const core = voter();
     core.step({ type: 'message', from: 3, message: heartbeatRequest(2), replyId: 0 }, at(5000));
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2)), 5000 + ELECTION_MIN_MS - 1), [false]);
     assert.deepEqual(ask(core, preVoteRequest(3, logId(2, 2)), 5000 + ELECTION_MIN_MS), [true]);
   });
 
-  test('thesis §9.6 refuses it for a term that is over', () => {
+  test('thesis §9.6 rejects a pre-vote for a past term', () => {
     assert.deepEqual(ask(voter(), preVoteRequest(1, logId(2, 2))), [false]);
   });
 
-  test('thesis §9.6 its own election timer goes on', () => {
+  test('thesis §9.6 does not reset its election timer for a pre-vote', () => {
     const core = voter();
     const { deadlineMs } = core;
     ask(core, preVoteRequest(3, logId(2, 2)), 0);

@@ -1,5 +1,5 @@
 /**
- * The files of this folder: blocks of comments, commands and recorded output, separated by empty lines.
+ * Parses the scripts in this folder: blocks of comments, commands and recorded output, separated by empty lines.
  *
  * ```text
  * # A comment.
@@ -13,13 +13,13 @@
 export interface ScriptBlock {
   readonly comments: readonly string[];
   readonly commands: readonly string[];
-  /** Recorded earlier; empty when nothing was printed. */
+  /** The recorded output; empty if the commands print nothing. */
   readonly output: readonly string[];
 }
 
 const SEPARATOR = '----';
 
-/** Throws when a block has commands but no recorded output, or comments in between. */
+/** Throws if a block has commands but no recorded output, or has comments between its commands. */
 export function parseScript(text: string): ScriptBlock[] {
   return text
     .trimEnd()

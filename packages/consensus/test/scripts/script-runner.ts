@@ -6,10 +6,10 @@ import { nodesOf } from '../support/core-kit.ts';
 import type { Envelope, TestNodeInit } from '../support/core-node.ts';
 import { idText, membershipText, traceEffect, traceEnvelope, traceWrite } from './script-trace.ts';
 
-/** What a command line says after its verb. */
+/** The arguments that follow a command's verb. */
 type Verb = (args: readonly string[]) => void;
 
-/** What is recorded by itself, as it happens. */
+/** The kinds of events that are recorded automatically. */
 const SETTINGS = ['messages', 'heartbeats', 'roles', 'writes'] as const;
 type Setting = (typeof SETTINGS)[number];
 
@@ -24,7 +24,7 @@ export class ScriptRunner {
   #requestId = 0;
   readonly #dropped: { readonly from: NodeId; readonly to: NodeId; readonly type: string }[] = [];
   readonly #verbs: Readonly<Record<string, Verb>> = {
-    // The cluster: before anything happens.
+    // Setup, before the first step.
     cluster: (args) => this.#define(args),
     log: (args) => this.#setLog(args),
     term: ([id, , term]) =>
@@ -63,11 +63,11 @@ export class ScriptRunner {
     restart: ([id]) => this.#running.restart(Number(id)),
     'hold-disk': ([id]) => this.#node(id).holdDisk(),
     'release-disk': ([id]) => this.#node(id).releaseDisk(),
-    // What is printed on request.
+    // Output on request.
     show: ([what, id]) => this.#show(String(what), id),
   };
 
-  /** Executes one line; returns what is to be recorded. */
+  /** Executes one line, and returns the output to record. */
   run(line: string): readonly string[] {
     const [verb = '', ...args] = line.trim().split(/\s+/);
     const execute = this.#verbs[verb];
@@ -111,7 +111,7 @@ export class ScriptRunner {
 
   #setStore(id: NodeId, init: TestNodeInit): void {
     if (this.#cluster !== null) {
-      throw new Error('what is stored is said before anything happens');
+      throw new Error('stored state must be set before the first step');
     }
     this.#stores[id] = { ...this.#stores[id], ...init };
   }
@@ -135,7 +135,7 @@ export class ScriptRunner {
     return cluster;
   }
 
-  /** `deliver`: all that is under way and all that follows; `once`: no answers; links: nothing on other ones. */
+  /** `deliver` delivers all messages in flight and their responses; `once` omits the responses; links restrict it. */
   #deliver(args: readonly string[]): void {
     const isOnce = args[0] === 'once';
     const links = new Set<string>();

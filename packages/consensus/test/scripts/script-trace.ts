@@ -1,4 +1,4 @@
-/** How messages, effects and states read in the recorded output. */
+/** Formats messages, effects and states for the recorded output. */
 import type { Effect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import type { LogId, NodeId } from '../../src/core/ids.ts';
@@ -31,7 +31,7 @@ function traceMessage(message: Message): string {
       return `${head} last=${idText(message.lastLogId)}${message.transfer ? ' transfer' : ''}`;
     case 'pre-vote-response':
     case 'vote-response':
-      return `${head} ${message.granted ? 'granted' : 'refused'}`;
+      return `${head} ${message.granted ? 'granted' : 'rejected'}`;
     case 'append-request':
       return `${head} prev=${idText(message.prevLogId)} entries=[${message.entries.map(entryText).join(', ')}] commit=${message.commitIndex}`;
     case 'append-response':
@@ -49,7 +49,7 @@ function traceMessage(message: Message): string {
   }
 }
 
-/** `null` for effects that say nothing that the messages don't. */
+/** Returns `null` for effects that the messages already show. */
 export function traceEffect(id: NodeId, effect: Effect): string | null {
   switch (effect.type) {
     case 'role-changed':
@@ -59,17 +59,17 @@ export function traceEffect(id: NodeId, effect: Effect): string | null {
     case 'membership-effective':
       return effect.isCommitted ? null : `${id} uses ${membershipText(effect.membership.membership)}`;
     case 'membership-changed':
-      return `${id} answers: changed to ${membershipText(effect.result.membership)}`;
+      return `${id} result: changed to ${membershipText(effect.result.membership)}`;
     case 'proposed':
-      return effect.rejection === null ? null : `${id} answers: ${effect.rejection.code}`;
+      return effect.rejection === null ? null : `${id} result: ${effect.rejection.code}`;
     case 'membership-rejected':
     case 'read-rejected':
     case 'transfer-rejected':
-      return `${id} answers: ${effect.rejection.code}`;
+      return `${id} result: ${effect.rejection.code}`;
     case 'read-granted':
-      return `${id} answers: read at ${idText(effect.readLogId)}`;
+      return `${id} result: read at ${idText(effect.readLogId)}`;
     case 'transfer-done':
-      return `${id} answers: transfer done`;
+      return `${id} result: transfer done`;
     case 'install-snapshot':
       return `${id} installs the snapshot of ${idText(effect.meta.lastLogId)}${effect.discardLog ? ', discarding its log' : ''}`;
     case 'purge':

@@ -1,4 +1,4 @@
-/** Runs every script of this folder; `UPDATE_SCRIPTS=1` records their output anew instead of comparing it. */
+/** Runs every script in this folder. `UPDATE_SCRIPTS=1` records the output instead of comparing it. */
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -8,7 +8,7 @@ import { ScriptRunner } from './script-runner.ts';
 const isRecording = process.env['UPDATE_SCRIPTS'] === '1';
 const files = readdirSync(import.meta.dirname).filter((name) => name.endsWith('.txt'));
 
-/** The script with the output that it has now. */
+/** Returns the script with its current output. */
 function rerun(text: string): string {
   const runner = new ScriptRunner();
   const blocks = parseScript(text).map((block) => ({
@@ -19,7 +19,7 @@ function rerun(text: string): string {
 }
 
 for (const file of files) {
-  test(`${file} does what it says`, () => {
+  test(`${file} produces its recorded output`, () => {
     const url = new URL(file, import.meta.url);
     const recorded = readFileSync(url, 'utf8');
     const now = rerun(recorded);
@@ -28,15 +28,15 @@ for (const file of files) {
     } else {
       assert.equal(now, recorded);
     }
-    assert.ok(now.includes('----\n'), 'a script without a command shows nothing');
+    assert.ok(now.includes('----\n'), 'the script has no commands');
   });
 }
 
-test('a script whose recorded output is wrong is noticed', () => {
+test('detects a script whose recorded output is wrong', () => {
   const script = 'cluster 1 2 3\nelect 1\n----\n1 is leader, term 1\n';
   assert.equal(rerun(script), 'cluster 1 2 3\nelect 1\n----\n1 is pre-candidate, term 0\n');
 });
 
-test('a command that does not exist is refused', () => {
+test('throws for an unknown command', () => {
   assert.throws(() => new ScriptRunner().run('explode 1'), /unknown command: explode 1/);
 });

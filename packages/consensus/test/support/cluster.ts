@@ -1,6 +1,6 @@
 /**
- * Whole nodes in one process, over the memory adapters and real time: for tests of what only a running cluster shows.
- * Conditions are awaited with `wait()`; nothing here sleeps.
+ * A cluster of complete nodes in one process, with the in-memory adapters and real time. Use it for behavior that only
+ * a running cluster shows. Tests await conditions with `wait()` instead of sleeping.
  */
 import type { TestContext } from 'node:test';
 import type { ConsensusConfig } from '../../src/config.ts';
@@ -32,7 +32,7 @@ export interface AppliedRequest {
   readonly context: ApplyContext;
 }
 
-/** What a node is built of; a test may put something of its own around any of it. */
+/** The components of a node. A test may wrap any of them. */
 export interface MemberParts {
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
@@ -41,16 +41,16 @@ export interface MemberParts {
 }
 
 export interface ClusterOptions {
-  /** The first voters; the first of them forms the cluster and leads. */
+  /** The initial voters. The first one bootstraps the cluster and becomes the leader. */
   readonly ids: readonly NodeId[];
   readonly learners?: readonly NodeId[];
-  /** Nodes that run but belong to nothing. */
+  /** Nodes that are started but are not members. */
   readonly spares?: readonly NodeId[];
-  /** `false`: nothing is initialised. */
+  /** If `false`, the cluster is not initialized. */
   readonly isFormed?: boolean;
   readonly config?: Partial<ConsensusConfig>;
   readonly ports?: NodePorts;
-  /** Hears all nodes. Default: silent. */
+  /** The logger of all nodes. Default: silent. */
   readonly logger?: Logger;
   readonly adapt?: (parts: MemberParts, id: NodeId) => MemberParts;
   /** Runs before each request is applied; may throw. */
@@ -61,13 +61,13 @@ export interface ClusterOptions {
 }
 
 export interface StartOptions {
-  /** With empty stores. */
+  /** Starts the node with empty stores. */
   readonly isNew?: boolean;
-  /** Default: the one that belongs to the id. */
+  /** Default: the address that is derived from the node ID. */
   readonly address?: string;
 }
 
-/** One node with its stores, which outlive it. */
+/** One node and its stores, which survive a restart. */
 export interface Member {
   readonly id: NodeId;
   readonly address: string;
@@ -75,7 +75,7 @@ export interface Member {
   readonly stateMachine: MemStateMachine<Map<string, number | string>, KvRequest, KvResponse>;
   readonly logStore: MemLogStore;
   readonly snapshotStore: MemSnapshotStore;
-  /** What this process applied, in order; what came with a snapshot is not in it. */
+  /** The requests that this node has applied since it started, in order, excluding those restored from a snapshot. */
   readonly journal: AppliedRequest[];
 }
 
@@ -90,7 +90,7 @@ const TEST_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   electionTimeoutMaxMs: 600,
 });
 
-/** Starts the nodes and forms the cluster; everything is stopped when the test ends. */
+/** Starts the nodes and bootstraps the cluster. All nodes are stopped when the test ends. */
 export async function startCluster(t: TestContext, options: ClusterOptions): Promise<Cluster> {
   const cluster = new Cluster(options);
   t.after(() => cluster.close());
@@ -142,12 +142,12 @@ export class Cluster {
     return this.member(id).node;
   }
 
-  /** The value that a node's state machine holds, as it is now. */
+  /** Returns the current value in a node's state machine. */
   value(id: NodeId, key: string): number | string | undefined {
     return this.member(id).stateMachine.state.get(key);
   }
 
-  /** Starts a node: with the stores it had, or as a new one. */
+  /** Starts a node with its existing stores, or as a new node. */
   async startNode(id: NodeId, { isNew = false, address = addressOf(id) }: StartOptions = {}): Promise<KvNode> {
     const known = isNew ? undefined : this.#members.get(id);
     const stores = {
@@ -167,7 +167,7 @@ export class Cluster {
     return node;
   }
 
-  /** Stops a node as a crash would, as far as others can tell: leadership is not handed over. */
+  /** Stops a node without transferring leadership, which looks like a crash to its peers. */
   async stop(id: NodeId): Promise<void> {
     await this.node(id).raft.shutdown();
   }
@@ -182,7 +182,7 @@ export class Cluster {
     this.hub.isolate(addressOf(id));
   }
 
-  /** The node takes everything and answers nothing. */
+  /** Makes the node accept all messages without responding. */
   hang(id: NodeId): void {
     this.hub.hang(addressOf(id));
   }
@@ -199,7 +199,7 @@ export class Cluster {
     }
   }
 
-  /** The first of these nodes that leads, once there is one. */
+  /** Resolves with the first of these nodes to become the leader. */
   async leader(among: readonly NodeId[] = this.ids): Promise<KvNode> {
     const abort = new AbortController();
     const { signal } = abort;
@@ -243,7 +243,7 @@ export class Cluster {
   }
 }
 
-/** Where the node of a cluster is. */
+/** Returns the address of a cluster node. */
 export function addressOf(id: NodeId): string {
   return `n${id}:1`;
 }

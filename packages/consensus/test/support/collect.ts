@@ -1,4 +1,4 @@
-/** Everything that an async iterable yields. */
+/** Collects the items of an async iterable in an array. */
 export async function collect<T>(values: AsyncIterable<T>): Promise<T[]> {
   const collected: T[] = [];
   for await (const value of values) {

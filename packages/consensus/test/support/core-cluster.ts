@@ -1,4 +1,4 @@
-/** Several test nodes, a network that delivers in order what it is not told to cut or hold, and a virtual clock. */
+/** A cluster of test nodes with a virtual clock, and a network that delivers in order unless a link is cut or held. */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../../../test/support/random.ts';
 import { isSameLogId, type NodeId } from '../../src/core/ids.ts';
@@ -7,27 +7,27 @@ import type { CoreOptions } from '../../src/core/options.ts';
 import { type Envelope, type TestClock, TestNode, type TestNodeInit } from './core-node.ts';
 
 export interface ClusterInit {
-  /** The voters; all nodes when not given otherwise. */
+  /** The voters. Default: all nodes. */
   readonly voters?: readonly NodeId[];
   readonly learners?: readonly NodeId[];
-  /** For all nodes. */
+  /** The options of all nodes. */
   readonly options?: Partial<CoreOptions>;
-  /** What single nodes have stored, or how their options differ; also adds nodes that are no members. */
+  /** The stored state and options of individual nodes. May also add non-members. */
   readonly nodes?: Readonly<Record<NodeId, TestNodeInit>>;
   readonly seed?: number;
 }
 
-/** Safety valve: a cluster that talks more than this without any time passing will never stop. */
+/** A cluster that exchanges more messages than this without time passing is assumed to be in a loop. */
 const DELIVERIES_MAX = 100_000;
 
 export class CoreCluster {
   readonly clock: TestClock = { nowMs: 0 };
   readonly nodes: Map<NodeId, TestNode> = new Map();
-  /** Under way, oldest first. */
+  /** The messages in flight, oldest first. */
   pool: Envelope[] = [];
-  /** Sees every envelope as it is sent; `false` loses it. */
+  /** Called for every envelope that is sent. Returning `false` drops it. */
   filter: (envelope: Envelope) => boolean = () => true;
-  /** Sees every envelope at the end of its way. */
+  /** Called for every envelope when it reaches its destination. */
   onArrival: (envelope: Envelope, isLost: boolean) => void = () => {};
   readonly #cut = new Set<string>();
   readonly #held = new Set<string>();
@@ -56,7 +56,7 @@ export class CoreCluster {
     return [...this.nodes.keys()];
   }
 
-  /** Leaders of the highest term that has one. */
+  /** The leaders of the highest term that has a leader. */
   get leader(): TestNode | null {
     const leaders = [...this.nodes.values()].filter((node) => node.isAlive && node.role === 'leader');
     return leaders.reduce<TestNode | null>(
@@ -67,7 +67,7 @@ export class CoreCluster {
 
   // The network.
 
-  /** Nothing gets from one node to the other any more; the other direction still works. */
+  /** Drops all messages from one node to the other. The opposite direction still works. */
   cut(from: NodeId, to: NodeId): void {
     this.#cut.add(link(from, to));
   }
@@ -85,7 +85,7 @@ export class CoreCluster {
     }
   }
 
-  /** Only nodes of the same group still reach each other. */
+  /** Partitions the network, so that only nodes in the same group can reach each other. */
   partition(...groups: readonly (readonly NodeId[])[]): void {
     this.heal();
     for (const a of this.ids) {
@@ -97,7 +97,7 @@ export class CoreCluster {
     }
   }
 
-  /** What is sent on this link stays in the pool until it is released. */
+  /** Keeps the messages on this link in the pool until it is released. */
   hold(from: NodeId, to: NodeId): void {
     this.#held.add(link(from, to));
   }
@@ -106,7 +106,7 @@ export class CoreCluster {
     this.#held.delete(link(from, to));
   }
 
-  /** Repairs all links, or those of one node. Held ones stay held. */
+  /** Restores all links, or the links of one node. Held links stay held. */
   heal(id?: NodeId): void {
     if (id === undefined) {
       this.#cut.clear();
@@ -118,7 +118,7 @@ export class CoreCluster {
     }
   }
 
-  /** Takes what the nodes want to send into the pool. */
+  /** Moves the nodes' outgoing messages into the pool. */
   collect(): void {
     for (const node of this.nodes.values()) {
       for (const envelope of node.takeOutbox()) {
@@ -129,26 +129,28 @@ export class CoreCluster {
     }
   }
 
-  /** Messages under way, of one type and on one link where given. */
+  /** Returns the messages in flight, optionally filtered by type and link. */
   underWay<Type extends Message['type']>(type: Type, from?: NodeId, to?: NodeId): Extract<Message, { type: Type }>[] {
     this.collect();
     return this.pool.flatMap((envelope) => {
       const { cargo } = envelope;
       const isOnLink = (from === undefined || envelope.from === from) && (to === undefined || envelope.to === to);
-      // The comparison of the types is what makes the cast true.
+      // The cast is safe because the types are compared.
       return isOnLink && cargo.type === 'message' && cargo.message.type === type
         ? [cargo.message as Extract<Message, { type: Type }>]
         : [];
     });
   }
 
-  /** Loses messages under way. */
+  /** Drops messages in flight. */
   drop(shouldDrop: (envelope: Envelope) => boolean): void {
     this.collect();
     this.pool = this.pool.filter((envelope) => !shouldDrop(envelope));
   }
 
-  /** Delivers what is in the pool now and accepted, but not the answers. Returns how many arrived or were lost. */
+  /**
+   * Delivers the matching messages in the pool, but not their responses. Returns how many were delivered or dropped.
+   */
   deliverOnce(accept: (envelope: Envelope) => boolean = () => true): number {
     this.collect();
     const isDue = (envelope: Envelope): boolean =>
@@ -162,13 +164,13 @@ export class CoreCluster {
     return due.length;
   }
 
-  /** Delivers until nothing is under way any more; leaders also tell followers of commits. No time passes. */
+  /** Delivers messages, including commit notices, until none is in flight. No time passes. */
   deliver(): void {
     let deliveries = 0;
     for (;;) {
       const delivered = this.deliverOnce();
       deliveries += delivered;
-      assert.ok(deliveries < DELIVERIES_MAX, 'the cluster never comes to rest');
+      assert.ok(deliveries < DELIVERIES_MAX, 'the cluster never becomes idle');
       if (delivered === 0 && !this.#tickNotices()) {
         break;
       }
@@ -211,7 +213,7 @@ export class CoreCluster {
 
   // The clock.
 
-  /** Lets time pass: every node is ticked when its deadline comes, and everything is delivered at once. */
+  /** Advances time. Each node is ticked at its deadline, and messages are delivered immediately. */
   advance(ms: number): void {
     const endMs = this.clock.nowMs + ms;
     this.deliver();
@@ -227,7 +229,7 @@ export class CoreCluster {
         }
       }
       this.deliver();
-      // A deadline that a tick does not move is looked at again a little later.
+      // If a tick does not move the deadline, retry slightly later.
       if (this.#alive().some((node) => node.core.deadlineMs <= this.clock.nowMs)) {
         this.clock.nowMs += 1;
       }
@@ -238,7 +240,7 @@ export class CoreCluster {
     this.clock.nowMs = endMs;
   }
 
-  /** Time passes and nobody notices: no deadline fires, nothing is delivered. */
+  /** Advances time without firing deadlines or delivering messages. */
   skip(ms: number): void {
     this.clock.nowMs += ms;
   }
@@ -257,7 +259,7 @@ export class CoreCluster {
 
   // The nodes.
 
-  /** Makes this node leader: all promises to earlier leaders expire first. Throws when it does not win. */
+  /** Lets all promises to earlier leaders expire, and elects this node. Throws if it does not win. */
   elect(id: NodeId): TestNode {
     this.deliver();
     this.skip(this.node(id).options.electionTimeoutMinMs);
@@ -277,7 +279,7 @@ export class CoreCluster {
     this.node(id).restart();
   }
 
-  /** Figure 3: one leader a term, and no two nodes apply different entries at one index. */
+  /** Checks figure 3: one leader per term, and no two nodes apply different entries at one index. */
   assertSafe(): void {
     const leaders = new Map<number, NodeId>();
     let longest: TestNode | null = null;

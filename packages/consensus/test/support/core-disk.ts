@@ -1,4 +1,4 @@
-/** The disk of a test node: what survives a crash, and the writes that wait in front of it. */
+/** The disk of a test node: the data that survives a crash, and the queue of pending writes. */
 import type { InstallSnapshotEffect, PersistEffect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
@@ -8,13 +8,13 @@ import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { boundariesOf } from './core-kit.ts';
 
-/** A snapshot: its bytes are simply the entries that were applied. */
+/** A snapshot, whose content is simply the applied entries. */
 export interface TestSnapshot {
   readonly meta: SnapshotMeta;
   readonly entries: readonly Entry[];
 }
 
-/** A log with random access by index, of which a node has two: one on the disk and one in memory. */
+/** A log with random access by index. A node has one on disk and one in memory. */
 export class TestLog {
   purged: LogId;
   entries: Entry[];
@@ -35,7 +35,7 @@ export class TestLog {
     return this.entries[index - this.purged.index - 1]?.logId.term === term;
   }
 
-  /** `[fromIndex, toIndex)`; throws on a hole or on entries that are gone. */
+  /** Returns `[fromIndex, toIndex)`. Throws if any of the entries is missing. */
   range(fromIndex: LogIndex, toIndex: LogIndex): Entry[] {
     const found = this.entries.slice(fromIndex - this.purged.index - 1, toIndex - this.purged.index - 1);
     if (fromIndex <= this.purged.index || found.length !== toIndex - fromIndex) {
@@ -79,9 +79,9 @@ export class TestDisk {
   hardState: HardState = INITIAL_HARD_STATE;
   committed: LogId = NO_LOG_ID;
   snapshot: TestSnapshot | null = null;
-  /** What the node knows before it has a snapshot or a membership in its log. */
+  /** The membership to use until the node has a snapshot or a membership entry. */
   membership: StoredMembership = NO_MEMBERSHIP;
-  /** How many writes there were, installations included. */
+  /** The number of writes so far, including snapshot installations. */
   writes = 0;
 
   constructor(log: TestLog = new TestLog()) {
@@ -108,8 +108,8 @@ export class TestDisk {
   }
 
   /**
-   * Others may have held what this disk did not yet when the snapshot was built: then the log ends before the snapshot,
-   * or still has what was to be replaced, and starts anew after it.
+   * A snapshot may cover entries that were committed by other nodes before they reached this disk. The stored log then
+   * ends before the snapshot or has stale entries, and is reset to continue after the snapshot.
    */
   recover(): void {
     const applied = this.snapshot?.meta.lastLogId ?? NO_LOG_ID;
@@ -118,7 +118,7 @@ export class TestDisk {
     }
   }
 
-  /** What a restart finds. The state machine is in memory, so it starts from the snapshot. */
+  /** Returns the state after a restart. The state machine is in memory, so it starts from the snapshot. */
   initialState(): InitialState {
     const { log, snapshot } = this;
     const applied = snapshot?.meta.lastLogId ?? NO_LOG_ID;

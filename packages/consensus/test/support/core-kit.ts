@@ -1,4 +1,6 @@
-/** Builders for tests of the pure core: options, initial states, entries, messages, and finders of effects. */
+/**
+ * Helpers for tests of the core: builders for options, initial states, entries and messages, and filters for effects.
+ */
 import { seededRandom } from '../../../../test/support/random.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
@@ -25,10 +27,10 @@ export const ELECTION_MIN_MS = 1000;
 export const ELECTION_MAX_MS = 2000;
 export const HEARTBEAT_MS = 100;
 
-/** Wall clocks are far from monotonic ones, so that mixing them up shows. */
+/** The wall clock is far from the monotonic clock, so that tests fail if the core confuses them. */
 const WALL_OFFSET_MS = 1_000_000;
 
-/** Generous limits, pre-vote and check-quorum on; a random election timeout that depends on the node id alone. */
+/** Options with generous limits, pre-vote and check-quorum. The random election timeout depends only on the node ID. */
 export function coreOptions(overrides: Partial<CoreOptions> = {}): CoreOptions {
   const nodeId = overrides.nodeId ?? 1;
   return {
@@ -96,12 +98,12 @@ function asConfigs(voters: readonly NodeId[] | readonly (readonly NodeId[])[]): 
   return sets.length > 0 || single.length === 0 ? sets : [single];
 }
 
-/** An entry whose payload names it: `entryOf(2, 5)` holds "2:5", unless `text` says otherwise. */
+/** Creates an entry whose default payload is its LogId: `entryOf(2, 5)` contains "2:5". */
 export function entryOf(term: Term, index: LogIndex, text = `${term}:${index}`): Entry {
   return normalEntry(logId(term, index), WALL_OFFSET_MS, bytesOf(text));
 }
 
-/** Entries with these terms, at `fromIndex` and after it. */
+/** Creates entries with these terms, starting at `fromIndex`. */
 export function entriesOf(terms: readonly Term[], fromIndex: LogIndex = 1): Entry[] {
   return terms.map((term, offset) => entryOf(term, fromIndex + offset));
 }
@@ -114,17 +116,17 @@ export function textOf(payload: Uint8Array): string {
   return new TextDecoder().decode(payload);
 }
 
-/** What a store holds, in the words of the scenarios. Everything is optional: the default is a pristine node. */
+/** A shorthand for the contents of a store. All fields are optional; the default is a new node. */
 export interface InitialStateInit {
   readonly voters?: readonly NodeId[] | readonly (readonly NodeId[])[];
   readonly learners?: readonly NodeId[];
   /** Instead of `voters` and `learners`, when the position of the membership matters. */
   readonly membership?: StoredMembership;
   readonly logMemberships?: readonly StoredMembership[];
-  /** Terms of the entries after `purged`, one each. */
+  /** The term of each entry after `purged`. */
   readonly logTerms?: readonly Term[];
   readonly purged?: LogId;
-  /** Default: the term of the last entry, no vote; in any term but 0 a leader may have been promised the usual. */
+  /** Default: the term of the last entry, no vote, and the usual promise in any term above 0. */
   readonly hardState?: Pick<HardState, 'term' | 'votedFor'> & Partial<HardState>;
   readonly committed?: LogIndex;
   /** Default: the committed index. */
@@ -171,7 +173,7 @@ export function makeCore(init: InitialStateInit = {}, options: Partial<CoreOptio
   return new OpenCore(coreOptions(options), initialState(init), at(0));
 }
 
-/** The role of a core; as a call, so that the compiler does not take it for constant over several steps. */
+/** Returns the role of a core. It is a function so that TypeScript does not narrow the role across steps. */
 export function roleOf(core: OpenCore): RoleName {
   return core.state.role.name;
 }
@@ -184,7 +186,7 @@ export function effectsOf<Type extends Effect['type']>(
   return effects.filter((effect): effect is Extract<Effect, { type: Type }> => effect.type === type);
 }
 
-/** The only effect of that type; throws when there is none, or more than one. */
+/** Returns the only effect of this type. Throws unless there is exactly one. */
 export function onlyEffect<Type extends Effect['type']>(
   effects: readonly Effect[],
   type: Type,
@@ -196,12 +198,12 @@ export function onlyEffect<Type extends Effect['type']>(
   return found;
 }
 
-/** Messages that leave at once; those that wait for the disk are in `heldMessages`. */
+/** Returns the messages that are sent immediately. See also `heldMessages`. */
 export function sentMessages(effects: readonly Effect[]): { to: NodeId; message: Message }[] {
   return effectsOf(effects, 'send').map(({ to, message }) => ({ to, message: atStart(message) }));
 }
 
-/** Messages that leave when the write is durable. */
+/** Returns the messages that are sent once the write is durable. */
 export function heldMessages(effects: readonly Effect[]): { to: NodeId; message: Message }[] {
   return effects.flatMap((effect) =>
     effect.type === 'persist' || effect.type === 'install-snapshot'
@@ -210,7 +212,7 @@ export function heldMessages(effects: readonly Effect[]): { to: NodeId; message:
   );
 }
 
-/** As if it had been written at time 0: few tests care for the wall clock. */
+/** Uses the wall clock of time 0, because few tests depend on it. */
 function atStart(message: Message): Message {
   const clocks = {
     ...('clockMs' in message && { clockMs: WALL_OFFSET_MS }),

@@ -1,4 +1,6 @@
-/** One core together with a simple runtime: it executes effects at once, or holds disk writes until told otherwise. */
+/**
+ * One core with a minimal runtime, which executes effects immediately unless a test holds its disk or state machine.
+ */
 import type { Effect, InstallSnapshotEffect, PersistEffect, ReplicateEffect } from '../../src/core/effect.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
@@ -20,7 +22,7 @@ import {
 } from './core-kit.ts';
 import { OpenCore } from './open-core.ts';
 
-/** What travels between nodes: a message, the offer of a snapshot stream, or the stream itself. */
+/** The content of an envelope: a message, a snapshot offer, or a snapshot stream. */
 export type Cargo =
   | { readonly type: 'message'; readonly message: Message }
   | { readonly type: 'offer'; readonly offer: SnapshotOffer; readonly snapshot: TestSnapshot }
@@ -32,7 +34,7 @@ export interface Envelope {
   readonly cargo: Cargo;
 }
 
-/** Time as the nodes of one test see it. */
+/** The clock that the nodes of one test share. */
 export interface TestClock {
   nowMs: number;
 }
@@ -52,14 +54,14 @@ export class TestNode {
   readonly clock: TestClock;
   readonly options: CoreOptions;
   readonly disk: TestDisk;
-  /** Everything that was applied since the beginning of the log, what came in snapshots included. */
+  /** All applied entries since the start of the log, including those restored from snapshots. */
   applied: Entry[] = [];
-  /** All effects so far, of restarts too. */
+  /** All effects so far, across restarts. */
   readonly history: Effect[] = [];
-  /** Everything that was sent so far; the cluster takes envelopes out. */
+  /** The outgoing envelopes, until the cluster collects them. */
   outbox: Envelope[] = [];
   isAlive = true;
-  /** Sees every effect before it is executed. */
+  /** Called for every effect before it is executed. */
   onEffect: (effect: Effect) => void = () => {};
   core: OpenCore;
   #log: TestLog;
@@ -104,7 +106,7 @@ export class TestNode {
     return this.#log.entries.map((entry) => entry.logId.term);
   }
 
-  /** Requests that the state machine has seen, as text. */
+  /** The applied requests, as strings. */
   get appliedTexts(): string[] {
     return this.applied.filter(({ kind }) => kind === 'normal').map(({ payload }) => textOf(payload));
   }
@@ -117,7 +119,9 @@ export class TestNode {
     return this.stepAll([input]);
   }
 
-  /** Steps one batch, executes its effects and all that follows; returns the effects of all of it. */
+  /**
+   * Steps one batch and executes its effects, including any resulting steps. Returns the effects of all these steps.
+   */
   stepAll(inputs: readonly Input[]): Effect[] {
     if (!this.isAlive) {
       throw new Error(`node ${this.id} is down`);
@@ -140,7 +144,7 @@ export class TestNode {
     return this.step({ type: 'elect' });
   }
 
-  /** Proposes one batch; says what became of it. */
+  /** Proposes one batch, and returns the `proposed` effect. */
   propose(...texts: readonly string[]): Extract<Effect, { type: 'proposed' }> {
     return onlyEffect(this.step({ type: 'propose', payloads: texts.map(bytesOf) }), 'proposed');
   }
@@ -149,12 +153,12 @@ export class TestNode {
     return this.step({ type: 'change-membership', id, change, retain });
   }
 
-  /** Writes queue up from now on, as before a slow disk. */
+  /** Queues all further writes, to simulate a slow disk. */
   holdDisk(): void {
     this.#isDiskHeld = true;
   }
 
-  /** Executes the oldest held writes; all of them, and from now on at once, when no `count` is given. */
+  /** Executes the oldest `count` held writes. Without `count`, executes all of them and stops holding writes. */
   releaseDisk(count: number = Number.POSITIVE_INFINITY): Effect[] {
     const start = this.history.length;
     if (count === Number.POSITIVE_INFINITY) {
@@ -169,7 +173,7 @@ export class TestNode {
     return this.#writes;
   }
 
-  /** Committed entries are not applied from now on, as with a slow state machine. */
+  /** Stops applying committed entries, to simulate a slow state machine. */
   holdApply(): void {
     this.#isApplyHeld = true;
   }
@@ -181,7 +185,7 @@ export class TestNode {
     return this.history.slice(start);
   }
 
-  /** Stores a snapshot of what is applied. */
+  /** Stores a snapshot of the applied entries. */
   buildSnapshot(): SnapshotMeta {
     const meta = this.#metaOfApplied();
     this.disk.snapshot = { meta, entries: [...this.applied] };
@@ -189,7 +193,7 @@ export class TestNode {
     return meta;
   }
 
-  /** As `releaseDisk(count)`, but leaves the reports to the caller, as inputs of its next batch. */
+  /** Like `releaseDisk(count)`, but returns the completion inputs for the caller to step. */
   writeHeld(count: number): Input[] {
     const reports: Input[] = [];
     for (const write of this.#writes.splice(0, count)) {
@@ -198,7 +202,7 @@ export class TestNode {
     return reports;
   }
 
-  /** A peer offers a snapshot; returns whether it wants to be streamed. A refusal goes to the outbox. */
+  /** Offers a peer's snapshot, and returns true if the node accepts it. A rejection is added to the outbox. */
   receiveOffer(from: NodeId, offer: SnapshotOffer): boolean {
     const effects = this.step({ type: 'snapshot-offered', from, offer, replyId: 0 });
     const { decision } = onlyEffect(effects, 'snapshot-decision');
@@ -219,7 +223,7 @@ export class TestNode {
     return taken;
   }
 
-  /** Everything but the disk is lost, writes that were held as well. */
+  /** Discards everything except the disk's contents, including held writes. */
   crash(): void {
     this.isAlive = false;
     this.outbox = [];
@@ -293,7 +297,7 @@ export class TestNode {
     }
   }
 
-  /** Writes and applies as long as there is something to do. */
+  /** Writes and applies until no work is left. */
   #settle(): void {
     let before = -1;
     while (before !== this.history.length) {
@@ -317,7 +321,7 @@ export class TestNode {
     }
   }
 
-  /** Returns the report that the core awaits, if any. */
+  /** Returns the input that reports the result to the core, if there is one. */
   #writeOne(write: Write): Input[] {
     if (write.type === 'commit') {
       this.disk.committed = write.logId;

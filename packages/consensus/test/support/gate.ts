@@ -1,4 +1,4 @@
-/** Holds something up until a test lets it go on. */
+/** Blocks an operation until the test releases it. */
 
 export class Gate {
   readonly opened: Promise<void>;

@@ -1,4 +1,4 @@
-/** A process with a node that stops on signals, for a test. */
+/** A test process that runs a node until it receives a signal. */
 import { startNode } from '../../src/index.ts';
 
 const [address = ''] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-/** The core with its state laid open, for tests that look into it. */
+/** A core that exposes its internal state to tests. */
 
 import { RaftCore } from '../../src/core/raft.ts';
 import type { CoreState } from '../../src/core/state.ts';
@@ -11,7 +11,7 @@ export class OpenCore extends RaftCore {
   }
 }
 
-/** For tests that watch or replace the steps of a running node. */
+/** For tests that observe or replace the steps of a running node. */
 export function steppedCore(group: Group): RaftCore {
   // The view is the core itself.
   return group.core as RaftCore;

@@ -1,8 +1,8 @@
-/** A part of a node with some of its methods replaced. */
+/** Replaces some methods of an object for a test. */
 
-/** Everything but `methods` goes to `target`, on `target` itself, so that its private fields work. */
+/** Forwards everything except `methods` to `target`, bound to `target` so that its private fields work. */
 export function override<T extends object>(target: T, methods: Partial<T>): T {
-  // Not of `target`: the methods of a frozen one could not be replaced.
+  // Do not proxy `target` itself, because a proxy cannot replace the methods of a frozen object.
   return new Proxy({} as T, {
     get(_empty, name) {
       if (Object.hasOwn(methods, name)) {

@@ -1,8 +1,8 @@
-/** What docstrings say of a leader's progress, field by field, as a check. */
+/** Checks the invariants that are documented on the fields of `Progress`. */
 import type { Progress } from '../../src/core/leader/progress.ts';
 import type { CoreState } from '../../src/core/state.ts';
 
-/** The rules that do not hold now, by the name of the field. */
+/** Returns a description of each violated invariant. */
 export function brokenProgressRules({ role, log, commitIndex }: Readonly<CoreState>): readonly string[] {
   if (role.name !== 'leader') {
     return [];

@@ -1,6 +1,6 @@
 /**
- * A cluster of cores under random load and faults, with the safety oracle looking on. Everything that happens follows
- * from the seed, so that any failure can be replayed.
+ * A cluster of cores under random load and faults, checked by the safety oracle. A run depends only on its seed, so any
+ * failure can be replayed.
  */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../../../test/support/random.ts';
@@ -17,7 +17,7 @@ import { SafetyOracle, SafetyViolation } from './safety-oracle.ts';
 
 const POOL_MAX = 400;
 
-/** Messages that may cross a network again and again without any time passing, before it is called a loop. */
+/** A cluster that exchanges more messages than this without time passing is assumed to be in a loop. */
 const DELIVERIES_MAX = 20_000;
 
 interface LocalClock {
@@ -31,11 +31,11 @@ export class RandomCluster {
   readonly oracle: SafetyOracle;
   readonly ledger: RequestLedger;
   readonly random: () => number;
-  /** Under way, oldest first. */
+  /** The messages in flight, oldest first. */
   pool: Envelope[] = [];
   readonly cuts: Set<string> = new Set();
   nowMs = 0;
-  /** Part of the messages that are lost while the cluster heals. */
+  /** The fraction of messages that are lost while the cluster heals. */
   #lossRate = 0;
   readonly #clocks = new Map<NodeId, LocalClock>();
   readonly #seen = new Map<NodeId, string>();
@@ -72,7 +72,7 @@ export class RandomCluster {
     return this.alive().filter((node) => node.role === 'leader');
   }
 
-  // Chance.
+  // Randomness.
 
   below(limit: number): number {
     return Math.floor(this.random() * limit);
@@ -119,7 +119,7 @@ export class RandomCluster {
 
   // Time.
 
-  /** Each node sees time pass at its own pace. */
+  /** Each node's clock runs at its own rate. */
   pass(ms: number): void {
     this.nowMs += ms;
     for (const clock of this.#clocks.values()) {
@@ -138,7 +138,7 @@ export class RandomCluster {
 
   // Nodes.
 
-  /** Does something with a node, then looks what became of everything. */
+  /** Runs an action on a node, then checks the cluster. */
   act(id: NodeId, action: () => void): void {
     action();
     this.settle(this.node(id));
@@ -174,7 +174,7 @@ export class RandomCluster {
     }
   }
 
-  /** While a lease lasts nobody else leads. */
+  /** Checks that no other node is the leader while a lease lasts. */
   #checkLease(node: TestNode): void {
     if (!node.options.leaseReads || node.core.leaseUntilMs() <= node.clock.nowMs) {
       return;
@@ -189,7 +189,7 @@ export class RandomCluster {
     node.crash();
     this.ledger.onCrash(node.id);
     this.settle(node);
-    // Streams to it break.
+    // Snapshot streams to the node fail.
     for (const leader of this.leaders()) {
       const { role } = leader.core.state;
       const progress = role.name === 'leader' ? role.leader.progress.get(node.id) : undefined;
@@ -209,7 +209,7 @@ export class RandomCluster {
   take(position: number): Envelope {
     const [envelope] = this.pool.splice(position, 1);
     if (envelope === undefined) {
-      throw new Error(`nothing under way at ${position}`);
+      throw new Error(`no message in flight at position ${position}`);
     }
     return envelope;
   }
@@ -218,7 +218,7 @@ export class RandomCluster {
     return this.nodes.get(to)?.isAlive === true && !this.cuts.has(`${from}>${to}`);
   }
 
-  /** A lost stream, or a lost answer to one, is noticed by its sender; a lost message is not. */
+  /** The sender is notified of a lost snapshot stream or its lost response, but not of a lost message. */
   lose({ from, to, cargo }: Envelope): void {
     if (cargo.type !== 'message') {
       this.#streamFailed(this.node(from), to, cargo.offer.epoch);
@@ -252,7 +252,7 @@ export class RandomCluster {
     });
   }
 
-  /** A runtime puts in as many entries as fit, which it may know better than the core. */
+  /** A runtime sends as many entries as fit, and may know sizes that the core does not. */
   #maybeCut(message: Extract<Input, { type: 'message' }>['message']): typeof message {
     if (message.type !== 'append-request' || message.entries.length < 2 || !this.chance(0.1)) {
       return message;
@@ -260,7 +260,7 @@ export class RandomCluster {
     return { ...message, entries: message.entries.slice(0, 1 + this.below(message.entries.length - 1)) };
   }
 
-  /** Delivers messages of some types only, and what is answered to them. */
+  /** Delivers only messages of the given types, and their responses. */
   deliverSome(limit: number, isWanted: (type: Message['type']) => boolean): void {
     for (let count = 0; count < limit; count += 1) {
       const position = this.pool.findIndex(({ cargo }) => cargo.type === 'message' && isWanted(cargo.message.type));
@@ -271,12 +271,12 @@ export class RandomCluster {
     }
   }
 
-  /** Until there is a leader: most of what is of interest happens only then. */
+  /** Runs until there is a leader, because most interesting behavior needs one. */
   warmUp(): void {
     this.#runUntil(() => this.leaders().length > 0, 'no leader at the start');
   }
 
-  /** What waits for one node, some of it and perhaps out of order, as the inputs of one batch. */
+  /** Delivers some of a node's pending messages as one batch, possibly out of order. */
   takeInputsFor(id: NodeId, limit: number): Input[] {
     const inputs: Input[] = [];
     for (let position = 0; position < this.pool.length && inputs.length < limit; ) {
@@ -295,7 +295,10 @@ export class RandomCluster {
 
   // The healed phase.
 
-  /** Ends all faults, but perhaps some loss; then a leader must be elected, everything must converge, and a new request must be applied. */
+  /**
+   * Ends all faults except optional message loss. The cluster must then elect a leader, converge, and apply a new
+   * request.
+   */
   heal(): void {
     this.trace('heal');
     this.cuts.clear();
@@ -326,9 +329,9 @@ export class RandomCluster {
       proposedBy = leader;
       return this.#members(leader).every((node) => node.appliedTexts.at(-1) === text);
     }, 'the members do not converge');
-    // A node outside the cluster hears of nothing, and gives up only when its deadlines have passed.
+    // A node outside the cluster receives no messages, so its requests end only when their deadlines pass.
     const restMs = this.nowMs + 3 * ELECTION_MAX_MS;
-    this.#runUntil(() => this.nowMs > restMs, 'time stands still');
+    this.#runUntil(() => this.nowMs > restMs, 'time does not advance');
     this.ledger.assertAllAnswered();
   }
 
@@ -336,7 +339,7 @@ export class RandomCluster {
     return [...leader.core.state.membership.effective.membership.nodes.keys()].map((id) => this.node(id));
   }
 
-  /** Leads a finished membership, and all its members follow and have applied everything. */
+  /** The leader, if its membership change is complete and all members follow it and have applied every entry. */
   #settledLeader(): TestNode | null {
     const settled = this.leaders().find((leader) => {
       const { membership, transfer, commitIndex, log } = leader.core.state;
@@ -371,7 +374,7 @@ export class RandomCluster {
           this.lose(this.take(0));
           continue;
         }
-        assert.ok(deliveries < DELIVERIES_MAX, `the cluster never comes to rest: ${this.describe()}`);
+        assert.ok(deliveries < DELIVERIES_MAX, `the cluster never becomes idle: ${this.describe()}`);
         this.deliver(this.take(0));
       }
       const noticing = this.alive().filter((node) => node.core.hasNotice);

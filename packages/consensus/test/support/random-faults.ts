@@ -1,4 +1,4 @@
-/** What may happen to a random cluster, and how often: load, faults, and time. */
+/** The actions of a randomized cluster test and their frequencies: load, faults, and the passing of time. */
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { MembershipChange } from '../../src/core/membership/membership.ts';
@@ -8,7 +8,7 @@ import { RandomCluster } from './random-cluster.ts';
 
 type Action = (cluster: RandomCluster) => void;
 
-/** Runs one seed to its end; throws when anything is wrong. */
+/** Runs one seed to completion. Throws on any violation. */
 export function runRandomCluster(seed: number, steps: number, trace?: (line: string) => void): RandomCluster {
   const cluster = new RandomCluster(seed, trace);
   const mix = mixActions(cluster);
@@ -60,7 +60,7 @@ const ACTIONS: readonly WeightedAction[] = [
 
 const POLICIES = ['read-index', 'read-index', 'lease'] as const;
 
-/** Every seed has a character of its own: some things happen often, others never. */
+/** Each seed has its own weights, so that some actions are frequent and others never occur. */
 function mixActions(cluster: RandomCluster): readonly WeightedAction[] {
   return ACTIONS.map(([name, weight, action]) => {
     const isNeeded = action === deliver || action === deliverBatch || action === passTime;
@@ -90,7 +90,7 @@ function onAny(cluster: RandomCluster, action: (node: TestNode) => void): void {
   cluster.act(node.id, () => action(node));
 }
 
-/** Mostly asks one that leads or thinks so; now and then anybody. */
+/** Usually picks a node that believes it is the leader, and occasionally any node. */
 function onLeader(cluster: RandomCluster, action: (node: TestNode) => void): void {
   const leaders = cluster.leaders();
   if (leaders.length === 0 || cluster.chance(0.05)) {
@@ -112,7 +112,7 @@ function deliver(cluster: RandomCluster): void {
   }
 }
 
-/** Several things happen to a node in one turn, in any order. */
+/** Gives a node several inputs in one batch, in random order. */
 function deliverBatch(cluster: RandomCluster): void {
   onAny(cluster, (node) => {
     const inputs: Input[] = cluster.takeInputsFor(node.id, 1 + cluster.below(6));
@@ -127,7 +127,7 @@ function deliverBatch(cluster: RandomCluster): void {
     if (cluster.chance(0.2)) {
       mix([{ type: 'propose', payloads: [bytesOf(`${cluster.below(1_000_000)}`)] }]);
     }
-    // Reports of writes keep their order.
+    // Write completions stay in order.
     let position = 0;
     for (const report of cluster.chance(0.5) ? node.writeHeld(1 + cluster.below(3)) : []) {
       position += cluster.below(inputs.length + 1 - position);
@@ -146,7 +146,7 @@ function passTime(cluster: RandomCluster): void {
   cluster.tickDue(0.9);
 }
 
-/** Nobody hears anything for a while; then somebody campaigns, who may well win. */
+/** Lets time pass without messages, then starts a campaign, which is therefore likely to succeed. */
 function usurp(cluster: RandomCluster): void {
   cluster.pass(ELECTION_MIN_MS + 100);
   onAny(cluster, (node) => node.campaign());
@@ -155,7 +155,7 @@ function usurp(cluster: RandomCluster): void {
   }
 }
 
-/** A leader goes on with nobody, or with a single follower; what it appends may have to be replaced later. */
+/** Isolates a leader, alone or with one follower. The entries that it then appends may be replaced later. */
 function cutOffLeader(cluster: RandomCluster): void {
   const leaders = cluster.leaders();
   if (leaders.length === 0) {
@@ -238,7 +238,7 @@ function changeMembership(cluster: RandomCluster, node: TestNode): void {
   cluster.ledger.change(node, anyChange(cluster, node), cluster.chance(0.3));
 }
 
-/** One node more or less, or anything at all. */
+/** Adds or removes one node, or makes an arbitrary change. */
 function anyChange(cluster: RandomCluster, node: TestNode): MembershipChange {
   const id = cluster.pick(cluster.ids);
   const { configs } = node.core.state.membership.effective.membership;

@@ -1,4 +1,4 @@
-/** Values of every kind that the default codec takes, as a seed determines them. */
+/** Generates seeded random values of every kind that the default codec accepts. */
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 
 const TEXTS = [
@@ -36,7 +36,7 @@ const NUMBERS = [
 ];
 const BIGINTS = [0n, -1n, 127n, 128n, -128n, -129n, 255n, 256n, 2n ** 63n, -(2n ** 64n), 2n ** 521n - 1n];
 
-/** `shared`: what was made before, to occur again. */
+/** `shared` holds earlier values, which are reused to create shared references. */
 export function randomValue(random: SeededRandom, depth = 3, shared: object[] = []): unknown {
   const kind = random.weighted({ leaf: 6, binary: 1, again: 1, container: depth > 0 ? 6 : 0 });
   if (kind === 'leaf') {

@@ -1,4 +1,6 @@
-/** Keeps book of requests to a random cluster: each is answered exactly once, and reads see what was committed. */
+/**
+ * Tracks the requests to a randomized cluster. Each must get exactly one result, and reads must see committed entries.
+ */
 import assert from 'node:assert/strict';
 import type { Effect } from '../../src/core/effect.ts';
 import type { LogIndex, NodeId } from '../../src/core/ids.ts';
@@ -10,9 +12,9 @@ import { type SafetyOracle, SafetyViolation } from './safety-oracle.ts';
 interface Waiting {
   readonly node: NodeId;
   readonly kind: 'read' | 'change' | 'transfer';
-  /** What was committed when a read came in. */
+  /** The commit index when a read arrived. */
   readonly committedIndex: LogIndex;
-  /** The node lost its leadership meanwhile: the outcome of a change may stay unknown. */
+  /** True if the node lost its leadership during the request, so the outcome of a change may stay unknown. */
   isLost: boolean;
 }
 
@@ -27,7 +29,7 @@ export class RequestLedger {
 
   propose(node: TestNode, ...texts: string[]): void {
     const { accepted, rejection } = node.propose(...texts);
-    assert.equal(rejection === null, accepted === texts.length, 'what is not accepted is refused');
+    assert.equal(rejection === null, accepted === texts.length, 'every payload that is not accepted is rejected');
   }
 
   read(node: TestNode, policy: ReadPolicy): void {
@@ -55,7 +57,7 @@ export class RequestLedger {
       case 'transfer-rejected':
       case 'membership-changed':
       case 'membership-rejected':
-        // 0 is the initialisation.
+        // ID 0 is the initialization.
         if (effect.id !== 0) {
           this.#close(effect.id);
         }
@@ -76,7 +78,7 @@ export class RequestLedger {
     }
   }
 
-  /** Whatever waited is never answered. */
+  /** Discards the node's pending requests, which never get a result. */
   onCrash(id: NodeId): void {
     for (const [request, { node }] of this.#waiting) {
       if (node === id) {
@@ -85,10 +87,10 @@ export class RequestLedger {
     }
   }
 
-  /** For a cluster at rest. */
+  /** Call this only when the cluster is idle. */
   assertAllAnswered(): void {
     const forgotten = [...this.#waiting].filter(([, { kind, isLost }]) => kind !== 'change' || !isLost);
-    assert.deepEqual(forgotten, [], 'every request is answered');
+    assert.deepEqual(forgotten, [], 'every request has a result');
   }
 
   #open({ id: node }: TestNode, kind: Waiting['kind']): number {

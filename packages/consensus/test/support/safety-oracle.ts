@@ -1,4 +1,4 @@
-/** Watches a cluster of test nodes and throws as soon as anything happens that Raft rules out (figure 3). */
+/** Observes a cluster of test nodes, and throws as soon as one of Raft's safety properties is violated (figure 3). */
 import type { Entry } from '../../src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../src/core/ids.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
@@ -6,7 +6,7 @@ import { isQuorum } from '../../src/core/quorum.ts';
 import type { RoleName } from '../../src/core/role/role.ts';
 import type { Envelope } from './core-node.ts';
 
-/** What the oracle wants to know of a node; a `TestNode` has all of it. */
+/** The state of a node that the oracle reads. `TestNode` implements it. */
 export interface ObservedNode {
   readonly id: NodeId;
   readonly isAlive: boolean;
@@ -15,7 +15,7 @@ export interface ObservedNode {
   readonly commitIndex: LogIndex;
   readonly applied: readonly Entry[];
   readonly entries: readonly Entry[];
-  /** A new object for every life of the node. */
+  /** A new object after each restart. */
   readonly core: { readonly state: ObservedState };
   readonly disk: ObservedDisk;
 }
@@ -35,7 +35,7 @@ interface ObservedDisk {
   readonly log: { readonly purged: LogId; readonly entries: readonly Entry[] };
 }
 
-/** What a node looked like when it was observed last. */
+/** The state of a node at its last observation. */
 interface View {
   core: unknown;
   entries: readonly Entry[];
@@ -52,7 +52,7 @@ interface KnownEntry {
   readonly prevTerm: Term | null;
 }
 
-/** The message names the property; the details say where it broke. */
+/** The message names the violated property, followed by the details. */
 export class SafetyViolation extends Error {
   readonly property: string;
 
@@ -69,7 +69,7 @@ export class SafetyOracle {
   /** Every entry that was ever in a log, by index and term. */
   readonly #known: Map<Term, KnownEntry>[] = [];
   readonly #committed: Entry[] = [];
-  /** The term of the first node that had the entry committed. */
+  /** The term of the first node that committed the entry. */
   readonly #committedIn: Term[] = [];
   readonly #views = new Map<NodeId, View>();
 
@@ -77,7 +77,7 @@ export class SafetyOracle {
     this.#nodes = nodes;
   }
 
-  /** How many entries are committed, as far as any node knows. */
+  /** The highest commit index of any node. */
   get committedIndex(): LogIndex {
     return this.#committed.length;
   }
@@ -99,7 +99,7 @@ export class SafetyOracle {
     this.#checkApplied(node, view);
   }
 
-  /** Call it for everything that a node sends, when it leaves. */
+  /** Call it for every message at the moment when a node sends it. */
   sent({ from, cargo }: Envelope): void {
     const node = this.#nodes.get(from);
     if (cargo.type !== 'message' || node === undefined) {
@@ -108,7 +108,7 @@ export class SafetyOracle {
     const { message } = cargo;
     const { disk } = node;
     if (message.type === 'append-request' || message.type === 'heartbeat-request') {
-      // One that led for less than a step was never seen leading.
+      // A node that led for less than one step was never observed as the leader.
       const leader = this.#leaders.get(message.term) ?? from;
       this.#leaders.set(message.term, leader);
       check(leader === from, 'election safety', () => `${from} sends as leader of ${message.term}, not ${leader}`);
@@ -118,7 +118,7 @@ export class SafetyOracle {
       const isDurable = term > message.term || (term === message.term && votedFor !== null);
       check(isDurable, 'durable votes', () => `${from} grants a vote of term ${message.term}, on disk is term ${term}`);
     }
-    // After a later term began, the entries may be replaced already, and the acknowledgement counts no more.
+    // In a later term the entries may already be replaced, and the acknowledgement no longer counts.
     if (message.type === 'append-response' && message.success && disk.hardState.term <= message.term) {
       const last = disk.log.entries.at(-1)?.logId.index ?? disk.log.purged.index;
       check(
@@ -148,7 +148,7 @@ export class SafetyOracle {
     return view;
   }
 
-  /** At most one vote a term, also across crashes (§5.2). */
+  /** Checks that a node votes at most once per term, even across crashes (§5.2). */
   #checkVote({ id, disk }: ObservedNode, view: View): void {
     const { term, votedFor } = disk.hardState;
     const isKept = view.vote.votedFor === null || votedFor === view.vote.votedFor;
@@ -157,7 +157,7 @@ export class SafetyOracle {
     view.vote = disk.hardState;
   }
 
-  /** Log matching (§5.3): an index and a term name one entry, with one entry before it. */
+  /** Checks Log Matching (§5.3): an index and a term identify one entry and its predecessor. */
   #checkLog(node: ObservedNode, view: View): void {
     const { entries } = node;
     const purged = node.core.state.log.purged;
@@ -227,7 +227,7 @@ export class SafetyOracle {
     return entry.logId.index <= index || entries[entry.logId.index - index - 1] === entry;
   }
 
-  /** State machine safety (§5.4.3), seen where an index is committed; and commit indexes never go back. */
+  /** Checks State Machine Safety (§5.4.3) when an index is committed, and that commit indexes never decrease. */
   #checkCommit(node: ObservedNode, view: View): void {
     const { commitIndex, entries, id } = node;
     check(commitIndex >= view.commitIndex, 'monotonic commit', () => `${id}: ${view.commitIndex} to ${commitIndex}`);
@@ -250,7 +250,7 @@ export class SafetyOracle {
       throw new SafetyViolation('state machine safety', `${node.id} commits ${index} after ${this.#committed.length}`);
     }
     const { committed, effective } = node.core.state.membership;
-    // The config may have changed in the very step that committed.
+    // The config may have changed in the same step as the commit.
     const isDurable = [committed, effective].some(({ membership }) =>
       isQuorum(membership.configs, (id) => this.#hasOnDisk(id, entry)),
     );
@@ -271,7 +271,7 @@ export class SafetyOracle {
     return disk.log.entries[index - disk.log.purged.index - 1] === entry;
   }
 
-  /** Nothing is applied but what was committed, in order. */
+  /** Checks that only committed entries are applied, in order. */
   #checkApplied({ id, applied }: ObservedNode, view: View): void {
     if (applied.length < view.appliedCount) {
       view.appliedCount = 0;

@@ -1,4 +1,4 @@
-/** One whole node whose peers are scripted: they grant votes and acknowledge, unless a test silences them. */
+/** One complete node with scripted peers, which grant votes and acknowledge appends unless a test silences them. */
 
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -13,7 +13,7 @@ export class ScriptedPeers {
   readonly time: FakeTime = new FakeTime();
   readonly network: FakeNetwork = new FakeNetwork();
   readonly node: FakeNode;
-  /** Peers that take everything and answer nothing. */
+  /** The peers that accept messages without responding. */
   readonly silent: Set<NodeId> = new Set();
 
   constructor(config: Partial<ConsensusConfig> = {}) {
@@ -30,7 +30,7 @@ export class ScriptedPeers {
     for (const connection of network.connections) {
       connection.onSend = (message) => {
         const answer = this.silent.has(connection.peer.nodeId) ? null : answerTo(message);
-        // An answer comes through a socket.
+        // Deliver the response asynchronously, as a socket would.
         if (answer !== null) {
           const timed = 'clockMs' in answer ? { ...answer, clockMs: Math.floor(time.wallMs()) } : answer;
           time.io(() => connection.events.onMessage(timed));
@@ -59,12 +59,12 @@ export class ScriptedPeers {
     return this;
   }
 
-  /** A message comes through a socket; resolves to nothing, the answers go to `replies`. */
+  /** Delivers a message as a socket would. The responses are added to `replies`. */
   receive(from: NodeId, message: Message, replies: Message[] = []): void {
     this.time.io(() => this.network.inbound.receive(from, message, (reply) => replies.push(reply)));
   }
 
-  /** What node 1 sent to a peer since the last time, or to all. */
+  /** Returns the messages that node 1 has sent since the last call, to one peer or to all. */
   takeSent(peer?: NodeId): Message[] {
     const lines = this.network.connections.filter(({ peer: { nodeId } }) => peer === undefined || nodeId === peer);
     return lines.flatMap((connection) => connection.take());

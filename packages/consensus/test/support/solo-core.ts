@@ -1,4 +1,4 @@
-/** One core by itself: a test plays its disk and its peers. */
+/** A single core, for tests that act as its disk and its peers. */
 import type { Effect } from '../../src/core/effect.ts';
 import type { LogIndex, NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
@@ -19,7 +19,7 @@ import {
 } from './core-kit.ts';
 import type { OpenCore } from './open-core.ts';
 
-/** The disk is instant, so every write is durable at once, until `isDiskSlow` is set. */
+/** Every write is durable immediately unless `isDiskSlow` is set. */
 export class SoloCore {
   readonly core: OpenCore;
   nowMs = 0;
@@ -31,7 +31,9 @@ export class SoloCore {
     this.core = makeCore(init, options);
   }
 
-  /** Steps the inputs as one batch; with an instant disk the result includes what follows from its writes. */
+  /**
+   * Steps the inputs as one batch. Unless the disk is slow, the result includes the effects of the completed writes.
+   */
   step(...inputs: Input[]): Effect[] {
     const effects = this.core.stepAll(inputs, at(this.nowMs));
     for (const effect of effects) {
@@ -64,7 +66,7 @@ export class SoloCore {
     return this.step({ type: 'propose', payloads: texts.map(bytesOf) });
   }
 
-  /** The state machine applies whatever is committed. */
+  /** Reports all committed entries as applied. */
   applyAll(): Effect[] {
     const { log, commitIndex } = this.core.state;
     const committed = log.logIdAt(commitIndex);
@@ -94,7 +96,7 @@ export class SoloCore {
     return this.step({ type: 'snapshot-built', meta });
   }
 
-  /** Campaigns without a pre-vote and wins with the votes of all others; returns what it does as new leader. */
+  /** Campaigns without a pre-vote and wins with all votes. Returns the new leader's effects. */
   becomeLeader(): Effect[] {
     const { state } = this.core;
     const voters = voterIds(state.membership.effective.membership);
@@ -130,7 +132,7 @@ export class SoloCore {
     return progress;
   }
 
-  /** The peer acknowledges everything up to `index`, as an answer to the newest round. */
+  /** The peer acknowledges all entries up to `index`, in a response to the latest round. */
   acknowledge(peer: NodeId, index: LogIndex = this.core.state.log.lastIndex): Effect[] {
     const { epoch } = this.progressOf(peer);
     const { term, rounds } = this.leader();
@@ -148,14 +150,14 @@ export class SoloCore {
     });
   }
 
-  /** The peer answers the newest heartbeat round; by default it verified all that it acknowledged. */
+  /** The peer responds to the latest heartbeat round. By default, its verified index is its match index. */
   beat(peer: NodeId, verifiedIndex: LogIndex = this.progressOf(peer).matchIndex): Effect[] {
     const { epoch } = this.progressOf(peer);
     const { term, rounds } = this.leader();
     return this.receive(peer, heartbeatResponse(term, { epoch, round: rounds.current, verifiedIndex }));
   }
 
-  /** Leads, and the peers hold everything including the blank entry. */
+  /** Creates a leader whose peers have the whole log, including the blank entry. */
   becomeSettledLeader(): void {
     this.becomeLeader();
     for (const peer of [...this.leader().progress.keys()]) {
@@ -169,7 +171,7 @@ export class SoloCore {
   }
 }
 
-/** The appends that go to a peer: `prev..toIndex` of each, in order. */
+/** Returns the range of each append to a peer, in order. */
 export function appendsTo(effects: readonly Effect[], peer: NodeId): { prev: LogIndex; toIndex: LogIndex }[] {
   return effectsOf(effects, 'replicate')
     .filter(({ to }) => to === peer)

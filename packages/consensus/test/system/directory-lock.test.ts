@@ -28,7 +28,7 @@ async function startHolder(t: TestContext, directory: string): Promise<ChildProc
   return holder;
 }
 
-test('a directory is locked for all other processes until its own is dead, and nothing is left of that', async (t) => {
+test('excludes other processes until the owner dies, and then removes the stale socket', async (t) => {
   const directory = newDirectory(t);
   const holder = await startHolder(t, directory);
   await assert.rejects(lockDirectory(directory), IN_USE);
@@ -44,7 +44,7 @@ test('a directory is locked for all other processes until its own is dead, and n
   assert.deepEqual(readdirSync(directory), []);
 });
 
-test('a process that does nothing else for long keeps its lock', async (t) => {
+test('keeps the lock while its process is blocked for a long time', async (t) => {
   const directory = newDirectory(t);
   const holder = await startHolder(t, directory);
   holder.kill('SIGSTOP');
@@ -52,17 +52,17 @@ test('a process that does nothing else for long keeps its lock', async (t) => {
   assert.equal(await isDirectoryInUse(directory), true);
 });
 
-test('of many that come at once never two have the directory', async (t) => {
+test('never grants the lock to two concurrent contenders', async (t) => {
   const directory = newDirectory(t);
   for (let round = 0; round < 20; round += 1) {
     const locks = await Promise.allSettled([1, 2, 3, 4].map(() => lockDirectory(directory)));
     const held = locks.flatMap((lock) => (lock.status === 'fulfilled' ? [lock.value] : []));
-    assert.ok(held.length <= 1, `${held.length} have it`);
+    assert.ok(held.length <= 1, `${held.length} contenders hold the lock`);
     await held[0]?.release();
   }
 });
 
-test('the path of the directory may be longer than that of a socket', {
+test('locks a directory whose path is too long for a socket', {
   skip: process.platform !== 'linux',
 }, async (t) => {
   const directory = newDirectory(t, 'a'.repeat(200));
@@ -73,7 +73,7 @@ test('the path of the directory may be longer than that of a socket', {
   await lock.release();
 });
 
-test('a path that goes up behind a link is the one that names are joined to', async (t) => {
+test('resolves .. after a symbolic link lexically, as path.join does', async (t) => {
   const root = newDirectory(t);
   const elsewhere = newDirectory(t, 'deep');
   symlinkSync(elsewhere, join(root, 'link'));

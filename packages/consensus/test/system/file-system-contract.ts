@@ -1,4 +1,4 @@
-/** What every file system does, as cases for any of them. */
+/** Test cases that every `FileSystem` implementation must pass. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { FileSystem, OpenFile } from '../../src/ports/file-system.ts';
@@ -10,7 +10,7 @@ interface Place {
 }
 
 export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<void>>> = {
-  'a file holds what was written at its positions, zeros in between, and nothing after its end': async (place) => {
+  'reads data at its written positions, zeros in gaps, and nothing after the end': async (place) => {
     const { file } = await make(place, 'a');
     await file.write(6, bytes(7, 8));
     await file.write(1, bytes(1, 2));
@@ -23,7 +23,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await file.close();
   },
 
-  'what was read belongs to the caller': async (place) => {
+  'returns bytes that the caller owns': async (place) => {
     const { file } = await make(place, 'a');
     await file.write(0, bytes(1, 2, 3));
     (await file.read(0, 3)).fill(9);
@@ -34,7 +34,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await file.close();
   },
 
-  'a file can be cut, and extended with zeros': async (place) => {
+  'truncates a file, and extends it with zeros': async (place) => {
     const { file } = await make(place, 'a');
     await file.write(0, bytes(1, 2, 3, 4));
     await file.truncate(2);
@@ -44,7 +44,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await file.close();
   },
 
-  'opening for writing keeps what a file holds': async (place) => {
+  'keeps the contents of a file that is opened for writing': async (place) => {
     const { file, path } = await make(place, 'a');
     await file.write(0, bytes(1, 2, 3));
     await file.close();
@@ -54,7 +54,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await again.close();
   },
 
-  'a file opened for durable writing is changed in place, and must be there': async (place) => {
+  'opens only an existing file for durable writing, and modifies it in place': async (place) => {
     const { file, path } = await make(place, 'a');
     await file.write(0, bytes(1, 2, 3));
     await file.close();
@@ -67,7 +67,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await assert.rejects(() => place.fileSystem.openForDurableWriting(`${path}-missing`), { code: 'ENOENT' });
   },
 
-  'a file opened for reading can not be changed': async (place) => {
+  'rejects writes to a file that is opened for reading': async (place) => {
     const { file, path } = await make(place, 'a');
     await file.write(0, bytes(1));
     await file.close();
@@ -77,7 +77,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await reader.close();
   },
 
-  'a closed file refuses every call, and can be closed again': async (place) => {
+  'rejects every call on a closed file except close': async (place) => {
     const { file } = await make(place, 'a');
     await file.close();
     await file.close();
@@ -85,10 +85,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await assert.rejects(() => file.write(0, bytes(1)), { code: 'EBADF' });
   },
 
-  'what is not there can not be opened for reading, listed or renamed, but removed': async ({
-    fileSystem,
-    directory,
-  }) => {
+  'rejects opening, listing and renaming a missing path, but allows removing it': async ({ fileSystem, directory }) => {
     const path = join(directory, 'missing');
     await assert.rejects(() => fileSystem.openForReading(path), { code: 'ENOENT' });
     await assert.rejects(() => fileSystem.openForWriting(join(path, 'a')), { code: 'ENOENT' });
@@ -100,7 +97,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     assert.deepEqual(await fileSystem.list(directory), []);
   },
 
-  'a renamed file takes the place of another; whoever has that open goes on reading it': async (place) => {
+  'replaces a file by a rename, while open handles still read the old file': async (place) => {
     const { fileSystem, directory } = place;
     const [first, second] = [await make(place, 'a'), await make(place, 'b')];
     await first.file.write(0, bytes(1));
@@ -113,7 +110,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await Promise.all([reader.close(), first.file.close(), second.file.close()]);
   },
 
-  'a removed file is gone from its directory; whoever has it open goes on reading it': async (place) => {
+  'removes a file from its directory, while open handles still read it': async (place) => {
     const { file, path } = await make(place, 'a');
     await file.write(0, bytes(1));
     await place.fileSystem.remove(path);
@@ -122,7 +119,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await file.close();
   },
 
-  'directories are made with those above them, also when they are there already': async (place) => {
+  'creates directories with their parents, and accepts existing ones': async (place) => {
     const { fileSystem, directory } = place;
     const path = join(directory, 'x', 'y', 'z');
     await fileSystem.makeDirectory(path);
@@ -134,7 +131,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     await assert.rejects(() => fileSystem.makeDirectory(join(directory, 'file', 'below')), { code: 'ENOTDIR' });
   },
 
-  'a directory is renamed and removed with all it holds, and names are sorted': async (place) => {
+  'renames and removes a directory with its contents, and lists names sorted': async (place) => {
     const { fileSystem, directory } = place;
     await fileSystem.makeDirectory(join(directory, 'old', 'sub'));
     for (const name of ['old/c', 'old/a', 'old/B', 'old/sub/d']) {
@@ -147,7 +144,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     assert.deepEqual(await fileSystem.list(directory), []);
   },
 
-  'a directory with something in it is not replaced': async (place) => {
+  'does not replace a non-empty directory': async (place) => {
     const { fileSystem, directory } = place;
     await fileSystem.makeDirectory(join(directory, 'a'));
     await fileSystem.makeDirectory(join(directory, 'b'));
@@ -158,7 +155,7 @@ export const fileSystemCases: Readonly<Record<string, (place: Place) => Promise<
     assert.deepEqual(await fileSystem.list(directory), ['b']);
   },
 
-  'the room for more is known': async ({ fileSystem, directory }) => {
+  'reports the free space': async ({ fileSystem, directory }) => {
     assert.ok((await fileSystem.freeBytes(directory)) > 0);
   },
 };

@@ -1,4 +1,4 @@
-/** Locks a directory, says so, and keeps it. */
+/** A test process that locks a directory, reports that, and holds the lock. */
 import { parentPort } from 'node:worker_threads';
 import { lockDirectory } from '../../src/system/directory-lock.ts';
 

@@ -12,14 +12,14 @@ const fail = (): never => {
   throw new Error('the disk of the log files is full');
 };
 const reject = async (): Promise<never> => fail();
-const FAILED = /given to a node failed and is told nothing more: Error: the disk of the log files is full/;
+const FAILED = /passed to a node failed and has been disabled: Error: the disk of the log files is full/;
 
-describe('what watches a node', () => {
+describe('guarded loggers, observers and listeners', () => {
   for (const [how, broken] of [
     ['throws', fail],
     ['rejects', reject],
   ] as const) {
-    test(`a logger that ${how} is told nothing more, and the process is warned once`, async () => {
+    test(`disables a logger that ${how}, and emits one process warning`, async () => {
       let calls = 0;
       const error = () => {
         calls += 1;
@@ -33,20 +33,20 @@ describe('what watches a node', () => {
       assert.equal(calls, 1);
     });
 
-    test(`a listener that ${how} is told nothing more`, async () => {
+    test(`disables a listener that ${how}`, async () => {
       let calls = 0;
-      const tell = guardListener(() => {
+      const guarded = guardListener(() => {
         calls += 1;
         return broken();
       });
       const warned = once(process, 'warning');
-      tell('first');
+      guarded('first');
       assert.match(String((await warned)[0]), FAILED);
-      tell('second');
+      guarded('second');
       assert.equal(calls, 1);
     });
 
-    test(`a logger and an observer that ${how} stop no node`, async () => {
+    test(`keeps a node running with a logger and an observer that ${how}`, async () => {
       const warnings = on(process, 'warning');
       const counter = new MemStateMachine({ initialState: () => ({ count: 0 }), apply: (state) => ++state.count });
       const node = await new ConsensusNodeBuilder(1, 'node-1')
@@ -55,10 +55,10 @@ describe('what watches a node', () => {
         .buildWith(new MemStorage(), counter, new MemHub().network('node-1'));
       await node.bootstrap();
       await node.propose('add');
-      const told = [await warnings.next(), await warnings.next()].map(({ value }) => String(value[0]));
-      assert.deepEqual(told.map((text) => /the (\w+) given/.exec(text)?.[1]).sort(), ['logger', 'observer']);
+      const messages = [await warnings.next(), await warnings.next()].map(({ value }) => String(value[0]));
+      assert.deepEqual(messages.map((text) => /the (\w+) passed/.exec(text)?.[1]).sort(), ['logger', 'observer']);
       await warnings.return?.();
-      for (const text of told) {
+      for (const text of messages) {
         assert.match(text, FAILED);
       }
       assert.equal(await node.propose('add'), 2);
@@ -66,7 +66,7 @@ describe('what watches a node', () => {
     });
   }
 
-  test('methods are called on their own object, as classes need it', () => {
+  test('calls methods with their own object as this', () => {
     class Counts {
       readonly names: string[] = [];
       count(name: string): void {
@@ -84,23 +84,23 @@ describe('what watches a node', () => {
   });
 });
 
-test('the default logger names the cause, once, in one line', (t) => {
+test('the default logger prints the cause once, on one line', (t) => {
   const { mock } = t.mock.method(process.stderr, 'write', () => true);
   consoleLogger.error({ error: new Error('no space') }, 'the node stopped after a fatal error');
   consoleLogger.warn({ error: new Error('reset') }, 'node 2: reset');
-  consoleLogger.warn({ reason: 'wrong\ntoken' }, 'refused');
+  consoleLogger.warn({ reason: 'wrong\ntoken' }, 'rejected');
   assert.deepEqual(
     mock.calls.map((call) => call.arguments[0]),
-    ['the node stopped after a fatal error: no space\n', 'node 2: reset\n', 'refused: wrong token\n'],
+    ['the node stopped after a fatal error: no space\n', 'node 2: reset\n', 'rejected: wrong token\n'],
   );
 });
 
-test('a subscriber in the process hears the events of its nodes', async (t) => {
-  const heard: unknown[] = [];
-  const listener = (message: unknown): void => void heard.push(message);
+test('publishes node events on the diagnostics channel', async (t) => {
+  const received: unknown[] = [];
+  const listener = (message: unknown): void => void received.push(message);
   subscribe('zlayer-consensus:event', listener);
   t.after(() => unsubscribe('zlayer-consensus:event', listener));
   const cluster = await startCluster(t, { ids: [7] });
   await cluster.stop(7);
-  assert.deepEqual(heard.at(-1), { nodeId: 7, event: { type: 'stopped', error: null } });
+  assert.deepEqual(received.at(-1), { nodeId: 7, event: { type: 'stopped', error: null } });
 });

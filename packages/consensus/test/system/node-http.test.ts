@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 
-test('the library starts without what only others need: the client behind fetch, and TLS', () => {
+test('importing the library loads neither the client behind fetch nor TLS', () => {
   const program = `
     await import('zlayer-consensus');
     console.log(process.moduleLoadList.filter((name) => /deps\\/undici|^NativeModule _tls_wrap$/.test(name)).join());

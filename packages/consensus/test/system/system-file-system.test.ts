@@ -11,7 +11,7 @@ describe('systemFileSystem', () => {
     test(name, () => inDirectory((directory) => check({ fileSystem: systemFileSystem, directory })));
   }
 
-  test('reads and writes more than one call of the system may take', () =>
+  test('reads and writes more than one system call can transfer', () =>
     inDirectory(async (directory) => {
       const file = await systemFileSystem.openForWriting(join(directory, 'large'));
       const large = new Uint8Array(20_000_000).map((_, position) => position % 251);
@@ -20,17 +20,17 @@ describe('systemFileSystem', () => {
       await file.close();
     }));
 
-  test('an error is that of the platform, with code and path', () =>
+  test("rejects with the platform's error, including code and path", () =>
     inDirectory(async (directory) => {
       const path = join(directory, 'file');
       await writeFile(path, 'x');
       await assert.rejects(() => systemFileSystem.list(path), { code: 'ENOTDIR', path });
     }));
 
-  test('only Windows may refuse to sync a directory', () => {
-    const refusal = Object.assign(new Error('EPERM'), { code: 'EPERM' });
-    assert.equal(isUnsyncableDirectory(refusal, 'win32'), true);
-    assert.equal(isUnsyncableDirectory(refusal, 'linux'), false);
+  test('ignores a failed directory sync only on Windows', () => {
+    const rejection = Object.assign(new Error('EPERM'), { code: 'EPERM' });
+    assert.equal(isUnsyncableDirectory(rejection, 'win32'), true);
+    assert.equal(isUnsyncableDirectory(rejection, 'linux'), false);
     assert.equal(isUnsyncableDirectory(Object.assign(new Error('EIO'), { code: 'EIO' }), 'win32'), false);
     assert.equal(isUnsyncableDirectory('EPERM', 'win32'), false);
   });

@@ -108,7 +108,7 @@ function otherVoters(core: Core): NodeId[] {
 /**
  * Becomes the leader and appends the blank entry of the new term (§8). `clocks` are the voters' clocks from the ballot.
  */
-function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
+export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
   const { state, time } = core;
   const term = state.hardState.term;
   const blankIndex = state.log.lastIndex + 1;

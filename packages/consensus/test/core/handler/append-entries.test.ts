@@ -1,4 +1,4 @@
-/** The append exchange, where the scenarios leave room. */
+/** Details of AppendEntries that the scenarios do not cover. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type Term } from '../../../src/core/ids.ts';
@@ -14,7 +14,7 @@ import {
 } from '../../support/core-kit.ts';
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
-/** What a follower with this log answers to an append after `prevLogId`. */
+/** Returns the response of a follower with this log to an append after `prevLogId`. */
 function hintOf(logTerms: readonly Term[], prevLogId: LogId, purged: LogId = NO_LOG_ID): LogId | null {
   const node = new SoloCore({ voters: [1, 2, 3], logTerms, purged, committed: purged.index });
   const effects = node.receive(2, appendRequest(20, { prevLogId }));
@@ -23,32 +23,32 @@ function hintOf(logTerms: readonly Term[], prevLogId: LogId, purged: LogId = NO_
   return answer.message.conflictHint;
 }
 
-describe('a conflict names the last entry that may still match', () => {
-  test('the end of a log that is too short', () => {
+describe('the conflict hint', () => {
+  test('is the last entry of a log that is too short', () => {
     assert.deepEqual(hintOf([1, 1, 2], logId(5, 9)), logId(2, 3));
   });
 
-  test('skipping a whole term that the leader can not have there', () => {
+  test('skips a whole term that the leader cannot have at that position', () => {
     assert.deepEqual(hintOf([1, 1, 4, 4, 4], logId(3, 5)), logId(1, 2));
   });
 
-  test('the entry before, when only the term of that one differs', () => {
+  test('is the previous entry if only the term of prevLogId differs', () => {
     assert.deepEqual(hintOf([1, 1, 2, 2], logId(3, 4)), logId(2, 3));
   });
 
-  test('no entry at all', () => {
+  test('is NO_LOG_ID if no entry can match', () => {
     assert.deepEqual(hintOf([], logId(3, 4)), NO_LOG_ID);
     assert.deepEqual(hintOf([7, 7], logId(3, 2)), NO_LOG_ID);
   });
 
-  test('the last purged entry, which is committed', () => {
+  test('is the last purged entry if no later entry can match', () => {
     assert.deepEqual(hintOf([7, 7], logId(8, 8), logId(5, 6)), logId(7, 7));
     assert.deepEqual(hintOf([7, 7], logId(6, 8), logId(5, 6)), logId(5, 6));
   });
 });
 
-describe('a leader finds where a follower agrees', () => {
-  test('in as many exchanges as there are differing terms', () => {
+describe('a leader that probes a follower', () => {
+  test('needs one round trip for each conflicting term', () => {
     const leaderLog: Term[] = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     const followerLog: Term[] = [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3];
     const leader = new SoloCore({ voters: [1, 2], logTerms: leaderLog }, { nodeId: 1 });
@@ -69,20 +69,20 @@ describe('a leader finds where a follower agrees', () => {
     assert.deepEqual(follower.core.state.log.boundaries(), leader.core.state.log.boundaries());
   });
 
-  test('a rejection of an append that was answered since is stale', () => {
+  test('ignores a stale rejection of an append that has since been answered', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1] });
     node.becomeLeader();
-    const refuse = (prevIndex: LogIndex): ReturnType<typeof appendsTo> =>
+    const reject = (prevIndex: LogIndex): ReturnType<typeof appendsTo> =>
       appendsTo(
         node.receive(2, appendResponse(2, { success: false, prevIndex, conflictHint: logId(1, prevIndex - 1) })),
         2,
       );
-    assert.deepEqual(refuse(4), [{ prev: 3, toIndex: 6 }]);
-    assert.deepEqual(refuse(4), []);
-    assert.deepEqual(refuse(3), [{ prev: 2, toIndex: 6 }]);
+    assert.deepEqual(reject(4), [{ prev: 3, toIndex: 6 }]);
+    assert.deepEqual(reject(4), []);
+    assert.deepEqual(reject(3), [{ prev: 2, toIndex: 6 }]);
   });
 
-  test('an acknowledgement beyond the end of the log is no acknowledgement', () => {
+  test('ignores an acknowledgement beyond the end of its log', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeLeader();
     node.receive(2, appendResponse(1, { matchIndex: 50 }));
@@ -90,12 +90,12 @@ describe('a leader finds where a follower agrees', () => {
   });
 });
 
-describe('an append that can not be from a correct leader changes nothing', () => {
+describe('a follower ignores an invalid append', () => {
   const broken: [name: string, request: Parameters<typeof appendRequest>[1]][] = [
     ['a gap after the previous entry', { entries: [entryOf(1, 2)] }],
     ['a gap between entries', { entries: [entryOf(1, 1), entryOf(1, 3)] }],
     ['terms that decrease', { entries: [entryOf(2, 1), entryOf(1, 2)] }],
-    ['a term after that of the leader', { entries: [entryOf(9, 1)] }],
+    ["a term later than the leader's", { entries: [entryOf(9, 1)] }],
   ];
   for (const [name, request] of broken) {
     test(name, () => {
@@ -106,40 +106,40 @@ describe('an append that can not be from a correct leader changes nothing', () =
     });
   }
 
-  test('two leaders in one term halt the node', () => {
+  test('stops the node if a term has two leaders', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.receive(2, appendRequest(1));
     assert.throws(() => node.receive(3, appendRequest(1)), { invariant: 'I1' });
   });
 
-  test('a leader that wants to replace committed entries halts the node', () => {
+  test('stops the node if a leader tries to replace committed entries', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1], committed: 2 });
     node.receive(2, appendRequest(2, { prevLogId: NO_LOG_ID, entries: entriesOf([2, 2]) }));
-    assert.equal(node.core.state.log.lastIndex, 2, 'what lies before the commit index is not looked at');
+    assert.equal(node.core.state.log.lastIndex, 2, 'entries before the commit index are ignored');
     assert.deepEqual(node.core.state.log.lastLogId(), logId(1, 2));
   });
 });
 
-describe('the time of entries', () => {
-  test('is the wall clock of the only voter, and never decreases', () => {
+describe('the timestamp of an entry', () => {
+  test('is the wall clock of a sole voter, and never decreases', () => {
     const node = new SoloCore({ voters: [1], lastTimeMs: 5_000_000 });
     const [blank] = effectsOf(node.becomeLeader(), 'persist').flatMap(({ entries }) => entries);
-    assert.equal(blank?.timeMs, 5_000_000, 'held back by the entry before');
+    assert.equal(blank?.timeMs, 5_000_000, 'the timestamp is at least that of the previous entry');
     node.nowMs = 50_000_000;
     const [entry] = onlyEffect(node.propose('x'), 'persist').entries;
     assert.equal(entry?.timeMs, 51_000_000);
   });
 });
 
-describe('an append that contradicts what is committed', () => {
+describe('an append that conflicts with a committed entry', () => {
   const committed = { voters: [1, 2, 3], logTerms: [1, 2, 3], committed: 2 };
 
   for (const [what, request] of [
     ['in its entries', { entries: entriesOf([4]) }],
-    ['in the last of those that are committed', { prevLogId: logId(1, 1), entries: entriesOf([4, 4], 2) }],
-    ['in the entry before', { prevLogId: logId(4, 2), entries: entriesOf([4], 3) }],
+    ['in the last committed entry', { prevLogId: logId(1, 1), entries: entriesOf([4, 4], 2) }],
+    ['in prevLogId', { prevLogId: logId(4, 2), entries: entriesOf([4], 3) }],
   ] as const) {
-    test(`is refused and reported: ${what}`, () => {
+    test(`is rejected and reported for a conflict ${what}`, () => {
       const node = new SoloCore(committed);
       const effects = node.receive(2, appendRequest(4, request));
       const [answer] = [...sentMessages(effects), ...heldMessages(effects)];
@@ -151,7 +151,7 @@ describe('an append that contradicts what is committed', () => {
     });
   }
 
-  test('is none when it repeats what is there, or replaces what is not committed', () => {
+  test('is not reported if it repeats existing entries or replaces uncommitted ones', () => {
     const node = new SoloCore(committed);
     const effects = [
       ...node.receive(2, appendRequest(4, { entries: entriesOf([1, 2]) })),
@@ -161,7 +161,7 @@ describe('an append that contradicts what is committed', () => {
     assert.deepEqual(node.core.state.log.lastLogId(), logId(4, 3));
   });
 
-  test('counts also when it is a snapshot', () => {
+  test('is also detected in a snapshot', () => {
     const node = new SoloCore(committed);
     const membership = node.core.state.membership.committed;
     const meta = { id: 's', lastLogId: logId(4, 2), lastTimeMs: 0, membership };
@@ -172,7 +172,7 @@ describe('an append that contradicts what is committed', () => {
   });
 });
 
-test('a follower writes the very array that it received: its bytes are known already', () => {
+test('a follower persists the array that it received, so that its encoding is reused', () => {
   const follower = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
   const entries = entriesOf([1, 1], 2);
   const effects = follower.receive(2, appendRequest(1, { prevLogId: logId(1, 1), entries }));

@@ -1,4 +1,4 @@
-/** Heartbeats: they never wait for the disk, and carry the commit index. */
+/** Heartbeats: responses that do not wait for log writes, and propagation of the commit index. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
@@ -14,7 +14,7 @@ import {
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
 describe('a follower', () => {
-  test('answers while its disk is busy', () => {
+  test('responds while a log write is pending', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: 2 } });
     node.isDiskSlow = true;
     node.receive(2, appendRequest(1, { entries: entriesOf([1, 1]) }));
@@ -24,7 +24,7 @@ describe('a follower', () => {
     ]);
   });
 
-  test('but not in a term that its disk does not know yet', () => {
+  test('delays its response until a new term is durable', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.isDiskSlow = true;
     assert.deepEqual(sentMessages(node.receive(2, heartbeatRequest(1))), []);
@@ -35,14 +35,14 @@ describe('a follower', () => {
     assert.deepEqual(effectsOf(node.receive(2, heartbeatRequest(1)), 'persist'), []);
   });
 
-  test('tells a leader of an earlier term that it is over', () => {
+  test('responds to a stale leader with the current term', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 5, votedFor: null } });
     const [answer] = sentMessages(node.receive(2, heartbeatRequest(3)));
     assert.equal(answer?.message.type === 'heartbeat-response' && answer.message.term, 5);
     assert.equal(node.core.state.leaderId, null);
   });
 
-  test('knows nothing of its log to match that of a new leader', () => {
+  test('resets its verified index for a new leader', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1, 1], committed: 1 });
     node.receive(2, appendRequest(1, { prevLogId: logId(1, 3) }));
     assert.equal(node.core.state.verifiedIndex, 3);
@@ -52,7 +52,7 @@ describe('a follower', () => {
 });
 
 describe('a leader', () => {
-  test('tells no peer to commit more than it holds', () => {
+  test("caps the commit index at each peer's match index", () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.propose('x');
@@ -67,24 +67,24 @@ describe('a leader', () => {
     ]);
   });
 
-  test('sends them at its interval, and at once when asked to', () => {
+  test('sends heartbeats at its interval, and immediately on request', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     assert.equal(node.core.deadlineMs, HEARTBEAT_MS);
     assert.deepEqual(effectsOf(node.tickAt(HEARTBEAT_MS - 1), 'send'), []);
     assert.equal(effectsOf(node.step({ type: 'heartbeat' }), 'send').length, 1);
-    assert.equal(node.core.deadlineMs, 2 * HEARTBEAT_MS - 1, 'the interval starts anew');
+    assert.equal(node.core.deadlineMs, 2 * HEARTBEAT_MS - 1, 'the interval restarts');
   });
 
-  test('verifies a follower anew that restarted, and resends nothing to it', () => {
+  test('verifies a restarted follower again without resending entries', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
-    assert.deepEqual(appendsTo(node.beat(2, 0), 2), [], 'that beat may be from before');
+    assert.deepEqual(appendsTo(node.beat(2, 0), 2), [], 'this response may be stale');
     node.tickAt(HEARTBEAT_MS);
     assert.deepEqual(appendsTo(node.beat(2, 0), 2), [{ prev: 1, toIndex: 2 }]);
   });
 
-  test('ignores answers of other streams', () => {
+  test('ignores responses from another epoch', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.nowMs = 50;

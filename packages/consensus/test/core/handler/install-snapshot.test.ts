@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
 import { appendRequest, at, entriesOf, makeCore, onlyEffect, snapshotMeta } from '../../support/core-kit.ts';
 
-test('what was applied after a snapshot is not forgotten when its installation is reported', () => {
+test('keeps the applied index of later entries when a snapshot installation completes', () => {
   const core = makeCore({}, { nodeId: 2 });
   const meta = snapshotMeta(logId(1, 100), [1, 2, 3]);
   const offer = { term: 1, epoch: 1, meta };
@@ -13,7 +13,7 @@ test('what was applied after a snapshot is not forgotten when its installation i
   const message = appendRequest(1, { prevLogId: logId(1, 100), entries, commitIndex: 102 });
   core.step({ type: 'message', from: 1, message, replyId: 0 }, at(2));
 
-  // The state is in place, and goes on at once with what is committed; the write is reported after that.
+  // The state machine is restored and applies the next committed entries before the write is reported.
   core.step({ type: 'applied', logId: logId(1, 100) }, at(3));
   core.step({ type: 'applied', logId: logId(1, 102) }, at(3));
   core.step({ type: 'persisted', seq }, at(3));

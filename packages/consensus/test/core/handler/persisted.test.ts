@@ -1,4 +1,4 @@
-/** What becomes true when a write is durable, and what must not before. */
+/** What may happen only after a write is durable. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
@@ -19,7 +19,7 @@ import { SoloCore } from '../../support/solo-core.ts';
 const VOTERS = [1, 2, 3];
 
 describe('the durable index', () => {
-  test('does not count entries that a write under way replaces', () => {
+  test('excludes entries that a pending write replaces', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1, 1, 1, 1], committed: 1 });
     node.isDiskSlow = true;
     node.receive(3, appendRequest(3, { prevLogId: logId(1, 2), entries: entriesOf([3, 3, 3], 3) }));
@@ -28,7 +28,7 @@ describe('the durable index', () => {
     assert.equal(node.core.state.durableIndex, 5);
   });
 
-  test('does not count entries that the batch being stepped replaces, when an older write completes in it', () => {
+  test('excludes entries that the current batch replaces when an older write completes in that batch', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1, 1, 1, 1], committed: 1 });
     node.isDiskSlow = true;
     const { seq } = onlyEffect(
@@ -43,7 +43,7 @@ describe('the durable index', () => {
     assert.equal(node.core.state.durableIndex, 3);
   });
 
-  test('does not count a log that a snapshot under way discards', () => {
+  test('excludes a log that a pending snapshot installation discards', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1, 1, 1, 1, 1], committed: 2 });
     node.isDiskSlow = true;
     const meta = snapshotMeta(logId(5, 4), VOTERS);
@@ -54,7 +54,7 @@ describe('the durable index', () => {
     assert.equal(node.core.state.durableIndex, 4);
   });
 
-  test('reports of older writes after newer ones change nothing', () => {
+  test('is not changed by a late report of an older write', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.receive(2, appendRequest(1, { entries: entriesOf([1, 1]) }));
     const before = node.core.state.durableIndex;
@@ -64,8 +64,8 @@ describe('the durable index', () => {
   });
 });
 
-describe('promises wait for the disk', () => {
-  test('a vote grant never leaves before the vote is written, nor does a repeated one while the write is pending', () => {
+describe('messages that depend on a write', () => {
+  test('a vote is not granted before it is durable, even for a repeated request', () => {
     const node = new SoloCore({ voters: VOTERS, hardState: { term: 0, votedFor: null } });
     node.isDiskSlow = true;
     const first = node.receive(2, voteRequest(1, logId(0, 0)));
@@ -80,7 +80,7 @@ describe('promises wait for the disk', () => {
     assert.equal(barrier.seq, written.seq + 1, 'ordered after the write of the vote');
   });
 
-  test('an append is not acknowledged before its entries are written, nor is the same append again', () => {
+  test('an append is not acknowledged before its entries are durable, even if it is repeated', () => {
     const node = new SoloCore({ voters: VOTERS });
     node.isDiskSlow = true;
     const request = appendRequest(1, { entries: entriesOf([1, 1]) });
@@ -92,7 +92,7 @@ describe('promises wait for the disk', () => {
     assert.equal(heldMessages(again).length, 1);
   });
 
-  test('a rejection promises nothing and leaves at once', () => {
+  test('a rejection is sent immediately', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1], hardState: { term: 3, votedFor: null } });
     node.isDiskSlow = true;
     const effects = node.receive(2, appendRequest(3, { prevLogId: logId(3, 9) }));
@@ -100,7 +100,7 @@ describe('promises wait for the disk', () => {
     assert.deepEqual(effectsOf(effects, 'persist'), []);
   });
 
-  test('a candidate asks nobody before its own vote is written, and does not count it either', () => {
+  test('a candidate neither requests votes nor counts its own before its vote is durable', () => {
     const node = new SoloCore({ voters: [1], hardState: { term: 0, votedFor: null } });
     node.isDiskSlow = true;
     node.step({ type: 'elect' });

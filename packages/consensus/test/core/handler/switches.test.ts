@@ -1,4 +1,4 @@
-/** Forming a cluster, and what an operator may switch or trigger. */
+/** Bootstrapping a cluster, and the switches and triggers for operators. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
@@ -31,7 +31,7 @@ describe('initialize', () => {
     );
   });
 
-  test('writes the same entry on every node that is initialised alike', () => {
+  test('writes an identical entry on every node that is initialized with the same members', () => {
     const entries = [1, 2].map((nodeId) => {
       const node = new SoloCore({}, { nodeId });
       node.nowMs = nodeId * 1000;
@@ -41,7 +41,7 @@ describe('initialize', () => {
     assert.equal(entries[0]?.length, 1);
   });
 
-  test('is answered when the entry is durable', () => {
+  test('completes when the entry is durable', () => {
     const node = new SoloCore();
     node.isDiskSlow = true;
     const effects = node.step({ type: 'initialize', id: 5, nodes: nodesOf([1]) });
@@ -49,7 +49,7 @@ describe('initialize', () => {
     assert.equal(onlyEffect(node.flushDisk(), 'membership-changed').id, 5);
   });
 
-  test('takes part in no term before the entry is durable: what a crash cuts short can be repeated', () => {
+  test('does not start a term before the entry is durable, so that it can be repeated after a crash', () => {
     for (const ids of [[1], [1, 2, 3]]) {
       const node = new SoloCore({}, { preVote: false });
       node.isDiskSlow = true;
@@ -63,7 +63,7 @@ describe('initialize', () => {
     }
   });
 
-  test('a cluster that another one formed meanwhile is joined, not disturbed', () => {
+  test('follows a leader that was elected in the meantime without disrupting it', () => {
     const node = new SoloCore();
     node.isDiskSlow = true;
     node.step({ type: 'initialize', id: 5, nodes: nodesOf([1, 2, 3]) });
@@ -75,21 +75,21 @@ describe('initialize', () => {
     );
   });
 
-  test('a single node leads, and commits as soon as its disk is done', () => {
+  test('makes a single node the leader, which commits once its write is durable', () => {
     const node = new SoloCore();
     node.step({ type: 'initialize', id: 5, nodes: nodesOf([1]) });
     assert.equal(node.core.state.role.name, 'leader');
     assert.deepEqual(node.core.state.log.logIdAt(node.core.state.commitIndex), logId(1, 2));
   });
 
-  test('a term and a vote that somebody left on a node without a log do not keep it from that', () => {
+  test('succeeds on a node that has a term and a vote but no log', () => {
     const node = new SoloCore({ hardState: { term: 2 ** 32, votedFor: 4000 } });
     node.step({ type: 'initialize', id: 5, nodes: nodesOf([1]) });
     node.tickAt(2 * ELECTION_MAX_MS);
     assert.deepEqual([node.core.state.role.name, node.core.state.hardState.term], ['leader', 2 ** 32 + 1]);
   });
 
-  test('the first election waits for what was promised to a node that claimed to lead', () => {
+  test('delays the first election until the promise to an earlier leader has expired', () => {
     const node = new SoloCore();
     node.receive(4000, heartbeatRequest(0));
     node.step({ type: 'initialize', id: 5, nodes: nodesOf([1]) });
@@ -98,12 +98,12 @@ describe('initialize', () => {
     assert.equal(node.core.state.role.name, 'leader');
   });
 
-  const refused: [name: string, node: () => SoloCore, ids: number[], code: string][] = [
+  const rejected: [name: string, node: () => SoloCore, ids: number[], code: string][] = [
     ['a node with a log', () => new SoloCore({ logTerms: [0] }), [1], 'already-initialized'],
-    ['nodes without itself', () => new SoloCore(), [2, 3], 'not-in-members'],
+    ['members that exclude this node', () => new SoloCore(), [2, 3], 'not-in-members'],
   ];
-  for (const [name, make, ids, code] of refused) {
-    test(`is refused: ${name}`, () => {
+  for (const [name, make, ids, code] of rejected) {
+    test(`is rejected for ${name}`, () => {
       const node = make();
       const { lastIndex } = node.core.state.log;
       const effects = node.step({ type: 'initialize', id: 5, nodes: nodesOf(ids) });
@@ -115,7 +115,7 @@ describe('initialize', () => {
 });
 
 describe('switches', () => {
-  test('without ticks nothing is due, and nothing happens', () => {
+  test('with ticks disabled, there is no deadline and a tick has no effect', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.step({ type: 'switch', tick: false, heartbeat: true, elect: true });
     assert.equal(node.core.deadlineMs, Number.POSITIVE_INFINITY);
@@ -125,7 +125,7 @@ describe('switches', () => {
     assert.equal(node.core.state.role.name, 'pre-candidate');
   });
 
-  test('when ticks begin again nobody was silent meanwhile: leader and followers stay what they are', () => {
+  test('enabling ticks again does not expire the timers of the leader or the followers', () => {
     const [leader, follower] = [new SoloCore({ voters: [1, 2, 3] }), new SoloCore({ voters: [1, 2, 3] })];
     leader.becomeSettledLeader();
     for (const [node, role] of [
@@ -142,7 +142,7 @@ describe('switches', () => {
     }
   });
 
-  test('without elections a node campaigns only when asked to', () => {
+  test('with elections disabled, a node campaigns only on request', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.step({ type: 'switch', tick: true, heartbeat: true, elect: false });
     assert.equal(node.core.deadlineMs, Number.POSITIVE_INFINITY);
@@ -152,7 +152,7 @@ describe('switches', () => {
     assert.equal(node.core.state.role.name, 'pre-candidate');
   });
 
-  test('without heartbeats a leader sends none by itself, but still replicates', () => {
+  test('with heartbeats disabled, a leader sends no periodic heartbeats but still replicates', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     node.step({ type: 'switch', tick: true, heartbeat: false, elect: true });
@@ -162,8 +162,8 @@ describe('switches', () => {
   });
 });
 
-describe('what only a leader does', () => {
-  test('is ignored on others', () => {
+describe('leader-only operations', () => {
+  test('are ignored on other nodes', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     for (const type of ['heartbeat', 'step-down'] as const) {
       assert.deepEqual(node.step({ type }), []);
@@ -175,7 +175,7 @@ describe('what only a leader does', () => {
     assert.equal(node.core.hasNotice, false);
   });
 
-  test('says when a quorum was last heard', () => {
+  test('report when a quorum last responded', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.nowMs = 70;

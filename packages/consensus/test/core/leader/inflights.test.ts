@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { Inflights } from '../../../src/core/leader/progress.ts';
 
 describe('Inflights', () => {
-  test('is full when as many messages are unanswered as allowed', () => {
+  test('is full at the limit of unacknowledged appends', () => {
     const inflights = new Inflights(2, 1000);
     inflights.add(3, 10, 1);
     assert.equal(inflights.isFull, false);
@@ -14,7 +14,7 @@ describe('Inflights', () => {
     assert.equal(inflights.isFull, false);
   });
 
-  test('is full when the bytes are used up, which the last message may exceed', () => {
+  test('is full at the byte limit, which the last append may exceed', () => {
     const inflights = new Inflights(10, 100);
     inflights.add(1, 99, 1);
     assert.equal(inflights.isFull, false);
@@ -23,7 +23,7 @@ describe('Inflights', () => {
     assert.equal(inflights.bytes, 599);
   });
 
-  test('frees whole messages only', () => {
+  test('frees only completely acknowledged appends', () => {
     const inflights = new Inflights(10, 100);
     inflights.add(5, 10, 1);
     inflights.freeTo(4);
@@ -32,7 +32,7 @@ describe('Inflights', () => {
     assert.equal(inflights.count, 0);
   });
 
-  test('knows the oldest and when it was sent', () => {
+  test('returns the oldest append and its round', () => {
     const inflights = new Inflights(10, 100);
     assert.equal(inflights.oldest, null);
     inflights.add(5, 10, 7);
@@ -44,7 +44,7 @@ describe('Inflights', () => {
     assert.deepEqual([inflights.oldest, inflights.bytes, inflights.count], [null, 0, 0]);
   });
 
-  test('counts like a plain list after any operations', () => {
+  test('matches a list model after any sequence of operations', () => {
     const operation = fc.oneof(
       fc.record({ type: fc.constant('add' as const), step: fc.integer({ min: 1, max: 5 }), bytes: fc.nat(100) }),
       fc.record({ type: fc.constant('free' as const), back: fc.nat(10) }),

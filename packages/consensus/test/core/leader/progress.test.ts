@@ -16,13 +16,13 @@ function replicating(matchIndex: LogIndex): Progress {
 }
 
 describe('Progress', () => {
-  test('starts by probing, with nothing known to match', () => {
+  test('starts in probe with a match index of 0', () => {
     const peer = progress();
     assert.deepEqual([peer.state, peer.matchIndex, peer.nextIndex], ['probe', 0, 10]);
     assert.deepEqual([peer.contactMs, peer.ackedRound], [5, 0]);
   });
 
-  test('an acknowledgement moves match and next forward, and says whether it is news', () => {
+  test('advances matchIndex and nextIndex on an acknowledgement, and reports whether they advanced', () => {
     const peer = progress(3);
     assert.equal(peer.acknowledge(7, 4), true);
     assert.deepEqual([peer.matchIndex, peer.nextIndex, peer.matchRound], [7, 8, 4]);
@@ -31,7 +31,7 @@ describe('Progress', () => {
     assert.deepEqual([peer.matchIndex, peer.nextIndex, peer.matchRound], [7, 8, 4]);
   });
 
-  test('an acknowledgement leaves what was sent ahead of it alone', () => {
+  test('keeps later appends in flight on an acknowledgement', () => {
     const peer = replicating(7);
     peer.nextIndex = 20;
     peer.inflights.add(12, 10, 1);
@@ -40,7 +40,7 @@ describe('Progress', () => {
     assert.deepEqual([peer.nextIndex, peer.inflights.count], [20, 1]);
   });
 
-  test('after an append of unknown size it goes on where the acknowledgement ends', () => {
+  test('continues after an unsized append from the acknowledged index', () => {
     const peer = replicating(7);
     peer.unsizedFrom = 8;
     peer.nextIndex = 20;
@@ -49,7 +49,7 @@ describe('Progress', () => {
     assert.deepEqual([peer.nextIndex, peer.inflights.count, peer.unsizedFrom], [13, 0, null]);
   });
 
-  test('after an append of unknown size left it goes on where that ended, without an answer', () => {
+  test('continues after an unsized append as soon as its end is reported', () => {
     const peer = replicating(7);
     peer.unsizedFrom = 8;
     peer.nextIndex = 20;
@@ -64,7 +64,7 @@ describe('Progress', () => {
     assert.deepEqual([peer.matchIndex, peer.inflights.count], [12, 0]);
   });
 
-  test('an answer to what came before an append of unknown size, or one that came twice, sends nothing again', () => {
+  test('does not resend an unsized append for an earlier or duplicate response', () => {
     const peer = replicating(7);
     peer.inflights.add(9, 10, 1);
     peer.unsizedFrom = 10;
@@ -78,16 +78,16 @@ describe('Progress', () => {
     assert.deepEqual([peer.nextIndex, peer.inflights.count, peer.unsizedFrom], [13, 0, null]);
   });
 
-  test('probing never goes back behind what matches', () => {
+  test('never probes below the match index', () => {
     const peer = replicating(7);
     peer.inflights.add(9, 10, 1);
     peer.sentCommitIndex = 9;
     peer.becomeProbe(3);
     assert.deepEqual([peer.state, peer.nextIndex, peer.inflights.count], ['probe', 8, 0]);
-    assert.equal(peer.sentCommitIndex, 7, 'what was said of later entries may be lost with them');
+    assert.equal(peer.sentCommitIndex, 7, 'the commit index sent with later entries may have been lost with them');
   });
 
-  test('a snapshot stops everything else, and knows what it covers', () => {
+  test('suspends appends during a snapshot, and records its index', () => {
     const peer = replicating(7);
     peer.inflights.add(9, 10, 1);
     peer.becomeSnapshot(30);

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import { ReadQueue } from '../../../src/core/leader/leader.ts';
 
 describe('ReadQueue', () => {
-  test('reads that arrive while a round is under way wait for the next one', () => {
+  test('holds reads that arrive during a round for the next round', () => {
     const reads = new ReadQueue();
     reads.add(1);
     reads.add(2);
@@ -16,7 +16,7 @@ describe('ReadQueue', () => {
     assert.deepEqual(reads.closeRound(), [], 'a round is closed once');
   });
 
-  test('drains both, the older first', () => {
+  test('drains in-flight and waiting reads, oldest first', () => {
     const reads = new ReadQueue();
     reads.add(1);
     reads.bind(7, 40, 100);

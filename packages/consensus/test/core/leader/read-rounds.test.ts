@@ -1,4 +1,4 @@
-/** Reads on a leader: how many rounds they take, and what confirms them. */
+/** ReadIndex on a leader: how many heartbeat rounds reads need, and which responses confirm them. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -20,12 +20,12 @@ function granted(effects: readonly Effect[]): number[] {
 }
 
 describe('reads', () => {
-  test('of one batch share a round', () => {
+  test('in one batch share a round', () => {
     const node = settled();
     const before = node.leader().rounds.current;
     const effects = read(node, 1, 2, 3);
     assert.equal(node.leader().rounds.current, before + 1);
-    assert.equal(effectsOf(effects, 'send').length, 2, 'one heartbeat a peer');
+    assert.equal(effectsOf(effects, 'send').length, 2, 'one heartbeat per peer');
     assert.deepEqual(granted(node.beat(2)), [1, 2, 3]);
   });
 
@@ -40,11 +40,11 @@ describe('reads', () => {
     assert.deepEqual(granted(node.beat(3)), [2, 3]);
   });
 
-  test('of five voters need two answers', () => {
+  test('need two responses with five voters', () => {
     const node = settled([1, 2, 3, 4, 5]);
     read(node, 1);
     assert.deepEqual(granted(node.beat(2)), []);
-    assert.deepEqual(granted(node.beat(2)), [], 'the same one twice is one');
+    assert.deepEqual(granted(node.beat(2)), [], 'a duplicate response counts once');
     assert.deepEqual(granted(node.beat(4)), [1]);
   });
 
@@ -56,7 +56,7 @@ describe('reads', () => {
     assert.deepEqual(granted(node.beat(3)), [1]);
   });
 
-  test('are not confirmed by an answer to a round that never was', () => {
+  test('are not confirmed by a response to a round that was never sent', () => {
     const node = settled();
     read(node, 1);
     const { epoch } = node.progressOf(2);
@@ -65,7 +65,7 @@ describe('reads', () => {
     assert.deepEqual(granted(effects), []);
   });
 
-  test('of a joint config need both halves', () => {
+  test('need both majorities in a joint config', () => {
     const joint = [
       [1, 2, 3],
       [1, 4, 5],
@@ -78,7 +78,7 @@ describe('reads', () => {
     assert.deepEqual(granted(node.beat(4, 0)), [1]);
   });
 
-  test('beyond the limit are refused at once', () => {
+  test('beyond the limit are rejected immediately', () => {
     const node = new SoloCore({ voters: [1, 2, 3] }, { maxPendingReads: 2 });
     node.becomeSettledLeader();
     const effects = read(node, 1, 2, 3);
@@ -86,7 +86,7 @@ describe('reads', () => {
     assert.deepEqual([id, rejection], [3, { code: 'too-many-reads', limit: 2 }]);
   });
 
-  test('that were given up make room for the next round', () => {
+  test('that time out allow the next round to start', () => {
     const node = settled();
     read(node, 1);
     read(node, 2);
@@ -99,25 +99,25 @@ describe('reads', () => {
   });
 });
 
-describe('a read that a peer asks for', () => {
+describe('a read that a peer forwards', () => {
   const readFor = (node: SoloCore, requestedBy: number): Effect[] =>
     node.step({ type: 'read', id: 7, policy: 'read-index', requestedBy });
 
-  test('needs no round if the two are a quorum, and confirms no other read', () => {
+  test('needs no round if the peer and the leader are a quorum, and confirms no other read', () => {
     const node = settled();
     read(node, 1);
     const effects = readFor(node, 3);
     assert.deepEqual([granted(effects), effectsOf(effects, 'send')], [[7], []]);
   });
 
-  test("is never before the leader's own first entry", () => {
+  test("has a read index of at least the leader's blank entry", () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] });
     node.becomeLeader();
     node.acknowledge(2, 2);
     assert.equal(onlyEffect(readFor(node, 2), 'read-granted').readLogId.index, 3);
   });
 
-  test('after its line was broken starts a round, whose answer brings it the entries that it needs', () => {
+  test('starts a round if the peer was unreachable, which resumes replication to it', () => {
     const node = settled();
     node.step({ type: 'peer-unreachable', peer: 3 });
     node.propose('a');
@@ -127,7 +127,7 @@ describe('a read that a peer asks for', () => {
     assert.deepEqual([granted(effects), appendsTo(effects, 3)], [[7], [{ prev: 1, toIndex: 3 }]]);
   });
 
-  test('waits for a round among five voters, and for a learner', () => {
+  test('needs a round with five voters, or if the peer is a learner', () => {
     const withLearner = new SoloCore({ voters: [1, 2, 3], learners: [4] });
     withLearner.becomeSettledLeader();
     for (const node of [settled([1, 2, 3, 4, 5]), withLearner]) {

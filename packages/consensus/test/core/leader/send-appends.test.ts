@@ -1,4 +1,4 @@
-/** What goes to a follower, when more than its position decides. */
+/** How batching, size limits, commit notices and snapshots affect the appends to a follower. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId, type Term } from '../../../src/core/ids.ts';
@@ -6,7 +6,7 @@ import { appendResponse, effectsOf, onlyEffect } from '../../support/core-kit.ts
 import { appendsTo, SoloCore } from '../../support/solo-core.ts';
 
 describe('appends', () => {
-  test('of one batch go as few messages', () => {
+  test('of one batch are coalesced into few messages', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
     const payloads = [new Uint8Array(1)];
@@ -18,7 +18,7 @@ describe('appends', () => {
     assert.deepEqual(appendsTo(effects, 2), [{ prev: 1, toIndex: 5 }]);
   });
 
-  test('are cut to the most bytes allowed, but one entry always travels', () => {
+  test('are split at the byte limit, but always contain at least one entry', () => {
     const node = new SoloCore({ voters: [1, 2] }, { maxPayloadBytes: 110 });
     node.becomeSettledLeader();
     // 50, 50, 348 and 49 bytes.
@@ -29,13 +29,13 @@ describe('appends', () => {
     ]);
   });
 
-  test('of entries from before this leader, whose size is unknown, go one by one', () => {
+  test('of entries with unknown sizes are sent one at a time', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: new Array<Term>(10).fill(1) }, { maxPayloadEntries: 4 });
     node.becomeLeader();
     const rejection = appendResponse(2, { success: false, prevIndex: 10, conflictHint: logId(0, 0) });
     assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [{ prev: 0, toIndex: 5 }]);
     assert.deepEqual(appendsTo(node.acknowledge(2, 4), 2), [{ prev: 4, toIndex: 9 }]);
-    // The runtime put in fewer than planned.
+    // The runtime sent fewer entries than planned.
     assert.deepEqual(appendsTo(node.acknowledge(2, 6), 2), [{ prev: 6, toIndex: 11 }]);
     assert.deepEqual(appendsTo(node.acknowledge(2, 10), 2), [{ prev: 10, toIndex: 12 }]);
   });
@@ -56,7 +56,7 @@ describe('appends', () => {
     assert.equal(node.core.hasNotice, false);
   });
 
-  test('when nothing follows, the commit index goes out one batch later', () => {
+  test('are followed by a commit notice one batch later if no further append is sent', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.propose('x');
@@ -67,7 +67,7 @@ describe('appends', () => {
     assert.deepEqual(
       notices.map(({ to, message }) => [to, message.type, message.type === 'heartbeat-request' && message.commitIndex]),
       [[2, 'heartbeat-request', 2]],
-      'who does not hold the entry could not use it',
+      'a peer without the entry cannot use the commit index',
     );
     node.acknowledge(3);
     assert.deepEqual(
@@ -77,18 +77,18 @@ describe('appends', () => {
     assert.equal(node.core.hasNotice, false);
   });
 
-  test('a follower that is behind the log of the leader is sent a snapshot, then what follows it', () => {
+  test('sends a snapshot and then the remaining entries to a follower whose next entry is purged', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     const rejection = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
     const { epoch, term } = onlyEffect(node.receive(2, rejection), 'send-snapshot');
-    assert.deepEqual(appendsTo(node.propose('x'), 2), [], 'nothing until it is over');
+    assert.deepEqual(appendsTo(node.propose('x'), 2), [], 'no append during the snapshot transfer');
     const effects = node.receive(2, { type: 'snapshot-response', term, epoch, matchIndex: 6 });
     assert.deepEqual(appendsTo(effects, 2), [{ prev: 6, toIndex: 9 }]);
     assert.equal(node.progressOf(2).state, 'replicate');
   });
 
-  test('an append that the peer took in after all ends the snapshot', () => {
+  test('leaves the snapshot state if the peer acknowledges an earlier append', () => {
     const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
     node.becomeLeader();
     const rejection = appendResponse(2, { success: false, prevIndex: 6, conflictHint: logId(0, 0) });
@@ -98,7 +98,7 @@ describe('appends', () => {
     assert.equal(node.progressOf(2).matchIndex, 7);
   });
 
-  test('a stale rejection of what was acknowledged since is no loss', () => {
+  test('ignores a stale rejection of entries that have since been acknowledged', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     const { epoch } = node.progressOf(2);

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { type LogId, logId } from '../../../src/core/ids.ts';
 import { LogIds } from '../../../src/core/log/log-ids.ts';
 
-/** The obvious twin: one term an entry. */
+/** The reference model: one term per entry. */
 class PlainLog {
   purged: LogId = logId(0, 0);
   terms: number[] = [];
@@ -32,7 +32,7 @@ class PlainLog {
   }
 }
 
-/** `offset` is counted from the purged entry, `step` from the last term: most of the operations hit something. */
+/** `offset` is relative to the purged entry and `step` to the last term, so that most operations have an effect. */
 interface Operation {
   readonly type: 'append' | 'truncate' | 'purge' | 'purge-beyond' | 'reset' | 'reopen';
   readonly offset: number;
@@ -49,7 +49,7 @@ const operation: fc.Arbitrary<Operation> = fc.record({
   step: fc.nat(2),
 });
 
-/** Does the same to both; returns the log, which is a new one after it was reopened. */
+/** Applies the operation to the log and to the model. Returns the log, which is a new object if it was reopened. */
 function run(log: LogIds, plain: PlainLog, { type, offset, step }: Operation): LogIds {
   const { purged, last } = plain;
   switch (type) {
@@ -104,7 +104,7 @@ function assertSame(log: LogIds, plain: PlainLog): void {
 }
 
 describe('LogIds', () => {
-  test('answers like a plain list of terms after any operations', () => {
+  test('matches a list of terms after any sequence of operations', () => {
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 25 }), (operations) => {
         const plain = new PlainLog();

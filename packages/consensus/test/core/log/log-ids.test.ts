@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
 import { LogIds } from '../../../src/core/log/log-ids.ts';
 
-/** A log from index 1 on with these terms. */
+/** Creates a log with these terms, starting at index 1. */
 function logOf(...terms: number[]): LogIds {
   const log = new LogIds({ purged: logId(0, 0), boundaries: [], last: logId(0, 0) });
   for (const term of terms) {
@@ -13,7 +13,7 @@ function logOf(...terms: number[]): LogIds {
 }
 
 describe('LogIds', () => {
-  test('an empty log ends before the first entry', () => {
+  test('ends before the first entry when empty', () => {
     const log = logOf();
     assert.equal(log.firstIndex, 1);
     assert.equal(log.lastIndex, 0);
@@ -24,7 +24,7 @@ describe('LogIds', () => {
     assert.deepEqual(log.boundaries(), []);
   });
 
-  test('is opened from the boundaries of its terms', () => {
+  test('is created from its term boundaries', () => {
     const log = new LogIds({
       purged: logId(1, 3),
       boundaries: [logId(1, 4), logId(2, 6), logId(5, 9)],
@@ -45,7 +45,7 @@ describe('LogIds', () => {
     assert.deepEqual(log.lastLogId(), logId(2, 2_000_001));
   });
 
-  test('does not keep the arrays it was made from', () => {
+  test('does not retain the arrays passed to its constructor', () => {
     const boundaries = [logId(1, 1)];
     const log = new LogIds({ purged: logId(0, 0), boundaries, last: logId(1, 2) });
     log.append(2, 1);
@@ -53,7 +53,7 @@ describe('LogIds', () => {
     assert.deepEqual(boundaries, [logId(1, 1)]);
   });
 
-  test('knows an entry by index and term', () => {
+  test('finds an entry by index and term', () => {
     const log = logOf(1, 1, 3);
     assert.equal(log.has(logId(1, 2)), true);
     assert.equal(log.has(logId(3, 3)), true);
@@ -63,7 +63,7 @@ describe('LogIds', () => {
     assert.equal(log.logIdAt(4), null);
   });
 
-  test('refuses to append an older term, and changes nothing then', () => {
+  test('throws and stays unchanged when an older term is appended', () => {
     const log = logOf(1, 3);
     assert.throws(() => log.append(2, 1), RangeError);
     assert.throws(() => log.append(3, -1), RangeError);
@@ -74,7 +74,7 @@ describe('LogIds', () => {
     assert.deepEqual(log.lastLogId(), logId(4, 7));
   });
 
-  test('appending nothing starts no term', () => {
+  test('adds no boundary when no entries are appended', () => {
     const log = logOf(1);
     log.append(2, 0);
     assert.deepEqual(log.boundaries(), [logId(1, 1)]);
@@ -100,7 +100,7 @@ describe('LogIds', () => {
       assert.deepEqual(log.lastLogId(), logId(2, 2));
     });
 
-    test('refuses a purged entry', () => {
+    test('throws for a purged entry', () => {
       const log = logOf(1, 1, 2);
       log.purgeTo(logId(1, 2));
       assert.throws(() => log.truncateFrom(2), RangeError);
@@ -112,7 +112,7 @@ describe('LogIds', () => {
   });
 
   describe('purgeTo', () => {
-    test('within a term leaves the rest of the term', () => {
+    test('keeps the rest of the term when purging within a term', () => {
       const log = logOf(1, 2, 2, 2, 3);
       log.purgeTo(logId(2, 3));
       assert.deepEqual(log.purged, logId(2, 3));
@@ -123,13 +123,13 @@ describe('LogIds', () => {
       );
     });
 
-    test('at the end of a term leaves the next one', () => {
+    test('keeps the next term when purging to the end of a term', () => {
       const log = logOf(1, 1, 2);
       log.purgeTo(logId(1, 2));
       assert.deepEqual(log.boundaries(), [logId(2, 3)]);
     });
 
-    test('to the last entry or beyond the end leaves an empty log that goes on there', () => {
+    test('leaves an empty log that continues there when purging to or beyond the last entry', () => {
       for (const id of [logId(2, 3), logId(2, 9), logId(5, 9)]) {
         const log = logOf(1, 1, 2);
         log.purgeTo(id);
@@ -152,7 +152,7 @@ describe('LogIds', () => {
       assert.deepEqual(log.lastLogId(), logId(2, 3));
     });
 
-    test('refuses an entry that contradicts the log, also at its end', () => {
+    test('throws for an entry that conflicts with the log, including the last one', () => {
       const log = logOf(1, 1, 2);
       assert.throws(() => log.purgeTo(logId(2, 2)), RangeError);
       assert.throws(() => log.purgeTo(logId(3, 3)), RangeError);
@@ -172,7 +172,7 @@ describe('LogIds', () => {
   });
 
   describe('lastIndexWithTermAtMost', () => {
-    test('finds where two diverging logs can agree at the latest', () => {
+    test('finds the last index at which two diverging logs can match', () => {
       const log = logOf(1, 1, 3, 3, 3, 6);
       assert.equal(log.lastIndexWithTermAtMost(6, 6), 6);
       assert.equal(log.lastIndexWithTermAtMost(9, 100), 6);
@@ -183,7 +183,7 @@ describe('LogIds', () => {
       assert.equal(log.lastIndexWithTermAtMost(6, 0), 0);
     });
 
-    test('stops at what is purged', () => {
+    test('stops at the purged index', () => {
       const log = logOf(1, 2, 2, 4);
       log.purgeTo(logId(2, 2));
       assert.equal(log.lastIndexWithTermAtMost(2, 9), 3);
@@ -192,21 +192,21 @@ describe('LogIds', () => {
     });
   });
 
-  describe('refuses to be opened', () => {
-    const refuse = (what: string, init: ConstructorParameters<typeof LogIds>[0]): void => {
+  describe('the constructor throws', () => {
+    const rejects = (what: string, init: ConstructorParameters<typeof LogIds>[0]): void => {
       test(what, () => {
         assert.throws(() => new LogIds(init), RangeError);
       });
     };
     const [purged, last] = [logId(2, 5), logId(4, 9)];
-    refuse('with a gap after the purged entry', { purged, boundaries: [logId(4, 7)], last });
-    refuse('with entries but no boundary', { purged, boundaries: [], last });
-    refuse('with entries of the purged term but no boundary', { purged, boundaries: [], last: logId(2, 9) });
-    refuse('with a term older than the purged one', { purged, boundaries: [logId(1, 6), logId(4, 9)], last });
-    refuse('with terms that go back', { purged, boundaries: [logId(5, 6), logId(4, 9)], last });
-    refuse('with a term twice', { purged, boundaries: [logId(4, 6), logId(4, 8)], last });
-    refuse('with an index twice', { purged, boundaries: [logId(2, 6), logId(4, 6)], last });
-    refuse('with a boundary beyond the last entry', { purged, boundaries: [logId(2, 6), logId(4, 10)], last });
-    refuse('with a last entry of another term', { purged, boundaries: [logId(3, 6)], last });
+    rejects('with a gap after the purged entry', { purged, boundaries: [logId(4, 7)], last });
+    rejects('with entries but no boundary', { purged, boundaries: [], last });
+    rejects('with entries of the purged term but no boundary', { purged, boundaries: [], last: logId(2, 9) });
+    rejects('with a term older than the purged one', { purged, boundaries: [logId(1, 6), logId(4, 9)], last });
+    rejects('with decreasing terms', { purged, boundaries: [logId(5, 6), logId(4, 9)], last });
+    rejects('with a duplicate term', { purged, boundaries: [logId(4, 6), logId(4, 8)], last });
+    rejects('with a duplicate index', { purged, boundaries: [logId(2, 6), logId(4, 6)], last });
+    rejects('with a boundary beyond the last entry', { purged, boundaries: [logId(2, 6), logId(4, 10)], last });
+    rejects('with a last entry of another term', { purged, boundaries: [logId(3, 6)], last });
   });
 });

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { LogSizes } from '../../../src/core/log/log-sizes.ts';
 
-/** The sizes of the entries after `lastIndex`. */
+/** Creates a `LogSizes` with these sizes for the entries after `lastIndex`. */
 function sizesOf(lastIndex: number, sizes: readonly number[], capacity?: number): LogSizes {
   const log = new LogSizes(lastIndex, capacity);
   for (const bytes of sizes) {
@@ -13,7 +13,7 @@ function sizesOf(lastIndex: number, sizes: readonly number[], capacity?: number)
 }
 
 describe('LogSizes', () => {
-  test('knows no entry that was there before it', () => {
+  test('has no sizes for entries from before its creation', () => {
     const log = sizesOf(7, []);
     assert.equal(log.firstKnownIndex, 8);
     assert.equal(log.bytesBetween(7, 8), null);
@@ -32,7 +32,7 @@ describe('LogSizes', () => {
 
   describe('endWithin', () => {
     const log = sizesOf(0, [10, 20, 30, 0, 40]);
-    test('stops where a byte more would be too much', () => {
+    test('ends exactly at the byte limit', () => {
       assert.equal(log.endWithin(1, 6, 10, 29), 2);
       assert.equal(log.endWithin(1, 6, 10, 30), 3);
       assert.equal(log.endWithin(1, 6, 10, 60), 5);
@@ -40,30 +40,30 @@ describe('LogSizes', () => {
       assert.equal(log.endWithin(2, 6, 10, 50), 5);
     });
 
-    test('stops at the number of entries and at the end of the range', () => {
+    test('ends at the entry limit and at the end of the range', () => {
       assert.equal(log.endWithin(1, 6, 2, 1000), 3);
       assert.equal(log.endWithin(1, 4, 10, 1000), 4);
       assert.equal(log.endWithin(1, 6, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY), 6);
     });
 
-    test('lets one entry through however large it is', () => {
+    test('always includes one entry, however large', () => {
       assert.equal(log.endWithin(3, 6, 10, 1), 4);
       assert.equal(log.endWithin(3, 6, 0, 1000), 4);
       assert.equal(log.endWithin(3, 6, 10, 0), 4);
     });
 
-    test('of an empty range is its beginning', () => {
+    test('returns the start of an empty range', () => {
       assert.equal(log.endWithin(3, 3, 10, 1000), 3);
     });
 
-    test('is unknown beyond the end', () => {
+    test('returns null beyond the end', () => {
       assert.equal(log.endWithin(3, 7, 1, 1000), null);
     });
   });
 
   describe('startWithin', () => {
     const log = sizesOf(2, [10, 20, 30, 0, 40]);
-    test('starts where a byte more would be too much', () => {
+    test('starts exactly at the byte limit', () => {
       assert.equal(log.startWithin(8, 10, 39), 8);
       assert.equal(log.startWithin(8, 10, 40), 6);
       assert.equal(log.startWithin(8, 10, 69), 6);
@@ -71,26 +71,26 @@ describe('LogSizes', () => {
       assert.equal(log.startWithin(6, 10, 30), 5);
     });
 
-    test('stops at the number of entries', () => {
+    test('respects the entry limit', () => {
       assert.equal(log.startWithin(8, 2, 1000), 6);
       assert.equal(log.startWithin(8, 0, 1000), 8);
     });
 
-    test('takes entries of unknown size for small', () => {
+    test('counts entries of unknown size as 0 bytes', () => {
       assert.equal(log.startWithin(8, 7, 100), 1);
       assert.equal(log.startWithin(8, 7, 99), 4);
       assert.equal(log.startWithin(3, 2, 1), 1);
     });
   });
 
-  test('forgets the oldest when it is full', () => {
+  test('evicts the oldest size when it is full', () => {
     const log = sizesOf(0, [1, 2, 3, 4, 5], 3);
     assert.equal(log.firstKnownIndex, 3);
     assert.equal(log.bytesBetween(3, 6), 12);
     assert.equal(log.bytesBetween(2, 3), null);
   });
 
-  test('keeps 65536 entries unless told otherwise, while it grows with the log', () => {
+  test('grows with the log up to a default capacity of 65536 entries', () => {
     const log = new LogSizes(0);
     for (let index = 1; index <= 70_000; index += 1) {
       log.append(index % 7);
@@ -104,7 +104,7 @@ describe('LogSizes', () => {
     assert.equal(log.bytesBetween(69_999, 70_001), (69_999 % 7) + (70_000 % 7));
   });
 
-  test('truncation forgets the entry and all after it, and goes on there', () => {
+  test('removes the truncated sizes, and continues at the truncation point', () => {
     const log = sizesOf(0, [1, 2, 3]);
     log.truncateFrom(4);
     assert.equal(log.bytesBetween(1, 4), 6);
@@ -114,7 +114,7 @@ describe('LogSizes', () => {
     assert.equal(log.bytesBetween(1, 3), 51);
   });
 
-  test('truncation before the oldest known entry leaves nothing known', () => {
+  test('has no sizes after a truncation before the oldest known entry', () => {
     const log = sizesOf(10, [1, 2, 3]);
     log.truncateFrom(5);
     assert.equal(log.firstKnownIndex, 5);
@@ -122,7 +122,7 @@ describe('LogSizes', () => {
     assert.equal(log.bytesBetween(5, 6), 7);
   });
 
-  test('a reset forgets all', () => {
+  test('has no sizes after a reset', () => {
     const log = sizesOf(0, [1, 2, 3]);
     log.resetTo(2);
     assert.equal(log.firstKnownIndex, 3);
@@ -131,7 +131,7 @@ describe('LogSizes', () => {
     assert.equal(log.bytesBetween(3, 4), 9);
   });
 
-  test('refuses what is no size', () => {
+  test('throws for an invalid size', () => {
     assert.throws(() => new LogSizes(0, 0), RangeError);
     assert.throws(() => new LogSizes(0, 1.5), RangeError);
     const log = new LogSizes(0);
@@ -143,7 +143,7 @@ describe('LogSizes', () => {
   });
 });
 
-/** The obvious twin: the sizes by index. */
+/** The reference model: the size of each index. */
 class PlainSizes {
   readonly capacity: number;
   sizes = new Map<number, number>();
@@ -204,8 +204,8 @@ const operation = fc.oneof(
   { weight: 1, arbitrary: fc.record({ type: fc.constant('reset' as const), amount: fc.nat(30) }) },
 );
 
-describe('LogSizes as a whole', () => {
-  test('answers like a plain list of sizes after any operations', () => {
+describe('LogSizes against its model', () => {
+  test('matches a list of sizes after any sequence of operations', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 9 }), fc.array(operation, { maxLength: 40 }), (capacity, operations) => {
         const log = new LogSizes(0, capacity);
@@ -237,7 +237,7 @@ describe('LogSizes as a whole', () => {
     );
   });
 
-  test('stays right while it grows', () => {
+  test('stays correct while it grows', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(9), { minLength: 600, maxLength: 1200 }), (sizes) => {
         const log = sizesOf(3, sizes, 1000);

@@ -1,9 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { isLearner, isVoter, learnerIds, type Membership, voterIds } from '../../../src/core/membership/membership.ts';
+import {
+  isLearner,
+  isVoter,
+  learnerIds,
+  type Membership,
+  type MembershipChange,
+  voterIds,
+} from '../../../src/core/membership/membership.ts';
 import { checkMembership, leaveJoint, nextConfigs, planChange } from '../../../src/core/membership/plan.ts';
-import { changed, membership, node, nodesOf, planned, refusalOf, roles } from './memberships.ts';
+import { changed, membership, node, nodesOf, planned, rejectionOf, roles } from './memberships.ts';
 
 const [c1, c2, c3] = [
   [1, 2, 3],
@@ -12,7 +18,7 @@ const [c1, c2, c3] = [
 ];
 
 describe('nextConfigs', () => {
-  test('G-01 each step towards a goal shares a voter set with the one before', () => {
+  test('G-01 each step towards a target shares a voter set with the previous step', () => {
     assert.deepEqual(nextConfigs([c1], c1), [c1]);
     assert.deepEqual(nextConfigs([c1], c2), [c1, c2]);
     assert.deepEqual(nextConfigs([c1, c2], c1), [c1]);
@@ -20,7 +26,7 @@ describe('nextConfigs', () => {
     assert.deepEqual(nextConfigs([c1, c2], c3), [c2, c3]);
   });
 
-  test('takes voter sets as sets: order and repetition do not matter', () => {
+  test('ignores order and duplicates in voter sets', () => {
     assert.deepEqual(nextConfigs([c1], [3, 1, 2, 1]), [c1]);
     assert.deepEqual(nextConfigs([c1], [5, 4, 3, 3]), [c1, c2]);
     assert.deepEqual(nextConfigs([[3, 2, 1], c2], c3), [c2, c3]);
@@ -28,14 +34,14 @@ describe('nextConfigs', () => {
 });
 
 describe('entering and leaving joint configs', () => {
-  test('G-04 refuses what has no meaning', () => {
+  test('G-04 rejects invalid transitions', () => {
     assert.throws(() => leaveJoint(membership([[1, 2]])), RangeError);
     assert.throws(() => leaveJoint(membership([])), RangeError);
     const add: MembershipChange = { type: 'add-voters', nodes: nodesOf(1) };
-    assert.deepEqual(refusalOf(membership([]), add), { code: 'empty-membership' });
+    assert.deepEqual(rejectionOf(membership([]), add), { code: 'empty-membership' });
   });
 
-  test('G-04 never has more than two voter sets: a change while joint goes on from the newer one', () => {
+  test('G-04 never has more than two voter sets: a change of a joint config starts from the newer set', () => {
     const joint = planned(membership([[1]]), { type: 'add-voters', nodes: nodesOf(2) });
     for (const change of [
       { type: 'add-voters', nodes: nodesOf(3) },
@@ -47,7 +53,7 @@ describe('entering and leaving joint configs', () => {
     }
   });
 
-  test('G-04 a change to the voters there are needs no joint config and changes nothing', () => {
+  test('G-04 a change to the current voters needs no joint config and changes nothing', () => {
     const current = membership([[1, 2]], [3]);
     assert.deepEqual(planned(current, { type: 'batch', changes: [] }), current);
     assert.deepEqual(planned(current, { type: 'replace-all-voters', ids: [1, 2] }), current);
@@ -142,7 +148,7 @@ describe('single-step changes', () => {
 });
 
 describe('checkMembership', () => {
-  test('G-09 refuses a membership without voters', () => {
+  test('G-09 rejects a membership without voters', () => {
     const empty = { code: 'empty-membership' };
     assert.deepEqual(checkMembership(membership([])), empty);
     assert.deepEqual(checkMembership(membership([[]])), empty);
@@ -155,14 +161,14 @@ describe('checkMembership', () => {
     assert.equal(checkMembership(membership([[1], [2, 3]], [4])), null);
   });
 
-  test('G-09 refuses an id twice in a voter set; a change merges it', () => {
+  test('G-09 rejects a duplicate ID in a voter set, although a change deduplicates it', () => {
     const rejection = checkMembership(membership([[1, 2, 1]]));
     assert.equal(rejection?.code, 'invalid-node');
     const next = planned(membership([[1]], [2]), { type: 'replace-all-voters', ids: [2, 1, 2] });
     assert.deepEqual(next.configs, [[1], [1, 2]]);
   });
 
-  test('G-09 refuses a voter that is no member or has no address', () => {
+  test('G-09 rejects a voter that is not a member or has no address', () => {
     const unknown = { ...membership([[1, 2]]), nodes: nodesOf(1) };
     assert.deepEqual(checkMembership(unknown), { code: 'learner-not-found', nodeId: 2 });
     const unknownInOldHalf = { ...membership([[1, 2], [1]]), nodes: nodesOf(1) };
@@ -171,12 +177,12 @@ describe('checkMembership', () => {
     assert.equal(checkMembership(nameless)?.code, 'invalid-node');
   });
 
-  test('refuses ids that are none, of voters and of learners', () => {
+  test('rejects invalid voter and learner IDs', () => {
     assert.equal(checkMembership(membership([[0]]))?.code, 'invalid-node');
     assert.equal(checkMembership(membership([[1]], [1.5]))?.code, 'invalid-node');
   });
 
-  test('refuses a third voter set', () => {
+  test('rejects a third voter set', () => {
     assert.equal(checkMembership(membership([c1, c2, c3]))?.code, 'invalid-node');
   });
 });
@@ -184,7 +190,7 @@ describe('checkMembership', () => {
 describe('voters and learners of a membership', () => {
   const joint = membership([c1, [5, 6, 7]], [3, 4, 5]);
 
-  test('G-12 no node is both', () => {
+  test('G-12 no node is both a voter and a learner', () => {
     assert.deepEqual(roles(joint), { voters: [1, 2, 3, 5, 6, 7], learners: [4] });
     const all = [1, 2, 3, 4, 5, 6, 7, 8];
     assert.deepEqual(
@@ -197,7 +203,7 @@ describe('voters and learners of a membership', () => {
     );
   });
 
-  test('G-12 adding a voter or a learner as a learner changes nothing', () => {
+  test('G-12 adding an existing member as a learner changes nothing', () => {
     const plan = planChange(
       joint,
       { type: 'add-nodes', nodes: new Map([...nodesOf(4), [1, node('other')] as const]) },

@@ -11,13 +11,13 @@ function stored(index: number, term = 1): StoredMembership {
 }
 
 describe('MembershipState', () => {
-  test('a node that knows nothing has no membership', () => {
+  test('has no membership on a new node', () => {
     const state = new MembershipState(NO_MEMBERSHIP, []);
     assert.equal(state.committed, NO_MEMBERSHIP);
     assert.equal(state.effective, NO_MEMBERSHIP);
   });
 
-  test('a membership is effective when it is appended, and committed later', () => {
+  test('makes a membership effective when it is appended, before it is committed', () => {
     const state = new MembershipState(stored(1), []);
     state.append(stored(4));
     assert.deepEqual(state.effective, stored(4));
@@ -29,14 +29,14 @@ describe('MembershipState', () => {
     assert.equal(state.commitTo(9), false);
   });
 
-  test('a commit past several takes the newest of them', () => {
+  test('uses the newest membership when several are committed at once', () => {
     const state = new MembershipState(stored(1), [stored(4), stored(6), stored(9)]);
     assert.equal(state.commitTo(7), true);
     assert.deepEqual(state.committed, stored(6));
     assert.deepEqual(state.effective, stored(9));
   });
 
-  test('truncation brings back the membership before', () => {
+  test('restores the previous membership on truncation', () => {
     const state = new MembershipState(stored(1), [stored(4), stored(6)]);
     assert.equal(state.truncateFrom(7), false);
     assert.equal(state.truncateFrom(6), true);
@@ -47,7 +47,7 @@ describe('MembershipState', () => {
     assert.deepEqual(state.effective, stored(3, 2));
   });
 
-  test('a snapshot in place of the log makes its membership the only one', () => {
+  test("keeps only the snapshot's membership when a snapshot replaces the log", () => {
     const state = new MembershipState(stored(1), [stored(4), stored(6)]);
     state.resetTo(stored(5));
     assert.deepEqual(state.committed, stored(5));
@@ -55,7 +55,7 @@ describe('MembershipState', () => {
     assert.equal(state.commitTo(9), false);
   });
 
-  test('refuses a membership that is not newer, and to truncate a committed one', () => {
+  test('throws for a membership that is not newer, and for truncating a committed one', () => {
     const state = new MembershipState(stored(3), [stored(5)]);
     assert.throws(() => state.append(stored(5)), RangeError);
     assert.throws(() => state.append(stored(4)), RangeError);
@@ -65,7 +65,7 @@ describe('MembershipState', () => {
     assert.deepEqual(state.effective, stored(5));
   });
 
-  test('does not keep the array it was made from', () => {
+  test('does not retain the array passed to its constructor', () => {
     const uncommitted = [stored(4)];
     const state = new MembershipState(stored(1), uncommitted);
     state.commitTo(4);
@@ -73,7 +73,7 @@ describe('MembershipState', () => {
     assert.deepEqual(uncommitted, [stored(4)]);
   });
 
-  test('answers like a plain list after any operations', () => {
+  test('matches a list model after any sequence of operations', () => {
     const operation = fc.record({
       type: fc.constantFrom('append', 'append', 'truncate', 'commit', 'reset'),
       amount: fc.integer({ min: 1, max: 6 }),
@@ -81,7 +81,7 @@ describe('MembershipState', () => {
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 30 }), (operations) => {
         const state = new MembershipState(stored(1), []);
-        // The twin: all memberships in log order, and how far they are committed.
+        // The model: all memberships in log order, and the commit index.
         let all = [stored(1)];
         let commitIndex = 1;
         const newest = (upTo: number): StoredMembership | undefined =>
@@ -104,7 +104,7 @@ describe('MembershipState', () => {
             all = [stored(commitIndex, 2)];
             state.resetTo(stored(commitIndex, 2));
           }
-          // Nothing is appended at or below what is committed.
+          // Entries are never appended at or below the commit index.
           commitIndex = Math.min(commitIndex, all.at(-1)?.logId.index ?? 0);
           assert.deepEqual(state.committed, newest(commitIndex));
           assert.deepEqual(state.effective, all.at(-1));

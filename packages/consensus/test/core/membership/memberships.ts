@@ -1,11 +1,11 @@
-/** Memberships written short, for the tests of the change algebra. */
+/** Shorthand for memberships, for the tests of membership planning. */
 import assert from 'node:assert/strict';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
 import {
   type BasicNode,
   isJoint,
   learnerIds,
   type Membership,
+  type MembershipChange,
   voterIds,
 } from '../../../src/core/membership/membership.ts';
 import { leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
@@ -15,37 +15,37 @@ export function node(addr: string): BasicNode {
   return { addr, instanceId: 'store', metadata: null };
 }
 
-/** Nodes with an address made of their id. */
+/** Creates nodes whose addresses are derived from their IDs. */
 export function nodesOf(...ids: number[]): Map<number, BasicNode> {
   return new Map(ids.map((id) => [id, node(`n${id}`)]));
 }
 
-/** These voter sets, their members and these learners. */
+/** Creates a membership with these voter sets and learners. */
 export function membership(configs: readonly number[][], learners: readonly number[] = []): Membership {
   return { configs, nodes: nodesOf(...configs.flat(), ...learners), retainRemoved: false };
 }
 
-/** Where the change leads first; fails when it is refused. */
+/** Returns the first membership that the change appends. Fails if the change is rejected. */
 export function planned(current: Membership, change: MembershipChange, retain = false): Membership {
   const plan = planChange(current, change, retain);
-  assert.ok(plan.ok, `refused: ${JSON.stringify(plan)}`);
+  assert.ok(plan.ok, `rejected: ${JSON.stringify(plan)}`);
   return plan.membership;
 }
 
-/** Why the change is refused; fails when it is not. */
-export function refusalOf(current: Membership, change: MembershipChange, retain = false): MembershipRejection {
+/** Returns the rejection of the change. Fails if the change is accepted. */
+export function rejectionOf(current: Membership, change: MembershipChange, retain = false): MembershipRejection {
   const plan = planChange(current, change, retain);
-  assert.ok(!plan.ok, 'not refused');
+  assert.ok(!plan.ok, 'not rejected');
   return plan.rejection;
 }
 
-/** Where the change leads in the end, past a joint config. */
+/** Returns the final membership of the change, after any joint config. */
 export function changed(current: Membership, change: MembershipChange, retain = false): Membership {
   const next = planned(current, change, retain);
   return isJoint(next) ? leaveJoint(next) : next;
 }
 
-/** Voters and learners, to compare in one go. */
+/** Returns the voters and learners, for comparison in one assertion. */
 export function roles(of: Membership): { voters: number[]; learners: number[] } {
   return { voters: voterIds(of), learners: learnerIds(of) };
 }

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { isJoint, isVoter, type Membership } from '../../../src/core/membership/membership.ts';
+import { isJoint, isVoter, type Membership, type MembershipChange } from '../../../src/core/membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
 import { isQuorum } from '../../../src/core/quorum.ts';
 import { subsets } from '../quorum/naive-quorum.ts';
@@ -31,7 +30,7 @@ const uniform: fc.Arbitrary<Membership> = fc
   .tuple(fc.subarray(allIds, { minLength: 1 }), ids)
   .map(([voters, learners]) => membership([voters], learners));
 
-/** The next membership: of the change, or after leaving a joint config; the same one when the change is refused. */
+/** Applies the change, or leaves a joint config. Returns the same membership if the change is rejected. */
 function next(current: Membership, step: { change: MembershipChange; retain: boolean; leave: boolean }): Membership {
   if (step.leave && isJoint(current)) {
     return leaveJoint(current);
@@ -44,7 +43,7 @@ const steps = fc.array(fc.record({ change: fc.oneof(single, batch), retain: fc.b
   maxLength: 8,
 });
 
-/** Voters and members that a single change ends with, or `null` when it is refused: plain set arithmetic. */
+/** The model: the final voters and members of a single change by set arithmetic, or `null` if it is rejected. */
 function expected(
   current: Membership,
   change: MembershipChange,
@@ -83,13 +82,13 @@ function union(some: readonly number[], more: readonly number[]): number[] {
   return [...new Set([...some, ...more])].sort((a, b) => a - b);
 }
 
-/** Those of `some` that are not in `others`, ascending. */
+/** Returns the IDs in `some` that are not in `others`, in ascending order. */
 function without(some: readonly number[], others: readonly number[]): number[] {
   return union(some, []).filter((id) => !others.includes(id));
 }
 
-describe('changes of the membership', () => {
-  test('every single change ends where set arithmetic says, and is refused only if it leads nowhere', () => {
+describe('membership changes', () => {
+  test('every single change has the result of the set model, and is rejected only if the model rejects it', () => {
     fc.assert(
       fc.property(uniform, single, fc.boolean(), (current, change, retain) => {
         const plan = planChange(current, change, retain);
@@ -101,7 +100,7 @@ describe('changes of the membership', () => {
     );
   });
 
-  test('any quorum before a step meets any quorum after it (§6)', () => {
+  test('every quorum before a step intersects every quorum after it (§6)', () => {
     fc.assert(
       fc.property(uniform, steps, (start, all) => {
         let current = start;
@@ -119,7 +118,7 @@ describe('changes of the membership', () => {
     );
   });
 
-  test('every membership on the way is valid, and every voter stays a member until it has left', () => {
+  test('every intermediate membership is valid, and every voter stays a member until the joint config ends', () => {
     fc.assert(
       fc.property(uniform, steps, (start, all) => {
         let current = start;
@@ -135,7 +134,7 @@ describe('changes of the membership', () => {
     );
   });
 
-  test('leaving takes away votes of the old half only, and members only without retain', () => {
+  test("leaving a joint config removes only the old set's votes, and removes members only without retain", () => {
     fc.assert(
       fc.property(uniform, fc.oneof(single, batch), fc.boolean(), (start, change, retain) => {
         const joint = next(start, { change, retain, leave: false });
@@ -150,7 +149,7 @@ describe('changes of the membership', () => {
     );
   });
 
-  test('never modifies what it is given', () => {
+  test('never modify their arguments', () => {
     fc.assert(
       fc.property(uniform, fc.oneof(single, batch), fc.boolean(), (current, change, retain) => {
         const before = fc.stringify({ current, change });

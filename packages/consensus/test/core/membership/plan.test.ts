@@ -1,28 +1,27 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { EMPTY_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
+import { EMPTY_MEMBERSHIP, type MembershipChange } from '../../../src/core/membership/membership.ts';
 import { leaveJoint } from '../../../src/core/membership/plan.ts';
-import { addresses, changed, membership, node, nodesOf, planned, refusalOf, roles } from './memberships.ts';
+import { addresses, changed, membership, node, nodesOf, planned, rejectionOf, roles } from './memberships.ts';
 
 describe('planChange', () => {
-  test('M-04 refuses a voter that is not a member, again and again', () => {
+  test('M-04 rejects a voter that is not a member, also when repeated', () => {
     const current = membership([[1]]);
     for (let attempt = 0; attempt < 2; attempt += 1) {
       const notFound = { code: 'learner-not-found', nodeId: 2 };
-      assert.deepEqual(refusalOf(current, { type: 'replace-all-voters', ids: [1, 2] }), notFound);
-      assert.deepEqual(refusalOf(current, { type: 'add-voter-ids', ids: [2] }), notFound);
+      assert.deepEqual(rejectionOf(current, { type: 'replace-all-voters', ids: [1, 2] }), notFound);
+      assert.deepEqual(rejectionOf(current, { type: 'add-voter-ids', ids: [2] }), notFound);
     }
     assert.deepEqual(roles(current), { voters: [1], learners: [] });
   });
 
-  test('M-11 refuses to leave the cluster without voters', () => {
+  test('M-11 rejects a change that leaves no voters', () => {
     const current = membership([[1]], [2]);
     const empty = { code: 'empty-membership' };
-    assert.deepEqual(refusalOf(current, { type: 'remove-voters', ids: [1] }), empty);
-    assert.deepEqual(refusalOf(current, { type: 'replace-all-voters', ids: [] }), empty);
+    assert.deepEqual(rejectionOf(current, { type: 'remove-voters', ids: [1] }), empty);
+    assert.deepEqual(rejectionOf(current, { type: 'replace-all-voters', ids: [] }), empty);
     const batch: MembershipChange = { type: 'batch', changes: [{ type: 'remove-voters', ids: [1] }] };
-    assert.deepEqual(refusalOf(current, batch, true), empty);
+    assert.deepEqual(rejectionOf(current, batch, true), empty);
   });
 
   test('M-29 removes a learner, but not a voter', () => {
@@ -30,20 +29,20 @@ describe('planChange', () => {
     const next = planned(current, { type: 'remove-nodes', ids: [3] });
     assert.deepEqual(next.configs, [[1, 2]]);
     assert.deepEqual(roles(next), { voters: [1, 2], learners: [] });
-    assert.deepEqual(refusalOf(next, { type: 'remove-nodes', ids: [2] }), { code: 'learner-not-found', nodeId: 2 });
-    assert.deepEqual(refusalOf(next, { type: 'remove-nodes', ids: [3] }), { code: 'learner-not-found', nodeId: 3 });
+    assert.deepEqual(rejectionOf(next, { type: 'remove-nodes', ids: [2] }), { code: 'learner-not-found', nodeId: 2 });
+    assert.deepEqual(rejectionOf(next, { type: 'remove-nodes', ids: [3] }), { code: 'learner-not-found', nodeId: 3 });
   });
 
   test('M-29 removes none of several nodes when one of them is a voter', () => {
     const current = membership([[1, 2]], [3]);
-    assert.deepEqual(refusalOf(current, { type: 'remove-nodes', ids: [3, 2] }), {
+    assert.deepEqual(rejectionOf(current, { type: 'remove-nodes', ids: [3, 2] }), {
       code: 'learner-not-found',
       nodeId: 2,
     });
     assert.deepEqual(roles(current), { voters: [1, 2], learners: [3] });
   });
 
-  test('M-30 adding nodes keeps known addresses, setting them overwrites, and neither moves the voters', () => {
+  test('M-30 add-nodes keeps known addresses, set-nodes overwrites them, and neither changes the voters', () => {
     let current = membership([[1], [2]]);
     current = planned(current, { type: 'add-nodes', nodes: new Map([[1, node('other')]]) });
     assert.deepEqual(addresses(current), { 1: 'n1', 2: 'n2' });
@@ -71,7 +70,7 @@ describe('planChange', () => {
     assert.deepEqual(roles(next), { voters: [1, 3], learners: [2] });
   });
 
-  test('remove-voters keeps the nodes of leaving voters as long as they have a vote', () => {
+  test('remove-voters keeps outgoing voters as members during the joint config', () => {
     const joint = planned(membership([[1, 2, 3]]), { type: 'remove-voters', ids: [3] });
     assert.deepEqual(joint.configs, [
       [1, 2, 3],
@@ -81,7 +80,7 @@ describe('planChange', () => {
     assert.deepEqual(roles(leaveJoint(joint)), { voters: [1, 2], learners: [] });
   });
 
-  test('retain turns leaving voters into learners', () => {
+  test('retain turns outgoing voters into learners', () => {
     const joint = planned(membership([[1, 2, 3]]), { type: 'replace-all-voters', ids: [1] }, true);
     assert.equal(joint.retainRemoved, true);
     const left = leaveJoint(joint);
@@ -89,7 +88,7 @@ describe('planChange', () => {
     assert.deepEqual(roles(left), { voters: [1], learners: [2, 3] });
   });
 
-  test('without retain only voters go: learners stay', () => {
+  test('without retain, removes outgoing voters but keeps learners', () => {
     const next = changed(membership([[1, 2]], [3, 4]), { type: 'replace-all-voters', ids: [1, 3] });
     assert.deepEqual(roles(next), { voters: [1, 3], learners: [4] });
   });
@@ -109,9 +108,9 @@ describe('planChange', () => {
     }
   });
 
-  test('replace-all-nodes needs all voters, drops the other members, and overwrites', () => {
+  test('replace-all-nodes must include all voters, removes the other members, and overwrites addresses', () => {
     const current = membership([[1, 2]], [3]);
-    assert.deepEqual(refusalOf(current, { type: 'replace-all-nodes', nodes: nodesOf(1, 3) }), {
+    assert.deepEqual(rejectionOf(current, { type: 'replace-all-nodes', nodes: nodesOf(1, 3) }), {
       code: 'learner-not-found',
       nodeId: 2,
     });
@@ -119,7 +118,7 @@ describe('planChange', () => {
     assert.deepEqual(addresses(planned(current, { type: 'replace-all-nodes', nodes })), { 1: 'n1', 2: 'n20', 4: 'n4' });
   });
 
-  test('refuses ids and nodes that cannot be right, wherever they stand', () => {
+  test('rejects invalid IDs and nodes in every kind of change', () => {
     const current = membership([[1, 2]], [3]);
     for (const id of [0, -1, 1.5, Number.NaN, 2 ** 53]) {
       for (const change of [
@@ -133,18 +132,18 @@ describe('planChange', () => {
         { type: 'replace-all-nodes', nodes: nodesOf(1, 2, id) },
         { type: 'batch', changes: [{ type: 'batch', changes: [{ type: 'add-nodes', nodes: nodesOf(id) }] }] },
       ] satisfies MembershipChange[]) {
-        const rejection = refusalOf(current, change);
+        const rejection = rejectionOf(current, change);
         assert.equal(rejection.code, 'invalid-node', change.type);
         assert.deepEqual('nodeId' in rejection && rejection.nodeId, id);
       }
     }
     for (const type of ['add-voters', 'add-nodes', 'set-nodes', 'replace-all-nodes'] as const) {
-      const rejection = refusalOf(current, { type, nodes: new Map([...nodesOf(1, 2), [3, node('')] as const]) });
+      const rejection = rejectionOf(current, { type, nodes: new Map([...nodesOf(1, 2), [3, node('')] as const]) });
       assert.equal(rejection.code, 'invalid-node', type);
     }
   });
 
-  test('refuses another store under the id of a member', () => {
+  test('rejects a different instance ID for an existing member', () => {
     const current = membership([[1, 2]], [3]);
     for (const id of [2, 3]) {
       const nodes = new Map([[id, { ...node('n'), instanceId: 'another' }]]);
@@ -156,22 +155,22 @@ describe('planChange', () => {
         ],
       } as const;
       for (const change of [{ type: 'set-nodes', nodes } as const, ...(id === 3 ? [again] : [])]) {
-        const rejection = refusalOf(current, change);
+        const rejection = rejectionOf(current, change);
         assert.ok(rejection.code === 'invalid-node' && rejection.nodeId === id);
-        assert.match(rejection.reason, /member with store store, not another; remove it first/);
+        assert.match(rejection.reason, /member with instance ID store, not another; remove it first/);
       }
     }
     const unnamed = new Map([[4, { ...node('n'), instanceId: '' }]]);
-    assert.equal(refusalOf(current, { type: 'add-nodes', nodes: unnamed }).code, 'invalid-node');
+    assert.equal(rejectionOf(current, { type: 'add-nodes', nodes: unnamed }).code, 'invalid-node');
   });
 
-  test('refuses any change of a cluster that has no voters', () => {
+  test('rejects any change of a cluster that has no voters', () => {
     const add: MembershipChange = { type: 'add-voters', nodes: nodesOf(1) };
-    assert.deepEqual(refusalOf(EMPTY_MEMBERSHIP, add), { code: 'empty-membership' });
-    assert.deepEqual(refusalOf(membership([[]], [1]), add), { code: 'empty-membership' });
+    assert.deepEqual(rejectionOf(EMPTY_MEMBERSHIP, add), { code: 'empty-membership' });
+    assert.deepEqual(rejectionOf(membership([[]], [1]), add), { code: 'empty-membership' });
   });
 
-  test('what it returns is sorted, frozen and shares nothing that can be changed', () => {
+  test('returns a sorted, frozen membership that shares no mutable data', () => {
     const nodes = nodesOf(9, 3);
     const current = membership([[5, 1]]);
     const next = planned(current, { type: 'add-voters', nodes });
@@ -199,15 +198,15 @@ describe('a batch', () => {
     ]);
     assert.deepEqual(roles(leaveJoint(joint)), { voters: [2, 3, 4], learners: [] });
     const promoteFirst = batch({ type: 'add-voter-ids', ids: [4] }, { type: 'add-nodes', nodes: nodesOf(4) });
-    assert.deepEqual(refusalOf(membership([[1]]), promoteFirst), { code: 'learner-not-found', nodeId: 4 });
+    assert.deepEqual(rejectionOf(membership([[1]]), promoteFirst), { code: 'learner-not-found', nodeId: 4 });
   });
 
-  test('may have no voters in between', () => {
+  test('may have no voters in an intermediate step', () => {
     const swap = batch({ type: 'remove-voters', ids: [1] }, { type: 'add-voter-ids', ids: [2] });
     assert.deepEqual(roles(changed(membership([[1]], [2]), swap)), { voters: [2], learners: [] });
   });
 
-  test('removes a voter as a member by name, even with retain', () => {
+  test('removes an explicitly removed voter, even with retain', () => {
     const remove = batch({ type: 'remove-voters', ids: [3] }, { type: 'remove-nodes', ids: [3] });
     for (const retain of [true, false]) {
       const joint = planned(membership([[1, 2, 3]]), remove, retain);
@@ -217,7 +216,7 @@ describe('a batch', () => {
     }
   });
 
-  test('keeps a voter as a learner by name, even without retain', () => {
+  test('keeps an explicitly added outgoing voter as a learner, even without retain', () => {
     const demote = batch({ type: 'remove-voters', ids: [3] }, { type: 'add-nodes', nodes: nodesOf(3) });
     assert.deepEqual(roles(changed(membership([[1, 2, 3]]), demote)), { voters: [1, 2], learners: [3] });
     const andMore = batch(demote, { type: 'add-voters', nodes: nodesOf(4) });
@@ -232,7 +231,7 @@ describe('a batch', () => {
     assert.deepEqual(roles(next), { voters: [1, 2], learners: [3] });
   });
 
-  test('forgets the removal of a node that it makes a voter again', () => {
+  test('cancels the removal of a node that it makes a voter again', () => {
     const change = batch(
       { type: 'remove-voters', ids: [3] },
       { type: 'remove-nodes', ids: [3] },
@@ -242,20 +241,20 @@ describe('a batch', () => {
     assert.deepEqual(roles(changed(membership([[1, 3]]), change, true)), { voters: [1], learners: [3] });
   });
 
-  test('refuses to keep one leaving voter and to remove another', () => {
+  test('rejects retaining one outgoing voter while removing another', () => {
     const mixed = batch({ type: 'remove-voters', ids: [2, 3] }, { type: 'remove-nodes', ids: [3] });
-    const rejection = refusalOf(membership([[1, 2, 3]]), mixed, true);
+    const rejection = rejectionOf(membership([[1, 2, 3]]), mixed, true);
     assert.equal(rejection.code, 'invalid-node');
     assert.ok('nodeId' in rejection && rejection.nodeId === 2);
   });
 
-  test('a learner that it promotes and demotes is a learner again', () => {
+  test('keeps a learner that it promotes and then demotes', () => {
     const promote: MembershipChange = { type: 'add-voter-ids', ids: [2] };
     const next = planned(membership([[1]], [2]), batch(promote, { type: 'remove-voters', ids: [2] }));
     assert.deepEqual(roles(next), { voters: [1], learners: [2] });
   });
 
-  test('replaces the nodes around a change of the voters', () => {
+  test('combines replace-all-nodes with a change of the voters', () => {
     const change = batch(
       { type: 'replace-all-voters', ids: [2] },
       { type: 'replace-all-nodes', nodes: new Map([[2, node('n20')]]) },
@@ -282,7 +281,7 @@ describe('a change of a joint membership', () => {
     assert.deepEqual(roles(planned(joint, back, true)), { voters: [1, 2], learners: [3, 4] });
   });
 
-  test('on to a third voter set drops the voters that were only in the first', () => {
+  test('to a third voter set removes the voters that were only in the first set', () => {
     const on: MembershipChange = { type: 'replace-all-voters', ids: [4] };
     const next = planned(joint, on);
     assert.deepEqual(next.configs, [[2, 3], [4]]);
@@ -290,7 +289,7 @@ describe('a change of a joint membership', () => {
     assert.deepEqual(roles(planned(joint, on, true)), { voters: [2, 3, 4], learners: [1] });
   });
 
-  test('of nodes alone does not move its configs, nor what becomes of leaving voters', () => {
+  test('that only changes nodes keeps the voter sets and retainRemoved', () => {
     const retaining = { ...joint, retainRemoved: true };
     const next = planned(retaining, { type: 'add-nodes', nodes: nodesOf(5) });
     assert.deepEqual(next.configs, joint.configs);
@@ -300,7 +299,7 @@ describe('a change of a joint membership', () => {
 
   test('cannot remove a node that still has a vote in the old half', () => {
     const notFound = { code: 'learner-not-found', nodeId: 1 };
-    assert.deepEqual(refusalOf(joint, { type: 'remove-nodes', ids: [1] }), notFound);
-    assert.deepEqual(refusalOf(joint, { type: 'replace-all-nodes', nodes: nodesOf(2, 3, 4) }), notFound);
+    assert.deepEqual(rejectionOf(joint, { type: 'remove-nodes', ids: [1] }), notFound);
+    assert.deepEqual(rejectionOf(joint, { type: 'replace-all-nodes', nodes: nodesOf(2, 3, 4) }), notFound);
   });
 });

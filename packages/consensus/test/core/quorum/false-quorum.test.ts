@@ -1,6 +1,7 @@
 /**
- * A leader elsewhere counted commits on progress that it kept sorted as it went, and found a quorum where there was
- * none. Here every count is taken afresh; these are the histories that such a shortcut gets wrong.
+ * Another Raft implementation kept its match indexes incrementally sorted, and committed on a quorum that did not
+ * exist. This implementation recomputes the quorum every time. These tests replay the histories that break such a
+ * shortcut.
  */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -8,7 +9,10 @@ import fc from 'fast-check';
 import { quorumValue } from '../../../src/core/quorum.ts';
 import { naiveQuorumValue } from './naive-quorum.ts';
 
-/** What a leader sees: acknowledgements in any order, a follower that lost its log, voters that come and go. */
+/**
+ * A leader's view of acknowledgements in any order, followers that lose their log, and voters that are added or
+ * removed.
+ */
 type Step =
   | { readonly type: 'acknowledge'; readonly id: number; readonly index: number }
   | { readonly type: 'forget'; readonly id: number }
@@ -29,7 +33,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 );
 
 describe('no commit on a false quorum', () => {
-  test('five voters: every order of arrival of every three acknowledgements commits at the third', () => {
+  test('commits at the third of five acknowledgements, for any voters in any order', () => {
     const voters = [1, 2, 3, 4, 5];
     let orders = 0;
     for (const first of voters) {
@@ -49,7 +53,7 @@ describe('no commit on a false quorum', () => {
     assert.equal(orders, 60);
   });
 
-  test('five voters: one voter that overtakes the others again and again commits nothing alone', () => {
+  test('commits nothing when one of five voters repeatedly overtakes the others', () => {
     const acked = new Map([
       [1, 10],
       [2, 3],
@@ -64,7 +68,7 @@ describe('no commit on a false quorum', () => {
     }
   });
 
-  test('a shrinking voter set: a node that left no longer counts, and one that stayed counts with what it has', () => {
+  test('counts only the remaining voters, with their current match indexes, after the voter set shrinks', () => {
     const acked = { 1: 3, 2: 4, 3: 9, 4: 9, 5: 9 };
     const commitOf = (...configs: number[][]): number => quorumValue(configs, (id) => acked[id as keyof typeof acked]);
     assert.equal(commitOf([1, 2, 3, 4, 5]), 9);
@@ -75,7 +79,7 @@ describe('no commit on a false quorum', () => {
     assert.equal(commitOf([1]), 3);
   });
 
-  test('any history: the commit index is that of a count by definition, after every step', () => {
+  test('matches the definition of the commit index after every step of any history', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
         const acked = new Map<number, number>();

@@ -10,7 +10,7 @@ function commitOf(configs: Configs, acked: Readonly<Record<number, number>>): nu
   return quorumValue(configs, (id) => acked[id] ?? 0);
 }
 
-/** Is this exact set of nodes a quorum? */
+/** True if these nodes are a quorum. */
 function holdsQuorum(configs: Configs, nodes: readonly number[]): boolean {
   return isQuorum(configs, (id) => nodes.includes(id));
 }
@@ -28,7 +28,7 @@ const votes = fc
   .map((all): ReadonlyMap<number, boolean> => new Map(all));
 
 describe('quorumValue', () => {
-  test('Q-03 is the lower of what both majorities have acknowledged', () => {
+  test("Q-03 is the lower of the two majorities' values", () => {
     assert.equal(commitOf([[1], [2]], { 1: 100 }), 0);
     assert.equal(commitOf([[1], [2]], { 1: 13, 2: 100 }), 13);
     assert.equal(commitOf([[1, 3], [2]], { 1: 100, 3: 45, 2: 50 }), 45);
@@ -55,7 +55,7 @@ describe('quorumValue', () => {
     );
   });
 
-  test('C-14 does not count nodes without a vote, and commits nothing without voters', () => {
+  test('C-14 ignores non-voters, and commits nothing without voters', () => {
     const acked = { 1: 8, 2: 8, 3: 8, 4: 4, 5: 4, 90: 10, 91: 10, 92: 10 };
     assert.equal(commitOf([[1, 2, 3, 4, 5]], acked), 8);
     assert.equal(commitOf([[1, 2, 3, 4, 5]], { ...acked, 90: 99, 91: 99, 92: 99 }), 8);
@@ -69,7 +69,7 @@ describe('quorumValue', () => {
     );
   });
 
-  test('equals the naive twin', () => {
+  test('matches the naive implementation', () => {
     fc.assert(
       fc.property(configs, values, (sets, valueById) => {
         const valueFor = (id: number): number => valueById[id] ?? 0;
@@ -78,7 +78,7 @@ describe('quorumValue', () => {
     );
   });
 
-  test('is reached by a quorum, and nothing above it is', () => {
+  test('is the highest value that a quorum has reached', () => {
     fc.assert(
       fc.property(configs, values, (sets, valueById) => {
         fc.pre(sets.flat().length > 0);
@@ -98,7 +98,7 @@ describe('quorumValue', () => {
 });
 
 describe('quorumVote', () => {
-  test('Q-05 needs both majorities of a joint config, and is lost with either', () => {
+  test('Q-05 needs both majorities of a joint config, and is lost if either is lost', () => {
     const answers = (...all: boolean[]): Map<number, boolean> =>
       new Map(all.map((vote, position) => [position + 1, vote]));
     assert.equal(quorumVote([[1], [2]], answers(true)), 'pending');
@@ -124,7 +124,7 @@ describe('quorumVote', () => {
     assert.equal(quorumVote(joint, grants(3, 1, 2, 4)), 'won');
   });
 
-  test('equals the naive twin', () => {
+  test('matches the naive implementation', () => {
     fc.assert(
       fc.property(configs, votes, (sets, given) => {
         assert.equal(quorumVote(sets, given), naiveQuorumVote(sets, given));
@@ -132,7 +132,7 @@ describe('quorumVote', () => {
     );
   });
 
-  test('never takes back won or lost when more answers come in', () => {
+  test('never changes a won or lost result when more votes arrive', () => {
     fc.assert(
       fc.property(configs, votes, votes, (sets, first, more) => {
         const before = quorumVote(sets, first);
@@ -144,7 +144,7 @@ describe('quorumVote', () => {
 });
 
 describe('isQuorum', () => {
-  test('Q-07 is true for a majority of every voter set, whatever else is in the set', () => {
+  test('Q-07 is true for a majority of every voter set, regardless of other nodes', () => {
     const uniform = [[1, 2, 3, 4, 5]];
     assert.equal(holdsQuorum(uniform, [0]), false);
     assert.equal(holdsQuorum(uniform, [0, 1, 2]), false);
@@ -163,7 +163,7 @@ describe('isQuorum', () => {
     assert.equal(holdsQuorum(joint, [1, 2, 3, 4, 7, 8]), true);
   });
 
-  test('equals the naive twin', () => {
+  test('matches the naive implementation', () => {
     fc.assert(
       fc.property(configs, fc.uniqueArray(nodeId), (sets, nodes) => {
         assert.equal(holdsQuorum(sets, nodes), naiveIsQuorum(sets, new Set(nodes)));

@@ -4,12 +4,12 @@ import fc from 'fast-check';
 import { isMajority, majorityValue, majorityVote, type VoteResult } from '../../../src/core/quorum.ts';
 import { naiveIsQuorum, naiveMajorityValue, naiveMajorityVote } from './naive-quorum.ts';
 
-/** Values in the order of the voters; 0 for one that has acknowledged nothing. */
+/** The values are in voter order; 0 for a voter that has acknowledged nothing. */
 function valueOfAll(voters: readonly number[], values: readonly number[]): number {
   return majorityValue(voters, (id) => values[voters.indexOf(id)] ?? 0);
 }
 
-/** Votes in the order of the voters: y grants, n denies, - is silent. */
+/** The votes are in voter order: `y` grants, `n` denies, `-` has not responded. */
 function voteOf(voters: readonly number[], answers: string): VoteResult {
   const votes = new Map<number, boolean>();
   for (const [position, id] of voters.entries()) {
@@ -39,7 +39,7 @@ describe('majorityValue', () => {
     assert.equal(valueOfAll([1, 2, 3], [100, 101, 103]), 101);
   });
 
-  test('equals the best that any majority has reached', () => {
+  test('equals the highest value that any majority has reached', () => {
     fc.assert(
       fc.property(voterSet, fc.array(fc.nat(5), { minLength: 13, maxLength: 13 }), (voters, values) => {
         const valueFor = (id: number): number => values[id] ?? 0;
@@ -48,12 +48,12 @@ describe('majorityValue', () => {
     );
   });
 
-  test('also serves points in time, which may lie before zero or be missing', () => {
+  test('also works for times, which may be negative or missing', () => {
     assert.equal(valueOfAll([1, 2, 3], [-5, -7.5, Number.NEGATIVE_INFINITY]), -7.5);
     assert.equal(valueOfAll([1, 2], [3, Number.NEGATIVE_INFINITY]), Number.NEGATIVE_INFINITY);
   });
 
-  test('asks each voter once and leaves the voter set alone', () => {
+  test('reads each voter once and does not modify the voter set', () => {
     const voters = Object.freeze([5, 3, 9, 1]);
     const asked: number[] = [];
     majorityValue(voters, (id) => asked.push(id));
@@ -62,7 +62,7 @@ describe('majorityValue', () => {
 });
 
 describe('majorityVote', () => {
-  test('Q-05 wins with a majority, is lost when none is possible any more, and pending between', () => {
+  test('Q-05 is won with a majority, lost when a majority is impossible, and pending otherwise', () => {
     assert.equal(voteOf([1], '-'), 'pending');
     assert.equal(voteOf([1], 'n'), 'lost');
     assert.equal(voteOf([4, 8], 'n-'), 'lost');
@@ -73,7 +73,7 @@ describe('majorityVote', () => {
     assert.equal(voteOf([2, 4, 7], 'nn-'), 'lost');
   });
 
-  test('is won when some majority has granted, and lost when every one has a denial', () => {
+  test('is won if some majority has granted, and lost if every majority includes a denial', () => {
     fc.assert(
       fc.property(voterSet, someVotes, (voters, votes) => {
         assert.equal(majorityVote(voters, votes), naiveMajorityVote(voters, votes));
@@ -96,7 +96,7 @@ describe('isMajority', () => {
     );
   });
 
-  test('agrees with the value and with the vote', () => {
+  test('agrees with majorityValue and majorityVote', () => {
     fc.assert(
       fc.property(voterSet, someNodes, (voters, nodes) => {
         const has = (id: number): boolean => nodes.includes(id);
@@ -109,7 +109,7 @@ describe('isMajority', () => {
 });
 
 describe('the empty voter set', () => {
-  test('Q-10 has reached everything and granted everything, so that it never blocks the other half', () => {
+  test('Q-10 satisfies every quorum check, so that it never blocks the other half of a joint config', () => {
     assert.equal(
       majorityValue([], () => 7),
       Number.POSITIVE_INFINITY,

@@ -1,8 +1,8 @@
-/** Quorums by definition: try every subset of the voters. Slow and obvious, to check the fast ones against. */
+/** A slow reference implementation of quorums, which enumerates every subset of the voters. */
 import type { NodeId } from '../../../src/core/ids.ts';
 import type { VoteResult } from '../../../src/core/quorum.ts';
 
-/** All subsets of the voters that hold more than half of them; for no voters, the empty one. */
+/** Returns all subsets with more than half of the voters; the empty subset if there are no voters. */
 function majorities(voters: readonly NodeId[]): NodeId[][] {
   if (voters.length === 0) {
     return [[]];
@@ -19,12 +19,12 @@ export function subsets(ids: readonly NodeId[]): NodeId[][] {
   return [...without, ...without.map((subset) => [first, ...subset])];
 }
 
-/** The best that any majority has reached as a whole. */
+/** Returns the highest value that every member of some majority has reached. */
 export function naiveMajorityValue(voters: readonly NodeId[], valueFor: (id: NodeId) => number): number {
   return Math.max(...majorities(voters).map((ids) => Math.min(...ids.map(valueFor))));
 }
 
-/** Won if some majority has granted, lost if none still can. */
+/** Returns won if some majority has granted, and lost if no majority still can. */
 export function naiveMajorityVote(voters: readonly NodeId[], votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   if (majorities(voters).some((ids) => ids.every((id) => votes.get(id) === true))) {
     return 'won';

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import { majorityValue, majorityVote, quorumValue, quorumVote } from '../../../src/core/quorum.ts';
 import table from './quorum-cases.json' with { type: 'json' };
 
-/** One case, as the table writes it: a commit case has `acked`, a vote case `votes`, a joint one `votersOutgoing`. */
+/** A case from the table. A commit case has `acked`, a vote case has `votes`, and a joint case has `votersOutgoing`. */
 interface QuorumCase {
   readonly id: string;
   readonly kind: string;
@@ -51,7 +51,7 @@ describe('the table of quorum cases', () => {
     const { id, kind, expected } = quorumCase;
     const isVoteless = kind === 'joint-vote' && configsOf(quorumCase).flat().length === 0;
     if (isVoteless) {
-      test(`${id}: each empty half is ${expected}, but a configuration without voters elects nobody`, () => {
+      test(`${id}: each empty half is ${expected}, but a configuration without voters elects no leader`, () => {
         for (const half of configsOf(quorumCase)) {
           assert.equal(majorityVote(half, votesOf(quorumCase)), expected);
         }

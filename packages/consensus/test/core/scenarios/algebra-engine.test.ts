@@ -1,9 +1,8 @@
-/** The algebra of configuration changes, seen through a leader that carries them out. */
+/** Planned membership changes, as executed by a leader. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { learnerIds, voterIds } from '../../../src/core/membership/membership.ts';
+import { learnerIds, type MembershipChange, voterIds } from '../../../src/core/membership/membership.ts';
 import { effectsOf, nodesOf } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
@@ -21,7 +20,7 @@ function change(node: SoloCore, id: number, wanted: MembershipChange): void {
   node.step({ type: 'change-membership', id, change: wanted, retain: true });
 }
 
-/** Node 2 is a learner of node 1 and holds everything. */
+/** Node 1 is the leader, and node 2 is a learner that has the whole log. */
 function leaderWithLearner(): SoloCore {
   const node = new SoloCore({ voters: [1], learners: [2] });
   node.becomeSettledLeader();
@@ -33,10 +32,10 @@ test('G-06 a voter that becomes a learner votes until the joint config is left, 
   const before = node.progressOf(2);
   change(node, 1, { type: 'replace-all-voters', ids: [2] });
   assert.deepEqual(shapeOf(node), { configs: [[1], [2]], learners: [] });
-  assert.equal(node.progressOf(2), before, 'the progress is the old one');
+  assert.equal(node.progressOf(2), before, 'the progress object is reused');
   const { matchIndex } = before;
   assert.ok(matchIndex > 0);
-  // The old voter alone decides nothing, nor does the new one without it.
+  // Neither the old voter nor the new voter can commit alone.
   assert.ok(node.core.state.commitIndex < node.core.state.log.lastIndex);
   node.isDiskSlow = true;
   node.acknowledge(2);

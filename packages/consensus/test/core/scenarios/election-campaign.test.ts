@@ -70,7 +70,7 @@ describe('E-03 a majority decides an election', () => {
     { size: 5, yes: [], no: [], role: 'candidate' },
   ];
   for (const { size, yes, no, role } of cases) {
-    // A lost round ends as follower: the textbook outcome.
+    // As in textbook Raft, a candidate that loses the election becomes a follower.
     test(`E-03 of ${size} voters [${yes}] grant and [${no}] deny: ${role}`, () => {
       const voters = [1, 2, 3, 4, 5].slice(0, size);
       const core = makeCore({ voters }, NO_PRE_VOTE);
@@ -87,7 +87,7 @@ describe('E-03 a majority decides an election', () => {
     });
   }
 
-  test('E-03 the same voter counts once, and others do not count', () => {
+  test('E-03 counts each voter once, and ignores non-voters', () => {
     const core = makeCore({ voters: [1, 2, 3, 4, 5], learners: [6] }, NO_PRE_VOTE);
     core.step({ type: 'elect' }, at(0));
     core.step({ type: 'persisted', seq: 1 }, at(0));
@@ -97,7 +97,7 @@ describe('E-03 a majority decides an election', () => {
     assert.equal(roleOf(core), 'candidate');
   });
 
-  test('E-03 the vote for oneself counts only when it is durable', () => {
+  test("E-03 counts the candidate's own vote only once it is durable", () => {
     const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
     core.step({ type: 'elect' }, at(0));
     core.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
@@ -107,13 +107,13 @@ describe('E-03 a majority decides an election', () => {
   });
 });
 
-test('E-09 the deciding grant makes a leader, with one blank entry on its way at once', () => {
+test('E-09 becomes leader on the deciding vote, and immediately replicates one blank entry', () => {
   const core = makeCore(
     { voters: [1, 2], logTerms: [0], hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } },
     NO_PRE_VOTE,
   );
   const campaign = core.step({ type: 'elect' }, at(0));
-  // Textbook Raft: the vote is what is persisted; that it led to leadership is not.
+  // As in textbook Raft, only the vote is persisted, not the leadership.
   assert.deepEqual(onlyEffect(campaign, 'persist').hardState, {
     term: 2,
     votedFor: 1,
@@ -135,7 +135,7 @@ test('E-09 the deciding grant makes a leader, with one blank entry on its way at
   assert.deepEqual(late, []);
 });
 
-describe('E-21 votes are asked of the voters of both configs', () => {
+describe('E-21 votes are requested from the voters of both configs', () => {
   const joint = {
     voters: [
       [1, 2, 3],
@@ -144,7 +144,7 @@ describe('E-21 votes are asked of the voters of both configs', () => {
     learners: [6],
   };
 
-  test('E-21 a candidate asks each of them exactly once, neither learners nor itself', () => {
+  test('E-21 a candidate sends one request to each other voter, and none to learners', () => {
     const core = makeCore(joint, { ...NO_PRE_VOTE, nodeId: 3 });
     const effects = core.step({ type: 'elect' }, at(0));
     assert.deepEqual(
@@ -154,7 +154,7 @@ describe('E-21 votes are asked of the voters of both configs', () => {
     assert.deepEqual(sentMessages(effects), []);
   });
 
-  test('E-21 so does a pre-candidate', () => {
+  test('E-21 a pre-candidate does the same', () => {
     const core = makeCore(joint, { nodeId: 3 });
     const effects = core.step({ type: 'elect' }, at(0));
     assert.deepEqual(

@@ -31,7 +31,7 @@ describe('E-07 the newer last term wins over the longer log', () => {
   }
 });
 
-test('E-14 a candidate that was cut off concedes to the leader that was elected meanwhile', () => {
+test('E-14 an isolated candidate follows the leader that was elected in the meantime', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote: false } });
   cluster.isolate(1);
   cluster.node(1).campaign();
@@ -52,7 +52,7 @@ test('E-14 a candidate that was cut off concedes to the leader that was elected 
   }
 });
 
-test('E-15 a) the only voter becomes leader at once, and sends nothing', () => {
+test('E-15 a) a sole voter becomes leader immediately, without sending messages', () => {
   const cluster = new CoreCluster({ voters: [1] });
   cluster.node(1).campaign();
   assert.equal(cluster.node(1).role, 'leader');
@@ -60,7 +60,7 @@ test('E-15 a) the only voter becomes leader at once, and sends nothing', () => {
   assert.deepEqual(cluster.node(1).outbox, []);
 });
 
-test('E-15 b) leaders come and go: each campaigner wins, in terms 1, 2 and 3', () => {
+test('E-15 b) successive candidates win terms 1, 2 and 3', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   for (const id of [1, 2, 3]) {
     cluster.elect(id);
@@ -70,7 +70,7 @@ test('E-15 b) leaders come and go: each campaigner wins, in terms 1, 2 and 3', (
   }
 });
 
-test('E-19 an election on a leader is ignored', () => {
+test('E-19 a leader ignores a request for an election', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   assert.deepEqual(leader.campaign(), []);
@@ -86,7 +86,7 @@ test('E-19 an election on a leader is ignored', () => {
   }
 });
 
-test('E-20 a follower seizes leadership once the lease of the isolated leader is over', () => {
+test("E-20 a follower becomes leader once the isolated leader's lease has expired", () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
   const off = { type: 'switch', tick: true, heartbeat: true, elect: false } as const;
   for (const node of cluster.nodes.values()) {

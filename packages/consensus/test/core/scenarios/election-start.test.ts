@@ -22,7 +22,7 @@ describe('E-01 a node starts passively', () => {
       role: 'follower',
     },
     {
-      name: 'c) a node that is no member',
+      name: 'c) a non-member',
       nodeId: 9,
       voters: [1, 2, 3],
       hardState: { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null },
@@ -50,11 +50,11 @@ describe('E-01 a node starts passively', () => {
 describe('E-17 a non-voter never campaigns', () => {
   const cases = [
     { name: 'a) a learner', init: { voters: [2, 3], learners: [1], logTerms: [1, 1] } },
-    { name: 'b) a node outside of its own membership', init: { voters: [2, 3], logTerms: [1, 1] } },
-    { name: 'c) an uninitialised node', init: {} },
+    { name: 'b) a node that is not in its stored membership', init: { voters: [2, 3], logTerms: [1, 1] } },
+    { name: 'c) an uninitialized node', init: {} },
   ];
   for (const { name, init } of cases) {
-    test(`E-17 ${name} waits for ever, and refuses to be told otherwise`, () => {
+    test(`E-17 ${name} does not campaign after a timeout or on request`, () => {
       const core = makeCore(init);
       const { hardState } = core.state;
       assert.equal(core.deadlineMs, Number.POSITIVE_INFINITY);
@@ -75,7 +75,7 @@ describe('E-17 a non-voter never campaigns', () => {
     leader.change(1, { type: 'add-voter-ids', ids: [3] });
     cluster.deliver();
     assert.equal(promoted.role, 'follower');
-    // Only node 3 may campaign by itself, so it must be its own timeout that makes it leader.
+    // Only node 3 has elections enabled, so its own timeout must be what makes it the leader.
     cluster.node(2).step({ type: 'switch', tick: true, heartbeat: true, elect: false });
     cluster.crash(1);
     cluster.advance(5000);
@@ -99,7 +99,7 @@ describe('E-18 election timeouts are random', () => {
     );
   });
 
-  test('E-18 the timeout is drawn anew for each campaign (the textbook choice)', () => {
+  test('E-18 a new timeout is drawn for each campaign, as in textbook Raft', () => {
     const core = makeCore({ voters: [1, 2, 3] }, options);
     const seen = new Set<number>();
     let nowMs = 0;
@@ -115,7 +115,7 @@ describe('E-18 election timeouts are random', () => {
     assert.equal(core.state.hardState.term, 200);
   });
 
-  test('E-18 two nodes with the same configuration do not share their timeouts', () => {
+  test('E-18 two nodes with the same configuration have different timeouts', () => {
     const timeoutsOf = (seed: number): number[] => {
       const init = initialState({ voters: [1, 2, 3] });
       const core = new OpenCore(coreOptions({ ...options, random: seededRandom(seed) }), init, at(0));
@@ -129,7 +129,7 @@ describe('E-18 election timeouts are random', () => {
     assert.notDeepEqual(timeoutsOf(1), timeoutsOf(2));
   });
 
-  test('E-18 nothing happens before the timeout, and exactly one campaign at it', () => {
+  test('E-18 a node starts exactly one campaign at the timeout, and none before', () => {
     const core = makeCore({ voters: [1, 2, 3] }, options);
     const { deadlineMs } = core;
     assert.deepEqual(core.step({ type: 'tick' }, at(deadlineMs - 1)), []);

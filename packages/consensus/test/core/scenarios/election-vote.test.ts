@@ -19,21 +19,21 @@ import {
 import { TestNode } from '../../support/core-node.ts';
 import type { OpenCore } from '../../support/open-core.ts';
 
-/** A stored term counts as contact with a leader at the start; from here on that lease is over. */
+/** A node with a stored term starts with a promise to a leader. From this time on, that promise has expired. */
 const NO_LEASE = at(ELECTION_MIN_MS);
 
 function ask(core: OpenCore, from: number, message: VoteRequest): Effect[] {
   return core.step({ type: 'message', from, message, replyId: 0 }, NO_LEASE);
 }
 
-describe('E-04 one vote a term', () => {
+describe('E-04 one vote per term', () => {
   const cases = [
     { votedFor: null, candidate: 2, granted: true },
     { votedFor: null, candidate: 3, granted: true },
     { votedFor: 2, candidate: 2, granted: true },
     { votedFor: 3, candidate: 3, granted: true },
     { votedFor: 3, candidate: 2, granted: false },
-    // The textbook outcome: whoever comes first, not whoever has the higher id.
+    // As in textbook Raft, the first candidate gets the vote, regardless of its ID.
     { votedFor: 2, candidate: 3, granted: false },
   ];
   for (const { votedFor, candidate, granted } of cases) {
@@ -91,7 +91,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
   test('E-10 a) denies a newer term with an older log, and adopts the term without a vote (textbook)', () => {
     const core = voter();
     const effects = ask(core, 2, voteRequest(3, logId(1, 3)));
-    // Held until the new term is durable.
+    // The response is held until the new term is durable.
     assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(3, false, logId(2, 3)) }]);
     assert.deepEqual(sentMessages(effects), []);
     assert.deepEqual(core.state.hardState, { term: 3, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
@@ -105,7 +105,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
-  test('E-10 c) grants a newer term with an equal log; the vote is persisted before the reply leaves', () => {
+  test('E-10 c) grants a newer term with an equal log, and persists the vote before it responds', () => {
     const core = voter();
     const effects = ask(core, 1, voteRequest(3, logId(2, 3)));
     const { hardState, afterDurable } = onlyEffect(effects, 'persist');
@@ -118,7 +118,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
   });
 });
 
-/** Node 1 of three, with an empty log, in every role; nobody is promised anything any more at `nowMs`. */
+/** Node 1 of three with an empty log, in each role. All promises have expired at `nowMs`. */
 function inEveryRole(): { role: string; term: number; core: OpenCore; nowMs: number }[] {
   const options = { preVote: false };
   const follower = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } }, options);
@@ -156,9 +156,9 @@ describe('E-12 a vote is granted from any role', () => {
   }
 });
 
-describe('E-24 a newer term makes everybody a follower', () => {
+describe('E-24 a newer term turns every role into a follower', () => {
   for (const { role, core, nowMs } of inEveryRole()) {
-    test(`E-24 i) a ${role} that is asked for a vote follows, without a leader yet`, () => {
+    test(`E-24 i) a ${role} that receives a vote request becomes a follower without a leader`, () => {
       const length = core.state.log.lastIndex;
       const message = voteRequest(3, logId(3, 0));
       const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
@@ -176,7 +176,7 @@ describe('E-24 a newer term makes everybody a follower', () => {
     });
   }
   for (const { role, core, nowMs } of inEveryRole()) {
-    test(`E-24 ii) a ${role} that gets an append follows its sender`, () => {
+    test(`E-24 ii) a ${role} that receives an append follows its sender`, () => {
       const length = core.state.log.lastIndex;
       core.step({ type: 'message', from: 2, message: appendRequest(3), replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
@@ -187,7 +187,7 @@ describe('E-24 a newer term makes everybody a follower', () => {
   }
 });
 
-describe('E-26 a vote is on disk before anybody hears of it', () => {
+describe('E-26 a vote is durable before it is sent', () => {
   const askNode = (node: TestNode): void => {
     node.clock.nowMs = ELECTION_MIN_MS;
     node.holdDisk();
@@ -196,7 +196,7 @@ describe('E-26 a vote is on disk before anybody hears of it', () => {
   const storedNode = (): TestNode =>
     new TestNode({ id: 1, voters: [1, 2, 3], logTerms: [1, 2, 2], hardState: { term: 2, votedFor: null } });
 
-  test('E-26 the grant leaves only after the write', () => {
+  test('E-26 the grant is sent only after the write', () => {
     const node = storedNode();
     askNode(node);
     assert.deepEqual(node.outbox, []);
@@ -216,7 +216,7 @@ describe('E-26 a vote is on disk before anybody hears of it', () => {
     assert.equal(node.outbox.length, 2);
   });
 
-  test('E-26 when the write never succeeds no grant is ever sent, and the vote is still free', () => {
+  test('E-26 no grant is sent if the write never completes, and the vote stays available', () => {
     const node = storedNode();
     askNode(node);
     node.restart();
@@ -228,7 +228,7 @@ describe('E-26 a vote is on disk before anybody hears of it', () => {
   });
 });
 
-test('§5.2 a candidate that can not win does not keep others from campaigning', () => {
+test('§5.2 a candidate that cannot win does not keep others from campaigning', () => {
   const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2, 2] }, { preVote: false });
   const { deadlineMs } = core;
   const request = voteRequest(9, logId(1, 1));

@@ -1,18 +1,18 @@
-/** What a follower must not take from others, and what it must take back. */
+/** Follower behavior on truncated memberships, stale messages and snapshots. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId, NO_LOG_ID } from '../../../src/core/ids.ts';
 import { appendRequest, entriesOf, heartbeatRequest, membershipOf, snapshotMeta } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-test('§6 a follower that cuts off a removal counts the removed node as voter again', () => {
+test('§6 a follower that truncates a removal counts the removed node as a voter again', () => {
   const removal = { logId: logId(1, 2), membership: membershipOf([1, 2]) };
   const node = new SoloCore({ voters: [1, 2, 3], logMemberships: [removal], logTerms: [1, 1] });
   node.receive(2, appendRequest(2, { prevLogId: logId(1, 1), entries: entriesOf([2], 2) }));
   assert.deepEqual(node.core.state.membership.effective.membership.configs, [[1, 2, 3]]);
 });
 
-test('§5.1 a message of an earlier term moves no commit index', () => {
+test('§5.1 a message from an earlier term does not advance the commit index', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.receive(2, appendRequest(5, { prevLogId: NO_LOG_ID, entries: entriesOf([1, 5]) }));
   node.receive(3, heartbeatRequest(4, { commitIndex: 2 }));
@@ -22,7 +22,7 @@ test('§5.1 a message of an earlier term moves no commit index', () => {
   assert.equal(node.core.state.commitIndex, 2);
 });
 
-describe('§7 a node that installed a snapshot acts by the configuration in it', () => {
+describe('§7 a node uses the configuration of an installed snapshot', () => {
   const meta = snapshotMeta(logId(1, 2), [2, 3]);
   const offer = { term: 1, epoch: 1, meta };
 
@@ -32,7 +32,7 @@ describe('§7 a node that installed a snapshot acts by the configuration in it',
     assert.deepEqual(node.core.state.membership.effective, meta.membership);
   });
 
-  test('when its log went on after the snapshot', () => {
+  test('when it retained the log after the snapshot', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1, 1] });
     const { logId: at, membership } = { logId: logId(1, 2), membership: meta.membership.membership };
     node.receiveSnapshot(2, { ...offer, meta: { ...meta, membership: { logId: at, membership } } });

@@ -1,4 +1,4 @@
-/** What a leader sends to one follower, and when it waits, as required of every implementation. */
+/** Scenarios for flow control: what a leader sends to a follower, and when it waits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -21,7 +21,7 @@ function typesTo(effects: readonly Effect[], peer: number): Message['type'][] {
     .map(({ message }) => message.type);
 }
 
-test('F-01 appends are cut to the most entries allowed, without gap or overlap', () => {
+test('F-01 appends are split at the entry limit, without gaps or overlap', () => {
   const node = new SoloCore({ voters: [1, 2] }, { maxPayloadEntries: 5, maxInflightAppends: 2 });
   node.becomeSettledLeader();
   node.propose(...Array.from({ length: 20 }, (_, position) => `${position}`));
@@ -58,16 +58,16 @@ test('F-01 a follower that lacks twenty entries gets them in order', () => {
   }
 });
 
-test('F-02 heartbeats are small messages of their own, whatever is in flight', () => {
+test('F-02 heartbeats are separate small messages, regardless of the appends in flight', () => {
   const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] });
   const elected = node.becomeLeader();
   assert.deepEqual(
     [2, 3].map((peer) => appendsTo(elected, peer)),
     [[{ prev: 2, toIndex: 4 }], [{ prev: 2, toIndex: 4 }]],
-    'the pending entries go out as appends',
+    'the pending entries are sent as appends',
   );
   const second = node.tickAt(HEARTBEAT_MS);
-  assert.deepEqual(effectsOf(second, 'replicate'), [], 'nothing extra for what is in flight');
+  assert.deepEqual(effectsOf(second, 'replicate'), [], 'entries in flight are not sent again');
   for (const peer of [2, 3]) {
     assert.deepEqual(typesTo(second, peer), ['heartbeat-request']);
   }
@@ -81,7 +81,7 @@ test('F-02 heartbeats are small messages of their own, whatever is in flight', (
   }
 });
 
-test('F-03 writes go on without an unreachable follower, which is not tried at every write', () => {
+test('F-03 writes continue without an unreachable follower, which is not retried on every write', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   let sent = 0;
@@ -93,7 +93,7 @@ test('F-03 writes go on without an unreachable follower, which is not tried at e
   }
   assert.equal(node.core.state.commitIndex, 11);
   assert.ok(sent >= 10 && sent <= 40, `${sent} appends`);
-  // The first sign of life brings everything.
+  // The follower's first response triggers replication of all entries.
   assert.deepEqual(appendsTo(node.beat(3, 1), 3), [{ prev: 1, toIndex: 12 }]);
 });
 
@@ -105,13 +105,13 @@ test('F-03 an unreachable follower is still sent every heartbeat', () => {
     effects.push(...node.acknowledge(2), ...node.tickAt(nowMs), ...node.beat(2));
     assert.ok(typesTo(effects, 3).includes('heartbeat-request'));
     if (nowMs > HEARTBEAT_MS) {
-      assert.deepEqual(appendsTo(effects, 3), [], 'and nothing else, however long that takes');
+      assert.deepEqual(appendsTo(effects, 3), [], 'no appends are sent while the follower is unreachable');
     }
   }
   assert.equal(node.core.state.role.name, 'leader');
 });
 
-test('F-04 the first answer ends the pause of a follower that was unreachable', () => {
+test('F-04 the first response from an unreachable follower resumes replication', () => {
   const cluster = new CoreCluster({ voters: [1, 2] });
   const leader = cluster.elect(1);
   cluster.isolate(2);
@@ -133,18 +133,22 @@ test('F-04 the first answer ends the pause of a follower that was unreachable', 
 });
 
 describe('F-06 the window', () => {
-  test('limits unanswered appends', () => {
+  test('limits unacknowledged appends', () => {
     const node = new SoloCore({ voters: [1, 2] }, { maxInflightAppends: 4 });
     node.becomeSettledLeader();
     assert.equal(appendsTo(proposeMany(node, 4), 2).length, 4);
     assert.equal(appendsTo(proposeMany(node, 10), 2).length, 0);
     const freed = appendsTo(node.acknowledge(2, 2), 2);
-    assert.deepEqual(freed, [{ prev: 5, toIndex: 16 }], 'one place is free: what waited goes as one append');
+    assert.deepEqual(
+      freed,
+      [{ prev: 5, toIndex: 16 }],
+      'one slot is free, and the waiting entries are sent as one append',
+    );
     assert.equal(appendsTo(proposeMany(node, 1), 2).length, 0);
     assert.equal(appendsTo(node.acknowledge(2, 15), 2).length, 1);
   });
 
-  test('limits unanswered bytes', () => {
+  test('limits unacknowledged bytes', () => {
     const node = new SoloCore({ voters: [1, 2] }, { maxInflightBytes: 100 });
     node.becomeSettledLeader();
     // 49 bytes each: the third begins below the limit and may exceed it.
@@ -152,7 +156,7 @@ describe('F-06 the window', () => {
     assert.equal(appendsTo(node.acknowledge(2, 4), 2).length, 1);
   });
 
-  test('of one follower holds up no other', () => {
+  test('of one follower does not block the others', () => {
     const node = new SoloCore({ voters: [1, 2, 3] }, { maxInflightAppends: 1 });
     node.becomeSettledLeader();
     node.propose('x');
@@ -162,7 +166,7 @@ describe('F-06 the window', () => {
   });
 });
 
-describe('F-08 while the position of a follower is unknown', () => {
+describe('F-08 while a follower is being probed', () => {
   const probing = (): SoloCore => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeLeader();
@@ -170,22 +174,22 @@ describe('F-08 while the position of a follower is unknown', () => {
     return node;
   };
 
-  test('one append is under way, whatever is proposed', () => {
+  test('only one append is in flight, regardless of new proposals', () => {
     const node = probing();
     assert.equal(appendsTo(proposeMany(node, 10), 2).length, 0);
     assert.equal(node.progressOf(2).state, 'probe');
   });
 
-  test('an answer to a later heartbeat sends it once more', () => {
+  test('a response to a later heartbeat resends the probe', () => {
     const node = probing();
     proposeMany(node, 10);
     assert.deepEqual(appendsTo(node.beat(2, 0), 2), [], 'that heartbeat was sent with the append');
     node.tickAt(HEARTBEAT_MS);
     assert.equal(appendsTo(node.beat(2, 0), 2).length, 1);
-    assert.equal(appendsTo(node.beat(2, 0), 2).length, 0, 'the same answer again is no news');
+    assert.equal(appendsTo(node.beat(2, 0), 2).length, 0, 'a duplicate response has no effect');
   });
 
-  test('after a success it is replicated to as usual', () => {
+  test('an accepted probe starts pipelined replication', () => {
     const node = probing();
     proposeMany(node, 10);
     assert.equal(appendsTo(node.acknowledge(2, 1), 2).length, 1);
@@ -193,7 +197,7 @@ describe('F-08 while the position of a follower is unknown', () => {
     assert.equal(appendsTo(proposeMany(node, 3), 2).length, 3);
   });
 
-  test('heartbeats alone bring back a follower that was unreachable', () => {
+  test('heartbeats alone resume replication to a follower that was unreachable', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     leader.step({ type: 'peer-unreachable', peer: 2 });
@@ -202,7 +206,7 @@ describe('F-08 while the position of a follower is unknown', () => {
     assert.equal(role.name === 'leader' && role.leader.progress.get(2)?.state, 'replicate');
   });
 
-  test('a rejection moves it back, and the next append follows at once', () => {
+  test('a rejection lowers nextIndex, and the next probe is sent immediately', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1, 1] });
     node.becomeLeader();
     const rejection = appendResponse(2, {
@@ -215,14 +219,14 @@ describe('F-08 while the position of a follower is unknown', () => {
     assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [], 'a duplicate is stale');
   });
 
-  test('entries from before the start of a leader are pipelined, as soon as it is known where each append ended', () => {
+  test('entries of unknown size are pipelined as soon as the end of each append is known', () => {
     const node = new SoloCore({ voters: [1, 2], logTerms: [1, 1, 1, 1, 1] }, { maxPayloadEntries: 2 });
     node.becomeLeader();
     const { epoch } = node.progressOf(2);
     assert.deepEqual(appendsTo(node.acknowledge(2, 1), 2), [{ prev: 1, toIndex: 4 }]);
-    // Only one of the two fitted.
+    // Only one of the two entries fit in the append.
     const sent = { type: 'replicated', to: 2, epoch, fromIndex: 2, toIndex: 3 } as const;
     assert.deepEqual(appendsTo(node.step(sent), 2), [{ prev: 2, toIndex: 5 }]);
-    assert.deepEqual(appendsTo(node.step(sent), 2), [], 'that one is over');
+    assert.deepEqual(appendsTo(node.step(sent), 2), [], 'a duplicate report has no effect');
   });
 });

@@ -20,7 +20,7 @@ import {
 import type { OpenCore } from '../../support/open-core.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-test('P-01 heartbeats keep up the promise to the leader; without them it ends', () => {
+test('P-01 heartbeats renew the promise to the leader, and it expires without them', () => {
   const options = { heartbeatIntervalMs: 200, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 1001 };
   const cluster = new CoreCluster({ voters: [1, 2, 3], learners: [4], options });
   const leader = cluster.elect(1);
@@ -44,7 +44,7 @@ test('P-01 heartbeats keep up the promise to the leader; without them it ends', 
   assert.deepEqual(voter.disk.hardState, { term: 10, votedFor: 3, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
-/** Node 3 of three: term 2, its log ends with 2:3, and it has just heard of the leader, node 1. */
+/** Node 3 of three in term 2. Its log ends with 2:3, and it has just received a message from the leader, node 1. */
 function followerOfOne(): OpenCore {
   const init = { voters: [1, 2, 3], logTerms: [1, 2, 2], hardState: { term: 2, votedFor: 1 } };
   const core = makeCore(init, { nodeId: 3 });
@@ -52,7 +52,7 @@ function followerOfOne(): OpenCore {
   return core;
 }
 
-test('P-02 a voter with a live leader denies, and nothing changes', () => {
+test('P-02 a voter with a live leader denies its vote, and its state is unchanged', () => {
   const core = followerOfOne();
   const before = { ...core.state };
   const request = voteRequest(3, logId(2, 3));
@@ -63,7 +63,7 @@ test('P-02 a voter with a live leader denies, and nothing changes', () => {
 });
 
 describe('P-15 a voter whose leader is alive', () => {
-  test('P-15 a) denies the other follower, however new its term', () => {
+  test('P-15 a) denies the other follower its vote, however high the term', () => {
     const core = followerOfOne();
     const request = voteRequest(12, logId(2, 3));
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
@@ -71,7 +71,7 @@ describe('P-15 a voter whose leader is alive', () => {
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
-  test('P-15 b) grants it when that leader asked for the election', () => {
+  test('P-15 b) grants its vote if the leader started the election', () => {
     const core = followerOfOne();
     const request = voteRequest(3, logId(2, 3), true);
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
@@ -80,15 +80,15 @@ describe('P-15 a voter whose leader is alive', () => {
   });
 });
 
-test('P-15 a voter whose leader is alive does not campaign either, when told to', () => {
+test('P-15 a voter with a live leader does not campaign, even on request', () => {
   const core = followerOfOne();
   assert.deepEqual(core.step({ type: 'elect' }, at(5000 + ELECTION_MIN_MS - 1)), []);
   core.step({ type: 'elect' }, at(5000 + ELECTION_MIN_MS));
   assert.equal(roleOf(core), 'pre-candidate');
 });
 
-describe('nodes with other election timeouts', () => {
-  test('a lease lasts as long as a quorum promised to keep still, less the drift of clocks', () => {
+describe('nodes with different election timeouts', () => {
+  test("a lease lasts as long as a quorum's promises, less the clock drift", () => {
     const leader = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true, electionTimeoutMinMs: 5000 });
     leader.becomeSettledLeader();
     leader.tickAt(2000);
@@ -99,7 +99,7 @@ describe('nodes with other election timeouts', () => {
     assert.equal(leader.core.leaseUntilMs(), 2450);
   });
 
-  test('a voter that restarts with shorter ones keeps the longer promise', () => {
+  test('a voter that restarts with shorter timeouts keeps its longer promise', () => {
     const hardState = { term: 5, votedFor: null, promiseMs: 5000, lostUpTo: null };
     const options = { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501, preVote: false };
     const core = makeCore({ voters: [1, 2, 3], hardState }, options);
@@ -108,21 +108,21 @@ describe('nodes with other election timeouts', () => {
     const denied = core.step({ type: 'message', from: 3, message, replyId: 0 }, at(4999));
     assert.deepEqual(heldMessages(denied), []);
     core.step({ type: 'tick' }, at(4999));
-    assert.equal(roleOf(core), 'follower', 'nor does it campaign');
+    assert.equal(roleOf(core), 'follower', 'it does not campaign either');
     assert.equal(core.deadlineMs, 5000);
     const granted = core.step({ type: 'message', from: 3, message, replyId: 0 }, at(5000));
     assert.equal(heldMessages(granted).length, 1);
-    assert.equal(core.state.hardState.promiseMs, 500, 'the longer promise is over');
+    assert.equal(core.state.hardState.promiseMs, 500, 'the longer promise has expired');
   });
 
-  test('an open promise stays on the disk when the term changes', () => {
+  test('an unexpired promise stays in the hard state when the term changes', () => {
     const hardState = { term: 5, votedFor: null, promiseMs: 5000, lostUpTo: null };
     const core = makeCore({ voters: [1, 2, 3], hardState }, { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 501 });
     core.step({ type: 'message', from: 2, message: heartbeatRequest(6), replyId: 0 }, at(1000));
     assert.deepEqual(core.state.hardState, { term: 6, votedFor: null, promiseMs: 4000, lostUpTo: null });
   });
 
-  test('a voter that restarts with longer ones promises that once a restart could not shorten it', () => {
+  test('a voter that restarts with longer timeouts makes the longer promise only once it is durable', () => {
     const hardState = { term: 5, votedFor: 2, promiseMs: 500, lostUpTo: null };
     const core = makeCore({ voters: [1, 2, 3], hardState });
     const first = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(100));
@@ -130,12 +130,16 @@ describe('nodes with other election timeouts', () => {
     assert.deepEqual(heldMessages(first), [{ to: 2, message: heartbeatResponse(5) }]);
     core.step({ type: 'persisted', seq: 1 }, at(101));
     const second = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(200));
-    assert.deepEqual(sentMessages(second), [{ to: 2, message: heartbeatResponse(5) }], 'and waits for no disk then');
+    assert.deepEqual(
+      sentMessages(second),
+      [{ to: 2, message: heartbeatResponse(5) }],
+      'later responses do not wait for the disk',
+    );
   });
 });
 
-describe('P-04 a leader needs to hear from a quorum', () => {
-  test('P-04 a) it leads on while one of two followers answers', () => {
+describe('P-04 a leader needs responses from a quorum', () => {
+  test('P-04 a) it stays leader while one of two followers responds', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -155,7 +159,7 @@ describe('P-04 a leader needs to hear from a quorum', () => {
     assert.equal(leader.term, 1);
   });
 
-  test('P-04 b) without check-quorum it leads on, but reads fail and nothing commits', () => {
+  test('P-04 b) without check-quorum it stays leader, but reads fail and nothing commits', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { checkQuorum: false } });
     const leader = cluster.elect(1);
     cluster.isolate(1);
@@ -174,7 +178,7 @@ describe('P-04 a leader needs to hear from a quorum', () => {
   });
 });
 
-test('P-05 a candidate fails while voters hear of the leader, and wins when they do not', () => {
+test('P-05 a candidate loses while the voters are in contact with the leader, and wins afterwards', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote: false } });
   cluster.elect(1);
   cluster.cut(1, 3);
@@ -187,7 +191,7 @@ test('P-05 a candidate fails while voters hear of the leader, and wins when they
     [1, 2].map((id) => cluster.underWay('vote-response', id, 3).map(({ granted }) => granted)),
     [[false], [false]],
   );
-  // Refusals of an older term do not count: it stays candidate until its next timeout.
+  // Rejections with an older term are ignored, so the node stays a candidate until its next timeout.
   cluster.deliver();
   assert.equal(candidate.role, 'candidate');
   assert.deepEqual([cluster.node(1).role, cluster.node(1).term], ['leader', 1]);
@@ -200,7 +204,7 @@ test('P-05 a candidate fails while voters hear of the leader, and wins when they
   assert.equal(cluster.node(2).core.state.leaderId, 3);
 });
 
-test('P-05 a leader that hears from a quorum is a live leader to itself', () => {
+test('P-05 a leader that is in contact with a quorum denies votes', () => {
   const core = makeCore({ voters: [1, 2, 3] }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));

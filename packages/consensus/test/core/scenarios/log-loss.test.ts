@@ -54,7 +54,7 @@ describe('a vote with a loss mark', () => {
       ],
       ["does not count if it is the candidate's own", marked(UNKNOWN), [[2, null]], false],
       [
-        'is not needed beside a majority without marks',
+        'is not needed if a majority has no marks',
         { ...LOG, voters: [1, 2, 3, 4, 5] },
         [
           [2, UNKNOWN],
@@ -97,7 +97,7 @@ describe('a vote with a loss mark', () => {
     assert.equal(roleOf(node.core), 'pre-candidate');
   });
 
-  test('is sent by a marked node, whose mark outlasts the new term', () => {
+  test('is sent by a marked node, which keeps the mark in the new term', () => {
     const node = new SoloCore(marked(UNKNOWN));
     node.nowMs = 5000;
     const [vote] = heldMessages(node.receive(2, voteRequest(3, logId(2, 3))));
@@ -132,7 +132,7 @@ describe('a follower', () => {
     ['is beyond its log and purged on the leader', logId(0, 4)],
     ['has another term in its log', logId(2, 1)],
   ] as const) {
-    test(`stores a loss mark before it answers if an acknowledged entry ${what}`, () => {
+    test(`stores a loss mark before it responds if an acknowledged entry ${what}`, () => {
       const node = new SoloCore(LOG);
       const effects = node.receive(2, heartbeatRequest(2, { acknowledged }));
       assert.deepEqual(effectsOf(effects, 'persist')[0]?.hardState?.lostUpTo, UNKNOWN);

@@ -13,12 +13,12 @@ import {
 } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-/** What all clocks show at the start, unless a test says otherwise. */
+/** The initial time of all wall clocks, unless a test overrides it. */
 const START_MS = 1_000_000;
 
 const YEAR_MS = 365 * 24 * 3_600_000;
 
-/** A leader since time 0; the other clocks are right. */
+/** A node that has been leader since time 0. The other nodes' clocks are correct. */
 function leaderOf(init: InitialStateInit): SoloCore {
   const leader = new SoloCore(init);
   leader.becomeSettledLeader();
@@ -30,13 +30,13 @@ function stamp({ core }: SoloCore, time: StepTime): number | undefined {
   return effectsOf(effects, 'persist')[0]?.entries[0]?.timeMs;
 }
 
-/** The heartbeat timer, with this wall clock. */
+/** Fires the heartbeat timer with this wall clock. */
 function tick({ core }: SoloCore, time: StepTime): Effect[] {
   return core.step({ type: 'tick' }, time);
 }
 
-describe('time in the log', () => {
-  test('follows the median of the clocks: a leader a year ahead is reported, and its clock not used', () => {
+describe('the log time', () => {
+  test("follows the median, and reports and ignores a leader's clock that is a year ahead", () => {
     const leader = leaderOf({ voters: [1, 2, 3] });
     const wrong = { nowMs: 100, wallMs: START_MS + 100 + YEAR_MS };
     const reports = effectsOf(tick(leader, wrong), 'clock-wrong');
@@ -45,20 +45,20 @@ describe('time in the log', () => {
     assert.deepEqual(effectsOf(tick(leader, { ...wrong, nowMs: 200 }), 'clock-wrong'), [], 'once');
   });
 
-  test('does so from the first entry of a leader on: votes tell the clocks', () => {
+  test("follows the median from a leader's first entry, using the clocks in the votes", () => {
     const leader = new SoloCore({ voters: [1, 2, 3], lastTimeMs: START_MS - 5 });
     leader.becomeLeader();
     assert.equal(leader.core.state.lastTimeMs, START_MS);
   });
 
-  test('does not follow the one of two clocks that is ahead', () => {
+  test('follows the earlier of two clocks', () => {
     const leader = leaderOf({ voters: [1, 2] });
     const wrong = { nowMs: 100, wallMs: START_MS + 100 + YEAR_MS };
     tick(leader, wrong);
     assert.equal(stamp(leader, wrong), START_MS + 100);
   });
 
-  test('goes on a tenth slower while it is ahead, until the clocks have caught up', () => {
+  test('runs 10% slower while it is ahead, until the clocks have caught up', () => {
     const leader = leaderOf({ voters: [1, 2, 3], lastTimeMs: START_MS + 1000 });
     assert.equal(stamp(leader, at(100)), START_MS + 1090);
     assert.equal(stamp(leader, at(1100)), START_MS + 1990);
@@ -100,7 +100,7 @@ describe('a jump of most wall clocks', () => {
     assert.equal(skewAt(leader, 1000, YEAR_MS), YEAR_MS);
   });
 
-  test('is followed at once if it is small', () => {
+  test('is followed immediately if it is small', () => {
     assert.equal(skewAt(leaderOf({ voters: [1, 2, 3] }), 0, 5000), 5000);
   });
 

@@ -1,9 +1,8 @@
-/** What a running leader makes of a change of the membership: before, while and after it is decided. */
+/** How a leader handles a membership change before, while and after it is committed. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId, NO_LOG_ID, type NodeId } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { learnerIds } from '../../../src/core/membership/membership.ts';
+import { learnerIds, type MembershipChange } from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, effectsOf, membershipOf, nodesOf, onlyEffect } from '../../support/core-kit.ts';
 import type { TestNode } from '../../support/core-node.ts';
@@ -12,15 +11,15 @@ import { SoloCore } from '../../support/solo-core.ts';
 const configsOf = (node: SoloCore | TestNode): readonly (readonly NodeId[])[] =>
   node.core.state.membership.effective.membership.configs;
 
-describe('a change that can not be right', () => {
+describe('an invalid change', () => {
   for (const { name, change, rejection } of [
     {
-      name: 'M-04 a voter that is no member',
+      name: 'M-04 a voter that is not a member',
       change: { type: 'replace-all-voters', ids: [1, 2] },
       rejection: { code: 'learner-not-found', nodeId: 2 },
     },
     {
-      name: 'M-11 without the last voter',
+      name: 'M-11 removal of the last voter',
       change: { type: 'remove-voters', ids: [1] },
       rejection: { code: 'empty-membership' },
     },
@@ -30,7 +29,7 @@ describe('a change that can not be right', () => {
       rejection: { code: 'empty-membership' },
     },
   ] satisfies { name: string; change: MembershipChange; rejection: object }[]) {
-    test(`${name}: appends nothing, and is refused the second time as well`, () => {
+    test(`${name}: appends nothing, and is rejected again when repeated`, () => {
       const leader = new CoreCluster({ voters: [1] }).elect(1);
       const { lastLogId } = leader;
       for (const id of [1, 2]) {
@@ -42,7 +41,7 @@ describe('a change that can not be right', () => {
     });
   }
 
-  test('M-29 a learner is removed, and replicated to no longer; a voter is not', () => {
+  test('M-29 removes a learner and stops replicating to it, but rejects the removal of a voter', () => {
     const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
     const leader = cluster.elect(1);
     leader.change(1, { type: 'remove-nodes', ids: [3] });
@@ -61,8 +60,8 @@ describe('a change that can not be right', () => {
   });
 });
 
-describe('a change that is not decided yet', () => {
-  test('M-05 is not answered when its joint config is committed, only when the last one is', () => {
+describe('an uncommitted change', () => {
+  test('M-05 completes only when the final config is committed, not the joint config', () => {
     const leader = new SoloCore({ voters: [1], learners: [2] });
     leader.becomeSettledLeader();
     leader.step({ type: 'change-membership', id: 1, change: { type: 'add-voter-ids', ids: [2] }, retain: false });
@@ -75,7 +74,7 @@ describe('a change that is not decided yet', () => {
     assert.deepEqual([result.logId, result.membership.configs], [logId(1, 3), [[1, 2]]]);
   });
 
-  test('M-12 is finished when the new voters are back, though the leader had to step down meanwhile', () => {
+  test('M-12 completes when the new voters return, even if the leader had to step down', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2, 3] });
     const leader = cluster.elect(1);
     cluster.deliver();
@@ -94,7 +93,7 @@ describe('a change that is not decided yet', () => {
     }
   });
 
-  test('M-35 is never used as decided with too few of the old voters, and finished when they are back', () => {
+  test('M-35 is not committed without a majority of the old voters, and completes when they return', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3, 4] });
     const leader = cluster.elect(1);
     cluster.partition([1, 4], [2], [3]);
@@ -104,7 +103,7 @@ describe('a change that is not decided yet', () => {
       const node = cluster.node(id);
       assert.deepEqual(node.core.state.membership.committed.logId, NO_LOG_ID);
       for (const { membership } of effectsOf(node.history, 'membership-effective')) {
-        assert.equal(membership.membership.configs.length, 2, 'the joint config is as far as it gets');
+        assert.equal(membership.membership.configs.length, 2, 'the change does not get beyond the joint config');
       }
     }
     cluster.heal();
@@ -115,7 +114,7 @@ describe('a change that is not decided yet', () => {
   });
 });
 
-test('M-17 a removed follower gets no entry after the one that removed it, even while it is still being told', () => {
+test('M-17 a removed follower receives no entry after its removal, even while the leader still replicates to it', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   leader.change(1, { type: 'remove-voters', ids: [3] });
@@ -140,7 +139,7 @@ describe('M-24 a change while another one is not committed', () => {
     { type: 'batch', changes: [] },
   ];
 
-  /** Committed is the config at 2:2; the leader of term 3 appended another at 3:4. */
+  /** The config at 2:2 is committed. The leader of term 3 has appended another one at 3:4. */
   function ownChange(): SoloCore {
     const stored = { logId: logId(2, 2), membership: membershipOf([1, 2]) };
     const leader = new SoloCore({ logTerms: [1, 2], membership: stored, committed: 2 });
@@ -154,7 +153,7 @@ describe('M-24 a change while another one is not committed', () => {
     return leader;
   }
 
-  /** As before, but this one leads term 4. */
+  /** The same log, but the node is the leader of term 4. */
   function inheritedChange(): SoloCore {
     const leader = new SoloCore({
       logTerms: [1, 2, 3, 3],
@@ -168,7 +167,7 @@ describe('M-24 a change while another one is not committed', () => {
 
   for (const { name, make, reaction } of [
     {
-      name: 'of its own is refused, whatever it is, and both configs are named',
+      name: 'is rejected with both LogIds if the leader appended the pending change',
       make: ownChange,
       reaction: [
         {
@@ -178,8 +177,8 @@ describe('M-24 a change while another one is not committed', () => {
         },
       ],
     },
-    // Only its own first commit tells a new leader whether that one is decided.
-    { name: 'that it inherited waits, whatever it is', make: inheritedChange, reaction: [] },
+    // A new leader learns only from its first commit whether the pending change is committed.
+    { name: 'is queued if the leader inherited the pending change', make: inheritedChange, reaction: [] },
   ]) {
     test(`M-24 ${name}`, () => {
       const leader = make();
@@ -193,10 +192,10 @@ describe('M-24 a change while another one is not committed', () => {
   }
 
   for (const { name, make } of [
-    { name: 'of its own', make: ownChange },
-    { name: 'that it inherited', make: inheritedChange },
+    { name: "the leader's own change", make: ownChange },
+    { name: 'an inherited change', make: inheritedChange },
   ]) {
-    test(`M-24 ${name} is taken as soon as that one is committed`, () => {
+    test(`M-24 is accepted as soon as ${name} is committed`, () => {
       const leader = make();
       leader.acknowledge(2);
       const change: MembershipChange = { type: 'add-nodes', nodes: nodesOf([4]) };
@@ -208,7 +207,7 @@ describe('M-24 a change while another one is not committed', () => {
 });
 
 describe('a leader in a joint config', () => {
-  /** Leads {1,2}, and has appended the joint config with {1,2,3}. */
+  /** The leader of {1,2}, which has appended the joint config with {1,2,3}. */
   function jointLeader(): SoloCore {
     const leader = new SoloCore({ voters: [1, 2], learners: [3] });
     leader.becomeSettledLeader();
@@ -218,8 +217,8 @@ describe('a leader in a joint config', () => {
   }
 
   for (const { name, change } of [
-    { name: 'enters no other one', change: { type: 'remove-voters', ids: [2] } },
-    { name: 'takes no simple change either', change: { type: 'add-nodes', nodes: nodesOf([4]) } },
+    { name: 'rejects another change of the voters', change: { type: 'remove-voters', ids: [2] } },
+    { name: 'also rejects a change of the learners', change: { type: 'add-nodes', nodes: nodesOf([4]) } },
   ] satisfies { name: string; change: MembershipChange }[]) {
     test(`G-04 ${name}`, () => {
       const leader = jointLeader();
@@ -230,7 +229,7 @@ describe('a leader in a joint config', () => {
     });
   }
 
-  test('G-04 leaves it once, by itself, and then has nothing to leave', () => {
+  test('G-04 leaves it automatically, exactly once', () => {
     const leader = jointLeader();
     leader.acknowledge(2);
     assert.deepEqual(configsOf(leader), [[1, 2, 3]]);
@@ -240,7 +239,7 @@ describe('a leader in a joint config', () => {
     assert.equal(leader.core.state.log.lastIndex, lastIndex);
   });
 
-  test('G-11 that demotes itself hands over when that is decided, and learns from then on', () => {
+  test('G-11 transfers leadership and becomes a learner once its own demotion is committed', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2] });
     const leader = cluster.elect(1);
     const changes: MembershipChange[] = [

@@ -1,11 +1,15 @@
-/** Membership changes, as required of every implementation. */
+/** Scenarios for membership changes. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
 import { membershipEntry } from '../../../src/core/entry.ts';
 import { logId, type NodeId, type Term } from '../../../src/core/ids.ts';
-import type { MembershipChange } from '../../../src/core/membership/membership.ts';
-import { learnerIds, type StoredMembership, voterIds } from '../../../src/core/membership/membership.ts';
+import {
+  learnerIds,
+  type MembershipChange,
+  type StoredMembership,
+  voterIds,
+} from '../../../src/core/membership/membership.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import {
   appendRequest,
@@ -19,7 +23,7 @@ import {
 import { TestNode } from '../../support/core-node.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-/** Node 1 forms a cluster of the voters; the other nodes run, but are no members yet. */
+/** Node 1 bootstraps a cluster of the voters. The other nodes are running, but are not members yet. */
 function foundCluster(voters: readonly NodeId[], others: readonly NodeId[] = []): CoreCluster {
   const all = Object.fromEntries([...voters, ...others].map((id) => [id, {}]));
   const cluster = new CoreCluster({ voters: [], nodes: all });
@@ -43,7 +47,7 @@ function write(cluster: CoreCluster, count: number): void {
 
 type Outcome = Extract<Effect, { type: 'membership-changed' | 'membership-rejected' }>;
 
-/** What became of the change; `null` as long as it is under way. */
+/** Returns the result of the change; `null` while it is in progress. */
 function outcomeOf(node: TestNode, id: number): Outcome | null {
   const outcomes = [
     ...effectsOf(node.history, 'membership-changed'),
@@ -52,7 +56,7 @@ function outcomeOf(node: TestNode, id: number): Outcome | null {
   return outcomes.find((effect) => effect.id === id) ?? null;
 }
 
-/** Carries the change out; throws unless it succeeds. */
+/** Runs the change, and throws unless it succeeds. */
 function change(cluster: CoreCluster, id: number, wanted: MembershipChange, retain = false): StoredMembership {
   const leader = leaderOf(cluster);
   leader.change(id, wanted, retain);
@@ -72,8 +76,8 @@ function membershipEntriesOf(node: TestNode): number {
   return node.entries.filter(({ kind }) => kind === 'membership').length;
 }
 
-describe('a change of the membership', () => {
-  test('M-03 M-24 is refused while another one is not committed', () => {
+describe('a membership change', () => {
+  test('M-03 M-24 is rejected while another change is uncommitted', () => {
     const cluster = foundCluster([1], [2]);
     const leader = leaderOf(cluster);
     addLearners(cluster, 1, [2]);
@@ -90,7 +94,7 @@ describe('a change of the membership', () => {
     assert.equal(outcomeOf(leader, 2), null);
   });
 
-  test('M-05 goes through a joint config, and is answered when the uniform one is committed', () => {
+  test('M-05 passes through a joint config, and completes when the uniform config is committed', () => {
     const cluster = foundCluster([1], [2]);
     write(cluster, 100);
     addLearners(cluster, 1, [2]);
@@ -109,7 +113,7 @@ describe('a change of the membership', () => {
     }
   });
 
-  test('M-06 keeps removed voters as learners when asked to', () => {
+  test('M-06 keeps removed voters as learners with retain', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -195,13 +199,13 @@ describe('a change of the membership', () => {
     leader.change(1, { type: 'remove-voters', ids: [4] });
     cluster.advance(10 * ELECTION_MAX_MS);
     assert.equal(outcomeOf(leader, 1), null);
-    assert.notEqual(leader.role, 'leader', 'it gave up for want of a quorum');
+    assert.notEqual(leader.role, 'leader', 'the leader stepped down without a quorum');
     for (const id of cluster.ids) {
       assert.deepEqual(cluster.node(id).core.state.membership.committed.membership.configs, [[1, 2, 3, 4]]);
     }
   });
 
-  test('M-38 is refused by a node that is not initialised', () => {
+  test('M-38 is rejected by an uninitialized node', () => {
     const node = new TestNode();
     node.change(1, toVoters(1));
     node.change(2, { type: 'add-nodes', nodes: nodesOf([2]) });
@@ -219,7 +223,7 @@ describe('a change of the membership', () => {
 });
 
 describe('removed nodes', () => {
-  test('M-17 receive nothing any more, and never lead', () => {
+  test('M-17 receive no further messages, and never become leader', () => {
     const cluster = foundCluster([1, 2, 3], [4, 5]);
     addLearners(cluster, 1, [4, 5]);
     if (leaderOf(cluster).id !== 1) {
@@ -235,10 +239,10 @@ describe('removed nodes', () => {
       assert.equal(cluster.node(id).appliedTexts.length, 0);
       assert.equal(cluster.node(id).role, 'learner');
     }
-    assert.equal(cluster.leader?.id, 1, 'nobody disturbed it');
+    assert.equal(cluster.leader?.id, 1, 'the leader was not disrupted');
   });
 
-  test('M-17 stay behind while the others go on', () => {
+  test('M-17 do not receive later entries', () => {
     const cluster = foundCluster([1, 2, 3, 4, 5]);
     const leader = leaderOf(cluster);
     const removed = leader.id === 5 ? 4 : 5;
@@ -252,7 +256,7 @@ describe('removed nodes', () => {
     assert.equal(cluster.leader, leader);
   });
 
-  test('M-17 get the log up to the entry that removed them, so that they know', () => {
+  test('M-17 receive the log up to the entry that removed them', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -261,7 +265,7 @@ describe('removed nodes', () => {
     assert.equal(cluster.node(removed).role, 'learner');
   });
 
-  test('M-17 are forgotten after an election timeout if they can not be told', () => {
+  test('M-17 are dropped after an election timeout if they are unreachable', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -275,7 +279,7 @@ describe('removed nodes', () => {
 });
 
 describe('a membership in the log', () => {
-  test('M-19 is effective when appended, and not any more when truncated', () => {
+  test('M-19 takes effect when appended, and is rolled back when truncated', () => {
     const node = new TestNode();
     const term: Term = 1;
     const first = membershipEntry(logId(term, 3), 0, membershipOf([1, 2]));
@@ -292,7 +296,7 @@ describe('a membership in the log', () => {
     assert.equal(node.role, 'learner');
   });
 
-  test('M-26 a learner stays one when it restarts alone', () => {
+  test('M-26 keeps a learner a learner when it restarts alone', () => {
     const cluster = foundCluster([1], [2]);
     addLearners(cluster, 1, [2]);
     write(cluster, 1);
@@ -309,7 +313,7 @@ describe('a membership in the log', () => {
 });
 
 describe('quorums', () => {
-  test('M-25 learners count for nothing, reachable or not', () => {
+  test('M-25 never include learners, whether reachable or not', () => {
     const alone = new CoreCluster({ voters: [1], learners: [2] });
     const leader = alone.elect(1);
     alone.isolate(2);

@@ -1,4 +1,4 @@
-/** A node that joined anew under the id of an earlier one is not the store that old memberships speak of. */
+/** A node that rejoins under an old node ID must ignore memberships that refer to its previous store. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { membershipEntry } from '../../../src/core/entry.ts';
@@ -12,7 +12,7 @@ function membershipWith(voters: readonly NodeId[], instanceId: string): Membersh
   return { configs: [voters], nodes, retainRemoved: false };
 }
 
-/** An empty node 1 with the store `own`, which gets the first entry of the log from a leader. */
+/** An empty node 1 with the instance ID `own`, which receives the first log entry from a leader. */
 function joining(own: string, first: Membership): OpenCore {
   const core = makeCore({}, { instanceId: own });
   const entries = [membershipEntry(logId(1, 1), 0, first)];
@@ -24,9 +24,9 @@ function joining(own: string, first: Membership): OpenCore {
   return core;
 }
 
-describe('a node that meets, while it catches up, the membership of an earlier store under its id', () => {
+describe('a node that replays a membership with its node ID but an earlier instance ID', () => {
   for (const voters of [[1], [1, 2, 3]]) {
-    test(`of voters ${voters} waits for ever`, () => {
+    test(`never campaigns with voters ${voters}`, () => {
       const core = joining('new', membershipWith(voters, 'old'));
       assert.equal(core.state.role.name, 'learner');
       assert.equal(core.deadlineMs, Number.POSITIVE_INFINITY);
@@ -36,7 +36,7 @@ describe('a node that meets, while it catches up, the membership of an earlier s
     });
   }
 
-  test('is a voter once a membership speaks of its own store', () => {
+  test('becomes a voter once a membership has its own instance ID', () => {
     const core = joining('new', membershipWith([1], 'old'));
     const own = membershipEntry(logId(7, 2), 0, membershipWith([1, 2], 'new'));
     const message = appendRequest(7, { prevLogId: logId(1, 1), entries: [own], commitIndex: 1 });
@@ -45,7 +45,7 @@ describe('a node that meets, while it catches up, the membership of an earlier s
     assert.ok(core.deadlineMs < Number.POSITIVE_INFINITY);
   });
 
-  test('is no voter after a restart either', () => {
+  test('is not a voter after a restart either', () => {
     const stored = { logId: logId(1, 1), membership: membershipWith([1], 'old') };
     const init = { hardState: { term: 7, votedFor: null }, logTerms: [1], committed: 1 };
     const core = makeCore({ ...init, logMemberships: [stored] }, { instanceId: 'new' });

@@ -4,7 +4,7 @@ import { seededRandom } from '../../../../../test/support/random.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS } from '../../support/core-kit.ts';
 
-describe('P-08 a node that was cut off', () => {
+describe('P-08 an isolated node', () => {
   const isolateFollower = (preVote: boolean): { cluster: CoreCluster; termBefore: number } => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote } });
     cluster.elect(1);
@@ -14,7 +14,7 @@ describe('P-08 a node that was cut off', () => {
     return { cluster, termBefore };
   };
 
-  test('P-08 a) keeps its term with pre-vote, and follows the same leader when it is back', () => {
+  test('P-08 a) keeps its term with pre-vote, and follows the same leader when it returns', () => {
     const { cluster, termBefore } = isolateFollower(true);
     assert.equal(cluster.node(2).term, termBefore);
     assert.equal(cluster.node(2).role, 'pre-candidate');
@@ -24,17 +24,17 @@ describe('P-08 a node that was cut off', () => {
     assert.equal(cluster.node(2).core.state.leaderId, 1);
   });
 
-  test('P-08 b) comes back with a higher term without pre-vote', () => {
+  test('P-08 b) returns with a higher term without pre-vote', () => {
     const { cluster, termBefore } = isolateFollower(false);
     assert.ok(cluster.node(2).term >= termBefore + 7);
     cluster.heal();
     cluster.advance(5 * ELECTION_MAX_MS);
-    // It disturbs the leader, but the cluster gets over it.
+    // The node disrupts the leader, but the cluster recovers.
     assert.ok((cluster.leader?.term ?? 0) > termBefore);
   });
 
   for (const seed of [1, 2, 3, 4, 5]) {
-    test(`P-08 c) was the leader: another one is elected in spite of pre-votes (seed ${seed})`, () => {
+    test(`P-08 c) is replaced despite pre-vote if it was the leader (seed ${seed})`, () => {
       const cluster = new CoreCluster({ voters: [1, 2, 3], seed });
       cluster.elect(1);
       cluster.isolate(1);
@@ -105,7 +105,7 @@ test('P-12 a pre-candidate behind a broken link does not depose the leader', () 
   );
 });
 
-test('P-13 inbound heartbeats keep a node from campaigning, also when nothing it sends gets through', () => {
+test('P-13 inbound heartbeats keep a node from campaigning, even if all its outbound messages are lost', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const mute = cluster.node(2);
@@ -138,7 +138,7 @@ describe('P-17 a restart counts as contact with the leader', () => {
       for (const id of [2, 3]) {
         assert.equal(cluster.node(id).term, 1);
       }
-      // Not even a candidate that is in a hurry gets their votes.
+      // They also reject a candidate that campaigns early.
       cluster.node(2).campaign();
       cluster.deliver();
       assert.equal(cluster.node(2).term, 1);

@@ -1,4 +1,4 @@
-/** Proposals, and what is said to those who can not be served, as required of every implementation. */
+/** Scenarios for proposals and their rejections. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -18,7 +18,7 @@ import { SoloCore } from '../../support/solo-core.ts';
 
 const NOBODY: NotLeader = { code: 'not-leader', leaderId: null, leaderNode: null };
 
-/** A write, a read and a membership change; returns why each was refused. */
+/** Submits a write, a read and a membership change, and returns the rejection of each. */
 function askForAll(node: SoloCore): unknown[] {
   const effects: Effect[] = [
     ...node.propose('x'),
@@ -39,7 +39,7 @@ function askForAll(node: SoloCore): unknown[] {
   ];
 }
 
-test('A-03 a follower points to the leader', () => {
+test('A-03 a follower rejects requests with a leader hint', () => {
   const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: 3 } });
   node.receive(3, heartbeatRequest(1));
   const pointer: NotLeader = { code: 'not-leader', leaderId: 3, leaderNode: basicNode(3) };
@@ -47,7 +47,7 @@ test('A-03 a follower points to the leader', () => {
   assert.equal(node.core.state.log.lastIndex, 0);
 });
 
-test('A-04 without a leader the answer comes at once, and points to nobody', () => {
+test('A-04 a node without a leader rejects requests immediately, without a hint', () => {
   const voted = new SoloCore({ voters: [1, 2, 3] });
   voted.receive(2, voteRequest(1, logId(0, 0)));
   for (const node of [voted, new SoloCore({ voters: [1, 2, 3] }), new SoloCore()]) {
@@ -56,14 +56,14 @@ test('A-04 without a leader the answer comes at once, and points to nobody', () 
   }
 });
 
-test('A-05 a leader that is no member is not pointed to', () => {
+test('A-05 a leader that is not a member is not given as a hint', () => {
   const node = new SoloCore({ voters: [1, 2] });
   node.receive(3, heartbeatRequest(1));
   assert.equal(node.core.state.leaderId, 3);
   assert.deepEqual(askForAll(node), [NOBODY, NOBODY, NOBODY, NOBODY]);
 });
 
-test('A-06 a write that a new leader removes is known to be lost, and the error names the leader', () => {
+test('A-06 a write that a new leader overwrites is reported as lost, with a leader hint', () => {
   const cluster = new CoreCluster({ voters: [1, 2] });
   const node = cluster.elect(1);
   cluster.isolate(2);
@@ -98,7 +98,7 @@ describe('A-09 a write is committed by a majority', () => {
   }
 });
 
-test('A-11 a write during an election fails at once, leaves nothing, and succeeds later', () => {
+test('A-11 a write during an election fails immediately, leaves no entry, and succeeds later', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const old = cluster.elect(1);
   cluster.crash(1);

@@ -1,4 +1,4 @@
-/** Linearizable reads, as required of every implementation. */
+/** Scenarios for linearizable reads. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -18,17 +18,17 @@ import { SoloCore } from '../../support/solo-core.ts';
 
 type Outcome = Extract<Effect, { type: 'read-granted' | 'read-rejected' }>;
 
-/** What was answered to the read with this id; throws when nothing was, or twice. */
+/** Returns the result of the read with this ID. Throws unless there is exactly one. */
 function outcomeOf(effects: readonly Effect[], id: number): Outcome {
   const all = [...effectsOf(effects, 'read-granted'), ...effectsOf(effects, 'read-rejected')];
   const [outcome, another] = all.filter((effect) => effect.id === id);
   if (outcome === undefined || another !== undefined) {
-    throw new Error(`read ${id} was not answered once`);
+    throw new Error(`read ${id} does not have exactly one result`);
   }
   return outcome;
 }
 
-/** Reads on a node of a cluster, with time enough for an answer. */
+/** Reads on a node of a cluster, and lets enough time pass for a result. */
 function readOn(cluster: CoreCluster, node: TestNode, id: number): Outcome {
   node.step({ type: 'read', id, policy: 'read-index' });
   cluster.advance(HEARTBEAT_MS);
@@ -58,7 +58,7 @@ test('L-01 a read needs the leader and a quorum that confirms it', () => {
   });
 });
 
-test('reads ask the quorum that answered first, and everybody when that is late', () => {
+test('reads use the quorum that responded first, and all peers if that quorum is late', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
   const leader = cluster.elect(1);
   const asked = (id: number): number[] => {
@@ -76,7 +76,7 @@ test('reads ask the quorum that answered first, and everybody when that is late'
   assert.deepEqual(asked(4), [3, 4]);
 });
 
-test('a voter that reads do not ask gets its heartbeats all the same', () => {
+test('a voter that read rounds skip still receives its regular heartbeats', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   const before = leader.history.length;
@@ -88,7 +88,7 @@ test('a voter that reads do not ask gets its heartbeats all the same', () => {
   assert.ok(sent.length >= 4 && sent.length <= 9, `${sent.length} heartbeats`);
 });
 
-test('L-04 a single voter reads at once, without any message', () => {
+test('L-04 a sole voter reads immediately, without any message', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();
   for (let count = 0; count < 1000; count += 1) {
@@ -104,7 +104,7 @@ test('L-04 a single voter reads at once, without any message', () => {
   assert.deepEqual(sentMessages(effects), []);
 });
 
-test('L-08 any answer in the term of the leader confirms it, also a refused append', () => {
+test("L-08 any response in the leader's term confirms its leadership, even a rejected append", () => {
   const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1, 1] });
   node.becomeLeader();
   node.acknowledge(2);
@@ -125,7 +125,7 @@ test('L-08 any answer in the term of the leader confirms it, also a refused appe
   assert.equal(outcomeOf(effects, 1).type, 'read-granted');
 });
 
-test('L-09 a higher term in an answer refuses the read and ends the leadership', () => {
+test('L-09 a higher term in a response rejects the read and ends the leadership', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -139,7 +139,7 @@ test('L-09 a higher term in an answer refuses the read and ends the leadership',
   assert.deepEqual(node.core.state.hardState, { term: 9, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
-test('L-09 a read that a new leader interrupts is pointed to it', () => {
+test('L-09 a read is rejected as not-leader if a new leader interrupts it', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -155,7 +155,7 @@ test('L-09 a read that a new leader interrupts is pointed to it', () => {
     clusterClockMs: 0,
   } as const;
   const outcomes = effectsOf(node.receive(3, request), 'read-rejected');
-  // The term ends first, and who leads the new one is told by the caller's next attempt.
+  // The old term ends before the new leader is known, so the caller gets the hint on its next attempt.
   assert.deepEqual(
     outcomes.map(({ rejection }) => rejection.code),
     ['not-leader'],
@@ -168,7 +168,7 @@ test('L-09 a read that a new leader interrupts is pointed to it', () => {
   });
 });
 
-test('L-14 without answers a read fails after one heartbeat interval', () => {
+test('L-14 a read fails after one heartbeat interval without responses', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -178,7 +178,7 @@ test('L-14 without answers a read fails after one heartbeat interval', () => {
   assert.deepEqual(rejection, { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] });
 });
 
-test('a read waits for as much longer as peers are known to take for their answers', () => {
+test("the read timeout is extended by the peers' measured round-trip time", () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   const roundTripMs = 1.5 * HEARTBEAT_MS;
@@ -200,28 +200,28 @@ test('L-15 a lease read needs no message while the lease lasts', () => {
   assert.equal(outcomeOf(held, 1).type, 'read-granted');
   assert.deepEqual(sentMessages(held), []);
 
-  // Nobody answers for so long that another leader might exist; but not long enough to step down.
-  const refusedAt = (nowMs: number, id: number): unknown => {
+  // No peer responds for long enough that another leader might exist, but not long enough for check-quorum.
+  const rejectionAt = (nowMs: number, id: number): unknown => {
     node.nowMs = nowMs;
     const outcome = outcomeOf(read(node, id, 'lease'), id);
     return outcome.type === 'read-rejected' && outcome.rejection.code;
   };
-  assert.equal(refusedAt(899, 2), false);
-  assert.equal(refusedAt(900, 3), 'lease-expired', 'an election timeout less the drift of clocks');
+  assert.equal(rejectionAt(899, 2), false);
+  assert.equal(rejectionAt(900, 3), 'lease-expired', 'the lease is an election timeout less the clock drift');
 
   node.step({ type: 'heartbeat' });
-  assert.equal(refusedAt(901, 4), 'lease-expired', 'not before an answer');
+  assert.equal(rejectionAt(901, 4), 'lease-expired', 'only a response renews the lease');
   node.beat(3);
-  assert.equal(refusedAt(902, 5), false);
-  // Both peers are cut off now, and the lease still holds.
-  assert.equal(refusedAt(1700, 6), false);
+  assert.equal(rejectionAt(902, 5), false);
+  // Both peers are now unreachable, but the lease still holds.
+  assert.equal(rejectionAt(1700, 6), false);
 
   const follower = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   const outcome = outcomeOf(read(follower, 1, 'lease'), 1);
   assert.equal(outcome.type === 'read-rejected' && outcome.rejection.code, 'not-leader');
 });
 
-test('L-15 the lease starts when the round was sent, not when it was answered', () => {
+test('L-15 the lease starts when the round was sent, not when the response arrived', () => {
   const node = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   node.becomeSettledLeader();
   node.nowMs = 100;
@@ -233,7 +233,7 @@ test('L-15 the lease starts when the round was sent, not when it was answered', 
   assert.equal(outcome.type === 'read-granted' && outcome.leaseUntilMs, 1000);
 });
 
-test('L-15 lease reads are refused unless switched on', () => {
+test('L-15 lease reads are rejected unless enabled', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();
   const outcome = outcomeOf(read(node, 1, 'lease'), 1);

@@ -1,4 +1,4 @@
-/** Replication and conflict resolution, as required of every implementation. */
+/** Scenarios for replication and conflict resolution. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -20,7 +20,7 @@ import {
 import { TestNode } from '../../support/core-node.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-/** The only answer to an append. */
+/** Returns the single response to an append. */
 function answerIn(effects: readonly Effect[]): AppendResponse {
   const answers = [...sentMessages(effects), ...heldMessages(effects)].map(({ message }) => message);
   const [answer, another] = answers;
@@ -33,7 +33,7 @@ function append(node: TestNode, term: Term, request: Partial<AppendRequest> = {}
   return answerIn(node.receive(2, appendRequest(term, request)));
 }
 
-describe('a follower takes in appends', () => {
+describe('a follower that receives appends', () => {
   test('R-01 a missing previous entry is a conflict, also without entries to append', () => {
     const node = new TestNode();
     const asked = { commitIndex: 6 };
@@ -44,7 +44,7 @@ describe('a follower takes in appends', () => {
     assert.equal(node.commitIndex, 3);
   });
 
-  test('R-02 conflicts remove exactly what differs', () => {
+  test('R-02 a conflict removes exactly the entries that differ', () => {
     const node = new TestNode();
     const step = (prevLogId: LogId, terms: readonly Term[]): boolean =>
       append(node, 3, { prevLogId, entries: entriesOf(terms, prevLogId.index + 1), commitIndex: 3 }).success;
@@ -85,7 +85,7 @@ describe('a follower takes in appends', () => {
     }
   });
 
-  test('R-06 the previous entry must be there, with its term', () => {
+  test('R-06 the previous entry must exist with the same term', () => {
     const cases: [prev: LogId, success: boolean][] = [
       [NO_LOG_ID, true],
       [logId(1, 1), true],
@@ -124,7 +124,7 @@ describe('a follower takes in appends', () => {
     );
   });
 
-  test('R-17 a leader of an earlier term is refused with the term of the node', () => {
+  test('R-17 a leader of an earlier term is rejected with the current term', () => {
     const node = new TestNode({ voters: [1, 2, 3], logTerms: [0, 1, 1, 2], clock: { nowMs: 5000 } });
     const { promisedUntilMs } = node.core.state;
     node.clock.nowMs += 500;
@@ -138,7 +138,7 @@ describe('a follower takes in appends', () => {
     assert.equal(node.role, 'follower');
   });
 
-  test('R-29 a snapshot covers what lies before it', () => {
+  test('R-29 entries that a snapshot covers count as matching', () => {
     const node = new TestNode({ voters: [1, 2, 3], purged: logId(5, 9) });
     assert.equal(append(node, 5, { prevLogId: logId(5, 9), entries: [entryOf(5, 10)] }).success, true);
     assert.equal(node.core.state.log.firstIndex, 10);
@@ -166,7 +166,7 @@ describe('a leader replicates', () => {
     assert.equal(cluster.node(1).entries[60]?.logId.term, 3);
   });
 
-  test('R-15 a higher term in an answer ends the leadership, and the write does not succeed', () => {
+  test('R-15 a higher term in a response ends the leadership, and the write does not succeed', () => {
     const cluster = new CoreCluster({ voters: [1, 2] });
     const leader = cluster.elect(1);
     cluster.skip(leader.options.electionTimeoutMinMs);
@@ -203,7 +203,7 @@ describe('a leader replicates', () => {
     }
   });
 
-  test('R-20 proposals and answers drive replication, not heartbeats', () => {
+  test('R-20 proposals and responses drive replication without waiting for heartbeats', () => {
     const options = { heartbeatIntervalMs: 10_000, electionTimeoutMinMs: 20_000, electionTimeoutMaxMs: 30_000 };
     const cluster = new CoreCluster({ voters: [1], learners: [2], options: { ...options, maxPayloadEntries: 2 } });
     const leader = cluster.elect(1);
@@ -231,7 +231,7 @@ describe('a leader replicates', () => {
     assert.deepEqual(cluster.node(2).appliedTexts, leader.appliedTexts);
   });
 
-  test('R-23 an old leader that comes back catches up', () => {
+  test('R-23 a former leader catches up when it returns', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
     cluster.crash(1);

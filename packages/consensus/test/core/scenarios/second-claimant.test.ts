@@ -1,4 +1,4 @@
-/** A node that claims a term that another node leads, and one that asks for votes as if a leader had sent it. */
+/** Nodes that claim a term that already has a leader, or that falsely claim a leadership transfer. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
@@ -29,20 +29,20 @@ function followerOf(leaderId: number, voters: readonly number[] = [1, 2, 3]): Op
   return core;
 }
 
-describe('a claim to lead the term by a non-voter', () => {
+describe("a non-voter's claim to lead the current term", () => {
   const claims: readonly Message[] = [
     heartbeatRequest(1),
     appendRequest(1, { prevLogId: logId(0, 0), entries: entriesOf([1]), commitIndex: 1 }),
   ];
   for (const message of claims) {
-    test(`is refused by a follower of a voter, and reported: ${message.type}`, () => {
+    test(`is rejected and reported by a follower whose leader is a voter: ${message.type}`, () => {
       const core = followerOf(2);
       const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1));
       assert.deepEqual(effects, [{ type: 'claim-rejected', by: STRANGER, leaderId: 2, term: 1 }]);
       assert.deepEqual([core.state.leaderId, core.state.log.lastIndex], [2, 0]);
     });
 
-    test(`is refused by the leader itself, which goes on: ${message.type}`, () => {
+    test(`is rejected by the leader, which stays leader: ${message.type}`, () => {
       const node = new SoloCore({ voters: [1, 2, 3] });
       node.becomeSettledLeader();
       onlyEffect(node.receive(STRANGER, message), 'claim-rejected');
@@ -51,21 +51,21 @@ describe('a claim to lead the term by a non-voter', () => {
     });
   }
 
-  test('is refused before a byte of its snapshot is taken', () => {
+  test('is rejected before its snapshot is streamed', () => {
     const offer = { term: 1, epoch: 1, meta: snapshotMeta(logId(1, 9), [STRANGER]) };
     const effects = followerOf(2).step({ type: 'snapshot-offered', from: STRANGER, offer, replyId: 7 }, at(1));
     assert.equal(onlyEffect(effects, 'snapshot-decision').decision.accept, false);
   });
 
-  test('is followed while no leader is known: the leader may have been added by entries still to come (thesis §4.1)', () => {
+  test('is accepted while no leader is known, because later entries may add the sender (thesis §4.1)', () => {
     const core = followerOf(STRANGER);
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(1));
-    assert.equal(core.state.leaderId, STRANGER, 'the first one, for as long as it is heard');
+    assert.equal(core.state.leaderId, STRANGER, 'the first claimant stays the leader while it is live');
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(ELECTION_MIN_MS + 1));
     assert.equal(core.state.leaderId, 98);
   });
 
-  test('is refused also when the leader was not heard for long, and commits nothing', () => {
+  test('is rejected and commits nothing even if the leader has been silent for long', () => {
     const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 1], hardState: { term: 1, votedFor: null } });
     const append = appendRequest(1, { prevLogId: logId(1, 2), commitIndex: 0 });
     core.step({ type: 'message', from: 2, message: append, replyId: 0 }, at(0));
@@ -77,24 +77,24 @@ describe('a claim to lead the term by a non-voter', () => {
     assert.equal(core.state.commitIndex, 0);
   });
 
-  test('gives way to that of a voter', () => {
+  test("is superseded by a voter's claim", () => {
     const core = followerOf(STRANGER);
     core.step({ type: 'message', from: 3, message: heartbeatRequest(1), replyId: 0 }, at(1));
     assert.equal(core.state.leaderId, 3);
   });
 });
 
-describe('a vote request that says the leader asked for it', () => {
+describe('a vote request with the transfer flag', () => {
   const takeOver = (term: number) => ({ ...voteRequest(term, logId(9, 9)), transfer: true });
 
-  /** Whether a follower that hears its leader grants the vote. */
+  /** True if a follower with a live leader grants the vote. */
   const isGranted = (from: number, term: number): boolean => {
     const core = followerOf(2);
     core.step({ type: 'message', from, message: takeOver(term), replyId: 0 }, at(1));
     return core.state.hardState.votedFor === from;
   };
 
-  test('overrides the promise to the leader when it comes from a voter and is about the next term', () => {
+  test('overrides the promise to the leader if it is from a voter and for the next term', () => {
     assert.deepEqual([isGranted(3, 2), isGranted(3, 3), isGranted(STRANGER, 2)], [true, false, false]);
   });
 
@@ -109,7 +109,7 @@ describe('a vote request that says the leader asked for it', () => {
     );
   });
 
-  test('is ignored by a leader that handed nothing over, and not by one that did', () => {
+  test('is accepted by a leader only after it has sent TimeoutNow', () => {
     for (const isHandedOver of [false, true]) {
       const cluster = new CoreCluster({ voters: [1, 2, 3] });
       const leader = cluster.elect(1);
@@ -126,7 +126,7 @@ describe('a vote request that says the leader asked for it', () => {
   });
 });
 
-test('only the leader can tell a node to take over', () => {
+test('accepts TimeoutNow only from the leader', () => {
   for (const from of [3, STRANGER]) {
     const core = followerOf(2);
     assert.deepEqual(

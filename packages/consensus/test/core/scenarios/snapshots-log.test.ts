@@ -1,4 +1,4 @@
-/** What is left of the log, and what is in use of it, next to a snapshot. */
+/** Which entries and memberships remain after a snapshot. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type Entry, membershipEntry } from '../../../src/core/entry.ts';
@@ -11,7 +11,7 @@ import { SoloCore } from '../../support/solo-core.ts';
 
 const indexesOf = (node: TestNode): LogIndex[] => node.entries.map((entry) => entry.logId.index);
 
-/** Its membership came with the first entry. */
+/** Snapshot metadata whose membership is from the first entry. */
 function offerOf(lastLogId: LogId, voters: readonly NodeId[]): SnapshotOffer {
   const id = `snapshot-${lastLogId.term}-${lastLogId.index}`;
   const membership = { logId: logId(1, 1), membership: membershipOf(voters) };
@@ -23,8 +23,8 @@ function install(node: TestNode, from: NodeId, offer: SnapshotOffer): void {
   node.receiveSnapshot(from, offer, { meta: offer.meta, entries: entriesOf(new Array<number>(index).fill(term)) });
 }
 
-describe('a snapshot built here', () => {
-  test('S-09 purges nothing that it does not cover, though it is committed', () => {
+describe('a local snapshot', () => {
+  test('S-09 does not purge committed entries that it does not cover', () => {
     const leader = new CoreCluster({ voters: [1] }).elect(1);
     for (const text of ['a', 'b', 'c']) {
       leader.propose(text);
@@ -39,7 +39,7 @@ describe('a snapshot built here', () => {
     assert.deepEqual(leader.disk.log.entries, leader.entries);
   });
 
-  test('S-11 is purged to in steps, never backwards', () => {
+  test('S-11 allows purging in steps, but never backwards', () => {
     const leader = new CoreCluster({ voters: [1], options: { maxInSnapshotLogToKeep: 1000 } }).elect(1);
     for (let number = 0; number < 10; number += 1) {
       leader.propose(`${number}`);
@@ -54,8 +54,8 @@ describe('a snapshot built here', () => {
   });
 });
 
-describe('the log before a snapshot built here', () => {
-  test('stays for followers a little behind, but no more bytes of it than may lie between two snapshots', () => {
+describe('the log before a local snapshot', () => {
+  test('is retained for lagging followers, up to snapshotLogBytesSinceLast', () => {
     const options = { maxInSnapshotLogToKeep: 1000, snapshotLogBytesSinceLast: 5000 };
     const leader = new CoreCluster({ voters: [1], options }).elect(1);
     for (let number = 0; number < 10; number += 1) {
@@ -67,7 +67,7 @@ describe('the log before a snapshot built here', () => {
 });
 
 describe('an installed snapshot', () => {
-  test('S-18 leaves nothing of a log that differs, on the disk and after a restart', () => {
+  test('S-18 discards a conflicting log, also on disk and after a restart', () => {
     const entries: Entry[] = entriesOf([0, ...new Array<number>(11).fill(1)]);
     entries[2] = membershipEntry(logId(1, 3), 0, membershipOf([3, 4]));
     entries[11] = membershipEntry(logId(1, 12), 0, membershipOf([5, 6]));
@@ -82,7 +82,7 @@ describe('an installed snapshot', () => {
     assert.deepEqual(node.core.state.membership.effective.membership.configs, [[1]]);
   });
 
-  test('S-20 leaves a membership in use that follows it in an equal log', () => {
+  test('S-20 keeps a later membership of a matching log in effect', () => {
     const entries = entriesOf([2, 2, 2, 3, 4, 4, 4], 2);
     entries[6] = membershipEntry(logId(4, 8), 0, membershipOf([1, 2, 3, 4]));
     const node = new TestNode({ voters: [1, 2, 3], purged: logId(2, 1), entries, committed: 5 });
@@ -93,7 +93,7 @@ describe('an installed snapshot', () => {
     assert.deepEqual(effective.membership.configs, [[1, 2, 3, 4]]);
   });
 
-  test('S-31 lets nobody start a campaign before it is in place', () => {
+  test('S-31 prevents a campaign until the installation is durable', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.isDiskSlow = true;
     node.receiveSnapshot(2, offerOf(logId(11, 11), [1, 2, 3]));

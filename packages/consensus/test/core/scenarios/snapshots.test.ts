@@ -1,4 +1,4 @@
-/** Snapshots and compaction, as required of every implementation. */
+/** Scenarios for snapshots and log compaction. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type Entry, membershipEntry } from '../../../src/core/entry.ts';
@@ -42,7 +42,7 @@ function install(node: SoloCore, from: NodeId, meta: SnapshotMeta): ReturnType<S
 }
 
 describe('compaction', () => {
-  test('S-01 a learner that the log does not reach is fed by the snapshot', () => {
+  test('S-01 a learner whose next entry is purged receives the snapshot', () => {
     const stored: Entry[] = [entryOf(0, 1), membershipEntry(logId(1, 2), 0, membershipOf([1]))];
     const cluster = new CoreCluster({
       voters: [1],
@@ -65,7 +65,7 @@ describe('compaction', () => {
     );
   });
 
-  test('S-09 keeps exactly as many entries before the snapshot as asked for', () => {
+  test('S-09 retains exactly the configured number of entries before the snapshot', () => {
     const kept: [keep: number, indexes: LogIndex[]][] = [
       [2, [10, 11]],
       [0, []],
@@ -101,7 +101,7 @@ describe('compaction', () => {
     assert.equal(fresh.core.state.log.firstIndex, 1);
   });
 
-  test('what follows a snapshot that is being sent is not purged', () => {
+  test('does not purge the entries after a snapshot that is being sent', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2] });
     const leader = cluster.elect(1);
     cluster.isolate(2);
@@ -124,7 +124,7 @@ describe('compaction', () => {
     assert.deepEqual(cluster.node(2).applied, leader.applied);
   });
 
-  test('S-15 a learner that was away installs the newest snapshot', () => {
+  test('S-15 a learner that was down installs the latest snapshot', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2], options: { maxInSnapshotLogToKeep: 2 } });
     const leader = cluster.elect(1);
     write(cluster, 10);
@@ -161,7 +161,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual([voterIds(committed.membership), learnerIds(committed.membership)], [[1], [2]]);
   });
 
-  test('S-18 removes a log that differs, also what lies beyond the snapshot', () => {
+  test('S-18 discards a conflicting log, including the entries after the snapshot', () => {
     const memberships = [
       { logId: logId(1, 3), membership: membershipOf([3, 4]) },
       { logId: logId(1, 12), membership: membershipOf([5, 6]) },
@@ -187,7 +187,7 @@ describe('installing a snapshot', () => {
     assert.equal(state.durableIndex, 10);
   });
 
-  test('S-20 keeps what follows the snapshot in an equal log', () => {
+  test('S-20 retains the entries after the snapshot if the log matches', () => {
     const node = new SoloCore({
       voters: [1, 2, 3],
       purged: logId(2, 1),
@@ -202,7 +202,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual(voterIds(state.membership.effective.membership), [1, 2, 3, 4]);
   });
 
-  test('S-21 one that is no news is acknowledged at once, and nothing changes', () => {
+  test('S-21 acknowledges an obsolete snapshot immediately, and changes nothing', () => {
     const node = new SoloCore({ voters: [1, 2, 3], purged: logId(2, 2), logTerms: [3, 3, 4], committed: 5 });
     for (const [term, index] of [
       [2, 2],
@@ -229,7 +229,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual(voterIds(node.core.state.membership.effective.membership), [1, 2, 3]);
   });
 
-  test('S-24 a leader of an earlier term is refused, before and after the stream', () => {
+  test('S-24 rejects a leader of an earlier term, before and after the stream', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 2, votedFor: null } });
     const offer = { term: 1, epoch: 1, meta: metaWith(1, 9, membershipOf([1])) };
     const answer = { type: 'snapshot-response', term: 2, epoch: 1, matchIndex: 0 } as const;
@@ -259,26 +259,30 @@ describe('installing a snapshot', () => {
     ],
   ];
   for (const [name, self, [voters, learners], after, role] of memberships) {
-    test(`S-31 brings its membership: ${name}`, () => {
+    test(`S-31 adopts its membership: ${name}`, () => {
       const node = new SoloCore({ voters, learners }, { nodeId: self });
       node.isDiskSlow = true;
       const meta = metaWith(11, 11, after);
       install(node, 2, meta);
-      // Its state is being replaced: no time for a campaign.
+      // The node does not campaign while its state is being replaced.
       node.tickAt(10 * ELECTION_MAX_MS);
       assert.ok(['follower', 'learner'].includes(node.core.state.role.name));
       node.flushDisk();
       assert.equal(node.core.state.role.name, role);
       assert.deepEqual(node.core.state.log.lastLogId(), logId(11, 11));
       assert.deepEqual(node.core.state.membership.committed.membership, after);
-      assert.deepEqual(effectsOf(install(node, 2, meta), 'install-snapshot'), [], 'the same again changes nothing');
+      assert.deepEqual(
+        effectsOf(install(node, 2, meta), 'install-snapshot'),
+        [],
+        'installing the same snapshot again changes nothing',
+      );
       node.tickAt(20 * ELECTION_MAX_MS);
       assert.equal(node.core.state.role.name, role === 'follower' ? 'pre-candidate' : 'learner');
     });
   }
 });
 
-test('S-29 a snapshot that can not be delivered blocks no membership change', () => {
+test('S-29 an undeliverable snapshot does not block a membership change', () => {
   const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
   const leader = cluster.elect(1);
   cluster.isolate(3);
@@ -293,7 +297,7 @@ test('S-29 a snapshot that can not be delivered blocks no membership change', ()
   assert.deepEqual([voterIds(result.membership), learnerIds(result.membership)], [[1], [2, 3]]);
 });
 
-describe('S-35 what a follower gets next', () => {
+describe('S-35 the next message to a follower', () => {
   /** Purged to 6, snapshot at 10, last 20. */
   const leader = (maxPayloadEntries = 300): SoloCore => {
     const node = new SoloCore(
@@ -310,21 +314,21 @@ describe('S-35 what a follower gets next', () => {
     assert.equal(node.core.state.log.lastIndex, 20);
     return node;
   };
-  const refuse = (node: SoloCore, lastIndex: LogIndex): ReturnType<SoloCore['step']> =>
+  const reject = (node: SoloCore, lastIndex: LogIndex): ReturnType<SoloCore['step']> =>
     node.receive(2, appendResponse(2, { success: false, prevIndex: 19, conflictHint: logId(1, lastIndex), lastIndex }));
 
   for (const last of [4, 5]) {
-    test(`holding up to ${last}: the snapshot`, () => {
+    test(`is the snapshot if it has entries up to ${last}`, () => {
       const node = leader();
-      const effects = refuse(node, last);
+      const effects = reject(node, last);
       assert.deepEqual(effectsOf(effects, 'send-snapshot'), [{ type: 'send-snapshot', to: 2, term: 2, epoch: 1 }]);
       assert.deepEqual(appendsTo(effects, 2), []);
       assert.equal(node.progressOf(2).snapshotIndex, 10);
     });
   }
 
-  test('perhaps holding up to 6: everything after it', () => {
-    assert.deepEqual(appendsTo(refuse(leader(), 6), 2), [{ prev: 6, toIndex: 21 }]);
+  test('is all entries after 6 if it may have entries up to 6', () => {
+    assert.deepEqual(appendsTo(reject(leader(), 6), 2), [{ prev: 6, toIndex: 21 }]);
   });
 
   const matches: [match: LogIndex, maxEntries: number, appends: ReturnType<typeof appendsTo>][] = [
@@ -334,13 +338,13 @@ describe('S-35 what a follower gets next', () => {
     [7, 5, [{ prev: 7, toIndex: 13 }]],
   ];
   for (const [match, maxEntries, appends] of matches) {
-    test(`holding up to ${match}, at most ${maxEntries} entries`, () => {
+    test(`has at most ${maxEntries} entries if it has entries up to ${match}`, () => {
       assert.deepEqual(appendsTo(leader(maxEntries).acknowledge(2, match), 2), appends);
     });
   }
 });
 
-test('a snapshot that is refused again and again is offered once a heartbeat', () => {
+test('offers a repeatedly rejected snapshot only once per heartbeat interval', () => {
   const node = new SoloCore({ voters: [1, 2], purged: logId(1, 6), snapshot: 6 });
   node.becomeLeader();
   const first = node.receive(
@@ -349,8 +353,8 @@ test('a snapshot that is refused again and again is offered once a heartbeat', (
   );
   const { epoch } = onlyEffect(first, 'send-snapshot');
   for (let round = 1; round <= 5; round += 1) {
-    const refused = node.receive(2, { type: 'snapshot-response', term: 2, epoch, matchIndex: 0 });
-    assert.deepEqual(effectsOf(refused, 'send-snapshot'), [], 'not at once');
+    const rejected = node.receive(2, { type: 'snapshot-response', term: 2, epoch, matchIndex: 0 });
+    assert.deepEqual(effectsOf(rejected, 'send-snapshot'), [], 'not retried immediately');
     node.tickAt(round * 100);
     assert.equal(effectsOf(node.beat(2, 0), 'send-snapshot').length, 1);
   }

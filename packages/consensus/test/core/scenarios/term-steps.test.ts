@@ -1,4 +1,4 @@
-/** What a message that names a term far ahead does to a node, whoever sends it and whatever it is. */
+/** How a node handles a message with a much higher term, for any sender and message type. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { COUNTER_MAX, logId, NO_LOG_ID } from '../../../src/core/ids.ts';
@@ -27,9 +27,9 @@ const MESSAGES: readonly Message[] = [
   { type: 'snapshot-response', term: FAR, epoch: 1, matchIndex: FAR },
 ];
 
-describe('a message from far ahead', () => {
+describe('a message with a much higher term', () => {
   for (const message of MESSAGES) {
-    test(`lifts the term by 2^32 and no more, and elections go on: ${message.type}`, () => {
+    test(`raises the term by at most 2^32, and elections continue: ${message.type}`, () => {
       const cluster = new CoreCluster({ voters: [1, 2, 3] });
       const leader = cluster.elect(1);
       leader.propose('x');
@@ -47,7 +47,7 @@ describe('a message from far ahead', () => {
     });
   }
 
-  test('is refused in the term of the node, and followed once that is reached', () => {
+  test("is rejected with the node's own term, and accepted once its term is reached", () => {
     const term = 3 * STEP;
     const core = makeCore({ voters: [1, 2, 3] });
     const terms: number[] = [];
@@ -58,7 +58,7 @@ describe('a message from far ahead', () => {
     assert.deepEqual(terms, [STEP, 2 * STEP, term]);
   });
 
-  test('of a member is followed at once: a node that strangers lifted far costs the others one election', () => {
+  test('is accepted at once from a member, so a term that non-members raised costs only one election', () => {
     const term = 1000 * STEP;
     const cluster = new CoreCluster({
       voters: [1, 2, 3],
@@ -66,7 +66,7 @@ describe('a message from far ahead', () => {
       nodes: { 3: { hardState: { term, votedFor: null } } },
     });
     cluster.advance(4 * ELECTION_MAX_MS);
-    assert.ok(cluster.leader !== null, 'nobody leads');
+    assert.ok(cluster.leader !== null, 'there is no leader');
     assert.equal(cluster.leader.propose('x').accepted, 1);
     cluster.deliver();
     for (const id of [1, 2, 3, 4]) {
@@ -74,13 +74,13 @@ describe('a message from far ahead', () => {
     }
   });
 
-  test('comes to no end of the terms, even of a member', () => {
+  test('cannot exhaust the term range, even from a member', () => {
     const core = makeCore({ voters: [1, 2, 3] });
     core.step({ type: 'message', from: 2, message: heartbeatRequest(FAR), replyId: 0 }, at(0));
     assert.equal(core.state.hardState.term, 0.75 * COUNTER_MAX);
   });
 
-  test('comes to no end of the terms, however often it is sent', () => {
+  test('cannot exhaust the term range, however often it is sent', () => {
     const high = COUNTER_MAX / 2;
     const core = makeCore({ voters: [1, 2, 3], hardState: { term: high, votedFor: null } });
     core.step({ type: 'message', from: 99, message: heartbeatRequest(FAR), replyId: 0 }, at(0));

@@ -1,4 +1,4 @@
-/** Leadership transfer, as required of every implementation. */
+/** Scenarios for leadership transfer. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
@@ -19,7 +19,7 @@ function transfer(node: TestNode, id: number, to: NodeId | null): Outcome[] {
 }
 
 describe('T-01 a transfer', () => {
-  test('takes about one round trip, and works both ways', () => {
+  test('takes about one round trip, and can be reversed', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const first = cluster.elect(1);
     const { nowMs } = cluster.clock;
@@ -52,7 +52,7 @@ describe('T-02 the target', () => {
     assert.deepEqual(cluster.node(3).appliedTexts, ['x']);
   });
 
-  test('gets a snapshot first when the log does not reach back', () => {
+  test('receives a snapshot first if its next entry is purged', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -67,7 +67,7 @@ describe('T-02 the target', () => {
     assert.deepEqual(cluster.node(3).appliedTexts, ['x']);
   });
 
-  test('is the voter that holds most of the log, when the leader may choose', () => {
+  test('is the voter with the highest match index if the leader chooses', () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4], learners: [5] });
     node.becomeSettledLeader();
     node.propose('x');
@@ -83,14 +83,14 @@ describe('T-02 the target', () => {
 });
 
 describe('T-03 a transfer is', () => {
-  test('done at once when the target leads already', () => {
+  test('complete immediately if the target is already the leader', () => {
     const leader = new CoreCluster({ voters: [1, 2, 3] }).elect(1);
     assert.deepEqual(transfer(leader, 1, 1), [{ type: 'transfer-done', id: 1 }]);
     assert.equal(leader.role, 'leader');
     assert.equal(leader.propose('x').accepted, 1);
   });
 
-  test('refused to a non-voter', () => {
+  test('rejected if the target is not a voter', () => {
     const leader = new CoreCluster({ voters: [1, 2, 3], learners: [5] }).elect(1);
     for (const to of [4, 5]) {
       assert.deepEqual(transfer(leader, to, to), [
@@ -101,19 +101,19 @@ describe('T-03 a transfer is', () => {
     assert.equal(leader.propose('x').accepted, 1);
   });
 
-  test('refused by a follower, and without anybody to choose', () => {
+  test('rejected on a follower, and if there is no possible target', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
-    const [refused] = transfer(cluster.node(2), 1, 3);
-    assert.equal(refused?.type === 'transfer-rejected' && refused.rejection.code, 'not-leader');
+    const [rejected] = transfer(cluster.node(2), 1, 3);
+    assert.equal(rejected?.type === 'transfer-rejected' && rejected.rejection.code, 'not-leader');
     const alone = new CoreCluster({ voters: [1] }).elect(1);
     const [without] = transfer(alone, 1, null);
     assert.equal(without?.type === 'transfer-rejected' && without.rejection.code, 'no-target');
   });
 });
 
-describe('T-04 while a transfer is under way', () => {
-  test('a target that can not be reached ends it at once', () => {
+describe('T-04 during a transfer', () => {
+  test('an unreachable target aborts it immediately', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(2);
@@ -127,7 +127,7 @@ describe('T-04 while a transfer is under way', () => {
     assert.equal(leader.propose('after').accepted, 1);
   });
 
-  test('nothing is accepted; when it fails the leader goes on', () => {
+  test('requests are rejected, and the leader continues if it fails', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(2);
@@ -135,11 +135,11 @@ describe('T-04 while a transfer is under way', () => {
     transfer(leader, 1, 2);
     const inProgress = { code: 'transfer-in-progress', to: 2 };
     assert.deepEqual(leader.propose('meanwhile').rejection, inProgress);
-    const [refusedChange] = effectsOf(
+    const [rejectedChange] = effectsOf(
       leader.change(2, { type: 'add-nodes', nodes: nodesOf([4]) }),
       'membership-rejected',
     );
-    assert.deepEqual(refusedChange?.rejection, inProgress);
+    assert.deepEqual(rejectedChange?.rejection, inProgress);
     const [second] = transfer(leader, 3, 3);
     assert.deepEqual(second?.type === 'transfer-rejected' && second.rejection, inProgress);
 
@@ -154,7 +154,7 @@ describe('T-04 while a transfer is under way', () => {
     assert.deepEqual(cluster.node(3).appliedTexts, ['before', 'after']);
   });
 
-  test('and the request is lost, it is given up after an election timeout, not before', () => {
+  test('a lost TimeoutNow aborts it after an election timeout, not earlier', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(2);
@@ -170,7 +170,7 @@ describe('T-04 while a transfer is under way', () => {
     assert.deepEqual([leader.role, leader.term], ['leader', 1]);
   });
 
-  test('and the request arrives too late, the target is elected all the same', () => {
+  test('a late TimeoutNow still elects the target', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.hold(1, 2);
@@ -185,7 +185,7 @@ describe('T-04 while a transfer is under way', () => {
     assert.equal(leader.role, 'follower');
   });
 
-  test('the take-over request is sent once, and after it no lease is given', () => {
+  test('TimeoutNow is sent once, and no lease is granted afterwards', () => {
     const node = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
     node.becomeSettledLeader();
     node.beat(2);
@@ -200,7 +200,7 @@ describe('T-04 while a transfer is under way', () => {
     assert.equal(node.core.leaseUntilMs(), Number.NEGATIVE_INFINITY);
   });
 
-  test('losing the leadership before it is handed over answers the caller', () => {
+  test('losing the leadership before the handover completes the request', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.propose('x');

@@ -71,7 +71,7 @@ for (const direction of DIRECTIONS) {
     const { events, connection, changes } = await openLine(t);
     changes[direction] = flipping(10);
     connection.send(heartbeat(2));
-    assert.match((await events.unreachable.first()).message, /a damaged frame: its header/);
+    assert.match((await events.unreachable.first()).message, /corrupt frame: header checksum/);
   });
 }
 
@@ -84,7 +84,7 @@ for (const direction of DIRECTIONS) {
     connection.send(heartbeat(2));
     await events.unreachable.first();
     const asked = connection.request(WRITE, { signal: neverAborted() });
-    await assert.rejects(asked, { code: 'UNREACHABLE', retry: 'safe', message: /a damaged frame/ });
+    await assert.rejects(asked, { code: 'UNREACHABLE', retry: 'safe', message: /corrupt frame/ });
   });
 }
 

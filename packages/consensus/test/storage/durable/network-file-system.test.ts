@@ -28,7 +28,7 @@ for (const [type, name] of NETWORK_TYPES) {
     });
     await assert.rejects(new FileLogStore({ directory }).open(LOG_OPTIONS), {
       code: 'STORAGE',
-      message: `${directory} is on a network file system (${name}): locks and memory maps can't be relied on there; use a local disk`,
+      message: `${directory} is on a network file system (${name}), where locks and memory maps are unreliable; use a local disk`,
     });
   });
 }
