@@ -5,7 +5,7 @@
  */
 
 export type { AppliedRequest, ChangesOptions } from './apply/change-feed.ts';
-export type { CallOptions } from './base/call-options.ts';
+export type { CallOptions } from './base/deadline.ts';
 export type { ErrorCode, Retry } from './base/error-codes.ts';
 export { ERROR_CODES } from './base/error-codes.ts';
 export type { ConfigProblem, LeaderNode, PeerRefusal, ThrownError } from './base/errors.ts';

@@ -7,10 +7,13 @@
  */
 
 export { NO_FAILED_ENTRIES, withFailedEntry } from './apply/failed-entries.ts';
+export { abortable, whenAborted } from './base/abort.ts';
+export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
 export type { OptionNames } from './base/option-names.ts';
 export { checkOptionNames } from './base/option-names.ts';
-export { whenAborted } from './base/when-aborted.ts';
+export type { RetryPolicy } from './base/retry.ts';
+export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
 export type { MakeError } from './codec/bytes.ts';
 export { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';

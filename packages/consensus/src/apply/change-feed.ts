@@ -2,12 +2,12 @@
  * The change feed: reads applied requests back from the log, in order and without duplicates, for any state machine.
  */
 
+import type { TimeLimit } from '../base/deadline.ts';
 import { CompactedError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { isWrapped, unwrap } from '../codec/session-bytes.ts';
 import { type Entry, entryBytes, normalEntry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
-import type { PendingOptions } from '../engine/calls.ts';
 import type { LogCache } from '../engine/log-cache.ts';
 import type { Reads } from '../engine/reads.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -111,7 +111,7 @@ export class AppliedRequests {
    * Waits until this node has applied the entry at `fromIndex`, and resolves with a batch that starts there.
    * @throws CompactedError if that entry is no longer available
    */
-  async read(fromIndex: LogIndex, options: PendingOptions): Promise<AppliedBatch> {
+  async read(fromIndex: LogIndex, options: TimeLimit): Promise<AppliedBatch> {
     const { cache, logStore, reads, appliedIndex } = this.#deps;
     this.#requireRetained(fromIndex);
     await reads.whenApplied(fromIndex, options);

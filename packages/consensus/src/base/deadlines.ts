@@ -1,9 +1,10 @@
-/** Deadlines of many calls with one timer. */
+/** One timer for the deadlines of many calls. */
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 
 /**
- * Calls come and go by the thousand, but few ever time out: the timer is armed for the earliest deadline that was ever
- * noted, and only when it fires are the calls that still wait looked at.
+ * Thousands of calls start and finish per second, but few time out. The timer is therefore armed for the earliest
+ * deadline added so far and is not cancelled when that call finishes. The pending calls are examined only when it
+ * fires.
  */
 export class Deadlines {
   readonly #clock: Clock;
@@ -12,7 +13,7 @@ export class Deadlines {
   #armedMs = Number.POSITIVE_INFINITY;
   #timer: TimerHandle | null = null;
 
-  /** `sweep` expires what is due and returns the earliest deadline that remains, `Infinity` for none. */
+  /** `sweep` expires the calls that are due and returns the earliest remaining deadline, or `Infinity`. */
   constructor(clock: Clock, timers: Timers, sweep: (nowMs: number) => number) {
     this.#clock = clock;
     this.#timers = timers;

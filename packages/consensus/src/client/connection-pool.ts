@@ -1,6 +1,7 @@
 /** The connections of a client to the nodes of its cluster. */
 
 import { hasTakenOver } from '../base/cluster-id.ts';
+import { withTimeout } from '../base/deadline.ts';
 import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } from '../base/errors.ts';
 import { DEFAULT_CONFIG } from '../config.ts';
 import {
@@ -11,60 +12,56 @@ import {
   type PeerConnection,
   type PeerEvents,
 } from '../ports/network.ts';
-import type { ClientParts } from './options.ts';
+import type { ClientDeps } from './options.ts';
 
-type LinesParts = Pick<ClientParts, 'network' | 'random' | 'timers' | 'clusterName'>;
+export interface ConnectionPoolDeps extends Pick<ClientDeps, 'network' | 'random' | 'timers' | 'clusterName'> {
+  /** Called with the member addresses from each handshake. */
+  readonly onMembers: (addresses: readonly string[]) => void;
+}
 
-/** A client sends only requests, whose answers report any failure. */
+/** A client sends no Raft messages, and each of its calls reports its own failure. */
 const NO_EVENTS: PeerEvents = { onMessage: () => undefined, onUnreachable: () => undefined };
 
-/** The timeout of a handshake. */
-const GREETING_MS = 5000;
+const HANDSHAKE_TIMEOUT_MS = 5000;
 
-/** A node that is silent for this long is stopped or cut off, so another is asked. */
-const SILENCE_MS = 2000;
+/** A node that stays silent for this long is considered stopped or partitioned. */
+const IDLE_TIMEOUT_MS = 2000;
 
-export class Lines {
-  readonly #parts: LinesParts;
-  readonly #open = new Map<string, Promise<PeerConnection>>();
+export class ConnectionPool {
+  readonly #deps: ConnectionPoolDeps;
+  readonly #connections = new Map<string, Promise<PeerConnection>>();
   readonly #closing = new AbortController();
-  #isOpened: Promise<void> | null = null;
-  /** The cluster is known once a member has named it. */
+  #opening: Promise<void> | null = null;
+  /** Its `clusterId` comes from the first handshake. */
   #identity: LocalIdentity;
 
-  constructor(parts: LinesParts) {
-    const { random, clusterName } = parts;
-    this.#parts = parts;
+  constructor(deps: ConnectionPoolDeps) {
+    const { random, clusterName } = deps;
+    this.#deps = deps;
     const instanceId = `client-${random.uniqueId()}`;
-    this.#identity = {
-      nodeId: clientId(random.next()),
-      instanceId,
-      startId: instanceId,
-      clusterId: null,
-      clusterName,
-    };
+    this.#identity = { nodeId: clientId(random.next()), instanceId, startId: instanceId, clusterId: null, clusterName };
   }
 
   /**
-   * Returns the line to an address, which stays open until dropped. `onMet` gets the node's introduction.
+   * Returns the connection to an address, opening it if necessary.
    * @throws UnreachableError, UnauthenticatedError, PeerRefusedError, NoClusterError
    */
-  to(address: string, onMet: (introduction: HandshakeResponse) => void): Promise<PeerConnection> {
-    const known = this.#open.get(address);
+  get(address: string): Promise<PeerConnection> {
+    const known = this.#connections.get(address);
     if (known !== undefined) {
       return known;
     }
-    const line = this.#connect(address, onMet);
-    this.#open.set(address, line);
-    line.catch(() => this.drop(address, line));
-    return line;
+    const connecting = this.#connect(address);
+    this.#connections.set(address, connecting);
+    connecting.catch(() => this.drop(address, connecting));
+    return connecting;
   }
 
-  /** Fails the line's pending calls. A new line is opened on demand. */
-  drop(address: string, line: Promise<PeerConnection>): void {
-    if (this.#open.get(address) === line) {
-      this.#open.delete(address);
-      line.then(
+  /** Closes a connection that `get` returned, unless it has been replaced. Its pending calls fail. */
+  drop(address: string, connecting: Promise<PeerConnection>): void {
+    if (this.#connections.get(address) === connecting) {
+      this.#connections.delete(address);
+      connecting.then(
         (connection) => connection.close(),
         () => undefined,
       );
@@ -73,57 +70,53 @@ export class Lines {
 
   async close(): Promise<void> {
     this.#closing.abort(new UnreachableError('the cluster', 'the client was closed'));
-    for (const [address, line] of this.#open) {
-      this.drop(address, line);
+    for (const [address, connecting] of this.#connections) {
+      this.drop(address, connecting);
     }
-    await this.#parts.network.close();
+    await this.#deps.network.close();
   }
 
-  async #connect(address: string, onMet: (introduction: HandshakeResponse) => void): Promise<PeerConnection> {
-    const { network, timers } = this.#parts;
-    this.#isOpened ??= network.open(this.#inbound(), { ...DEFAULT_CONFIG, rpcTimeoutMs: SILENCE_MS });
-    await this.#isOpened;
-    const outOfTime = new AbortController();
-    const onTimeout = (): void =>
-      outOfTime.abort(new UnreachableError(address, `nobody said who is there within ${GREETING_MS} ms`));
-    const timer = timers.setTimer(GREETING_MS, onTimeout);
-    try {
-      const signal = AbortSignal.any([this.#closing.signal, outOfTime.signal]);
-      const introduction = await network.handshake(address, { signal });
-      this.#join(address, introduction);
-      onMet(introduction);
-      const { nodeId, instanceId } = introduction;
-      return network.connect({ nodeId, instanceId, addr: address }, NO_EVENTS);
-    } finally {
-      timer.cancel();
-    }
+  async #connect(address: string): Promise<PeerConnection> {
+    const { network, timers, onMembers } = this.#deps;
+    this.#opening ??= network.open(this.#inbound(), { ...DEFAULT_CONFIG, rpcTimeoutMs: IDLE_TIMEOUT_MS });
+    await this.#opening;
+    const limit = { signal: this.#closing.signal, timeoutMs: HANDSHAKE_TIMEOUT_MS };
+    const response = await withTimeout(timers, limit, (signal) =>
+      network.handshake(address, { signal }).catch((error: unknown) => {
+        const hasTimedOut = error === signal.reason && !limit.signal.aborted;
+        throw hasTimedOut ? new UnreachableError(address, `no handshake response within ${limit.timeoutMs} ms`) : error;
+      }),
+    );
+    this.#checkCluster(address, response);
+    onMembers(response.addresses);
+    return network.connect({ nodeId: response.nodeId, instanceId: response.instanceId, addr: address }, NO_EVENTS);
   }
 
-  /** The client sticks to the first cluster it meets, since an address may later lead to another. */
-  #join(address: string, { nodeId, clusterId }: HandshakeResponse): void {
+  /** The client stays with the first cluster that it reaches, or its successor: an address may be reused by another. */
+  #checkCluster(address: string, { nodeId, clusterId }: HandshakeResponse): void {
     const own = this.#identity.clusterId;
     if (clusterId === null) {
       throw new NoClusterError(nodeId);
     }
     if (own !== null && own !== clusterId && !hasTakenOver(clusterId, own)) {
-      throw new PeerRefusedError('cluster', `${address} is part of another cluster (${clusterId}) than ${own}`);
+      throw new PeerRefusedError('cluster', `${address} belongs to cluster ${clusterId}, but this client uses ${own}`);
     }
     this.#identity = own === clusterId ? this.#identity : { ...this.#identity, clusterId };
   }
 
-  /** Nobody calls a client. */
+  /** A client has an identity, but accepts no inbound traffic. */
   #inbound(): InboundHandler {
-    const refuse = (): never => {
-      throw new ProtocolError('this is a client, and no node');
+    const reject = (): never => {
+      throw new ProtocolError('this is a client, not a node');
     };
     return {
       identity: () => this.#identity,
-      handshakeResponse: refuse,
-      callBack: async () => refuse(),
-      admit: refuse,
+      handshakeResponse: reject,
+      callBack: async () => reject(),
+      admit: reject,
       receive: () => undefined,
-      request: async () => refuse(),
-      undeliverable: refuse,
+      request: async () => reject(),
+      undeliverable: reject,
     };
   }
 }

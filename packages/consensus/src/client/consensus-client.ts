@@ -1,13 +1,15 @@
 /** The client for processes that are not members of the cluster. */
 
-import { type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
-import { CALL_OPTIONS, type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { type AppliedBatch, type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
+import type { OptionNames } from '../base/option-names.ts';
+import { fixedPause, retry } from '../base/retry.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
+import { decodeRecord } from '../codec/record.ts';
 import { encodeForSession } from '../codec/session-bytes.ts';
-import type { NodeId } from '../core/ids.ts';
+import type { Entry } from '../core/entry.ts';
+import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import type { PendingOptions } from '../engine/calls.ts';
 import type { ChangeMembershipOptions } from '../node/raft-calls.ts';
 import type { Tracing } from '../ports/telemetry.ts';
 import {
@@ -20,34 +22,30 @@ import {
 } from '../rpc/methods.ts';
 import type { ReadOptions } from '../rpc/reader.ts';
 import type { ClusterStatus } from '../telemetry/cluster-status.ts';
-import { askNow, askPiece } from './changes.ts';
-import { type ClientOptions, type ClientParts, resolveClientOptions } from './options.ts';
-import { Asker, closedError, type Freshness } from './retrying-client.ts';
-import {
-  DEFAULT_SESSION_TTL_MS,
-  SESSION_OPTIONS,
-  Session,
-  type SessionAnswer,
-  type SessionOptions,
-} from './session.ts';
+import { closedError, Failover, type Freshness, RETRY_PAUSE_MS } from './failover.ts';
+import { type ClientDeps, type ClientOptions, resolveClientOptions } from './options.ts';
+import { Session, type SessionOptions, type SessionResultMapper } from './session.ts';
 
-/** The options of `ask`. */
+/** The options of `ConsensusClient.call`. */
 export interface ClientCallOptions extends CallOptions {
-  /** `host:port` of the node that is to answer. Default: any, the leader if possible. */
+  /** The `host:port` of the node to call. Default: any node, preferably the leader. */
   readonly address?: string | undefined;
   /**
-   * Set it if the handler waits for news, and returns an empty answer before its `timeoutMs` ends. After a failure the
-   * handler then gets at most 1000 ms, so that `freshness()` shows the recovery soon. Default `false`.
+   * Set this if the handler waits for an event and returns an empty response before its `timeoutMs` expires. After a
+   * failure the handler then gets at most 1000 ms, so that `freshness()` shows the recovery soon. Default `false`.
    */
   readonly isLongPoll?: boolean | undefined;
 }
 
-const ASK_OPTIONS: OptionNames<ClientCallOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
+const CLIENT_CALL_OPTIONS: OptionNames<ClientCallOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
 const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
+/** The timeout of one poll for changes. A node without new entries responds after half of it. */
+const POLL_TIMEOUT_MS = 20_000;
+
 /**
- * Uses a cluster from outside. Its methods match those of a node. Calls go to the leader, and fail over to other nodes
- * until they are answered or time out.
+ * Uses a cluster from a process that is not a member (thesis §6.1 to §6.3). Its methods match those of `ConsensusNode`.
+ * Calls go to the leader, and fail over to other nodes until one responds or the call times out.
  *
  * ```ts
  * const client = new ConsensusClient<Put, number>({ endpoints: ['10.0.0.1:9000', '10.0.0.2:9000'], authToken });
@@ -56,185 +54,232 @@ const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: 
  * await client.close();
  * ```
  *
- * It connects with the first call. An open connection keeps the process alive: close the client when it is done.
+ * The client connects on its first call. An open connection keeps the process alive, so close the client when you are
+ * done. Every call can reject with `UNREACHABLE`, `NOT_LEADER` or `TIMEOUT` at its deadline, with `UNAUTHENTICATED`, and
+ * with `STOPPED` after `close`.
  */
 export class ConsensusClient<Request = unknown, Response = unknown> {
-  /** `null` unless `traceRequests` was given this client. */
+  /** `null` unless `traceRequests` is active on this client. */
   tracing: Tracing | null = null;
   /** The configured cluster name. */
   readonly clusterName: string;
-  readonly #parts: ClientParts;
-  readonly #asker: Asker;
+  readonly #deps: ClientDeps;
+  readonly #failover: Failover;
   /** The session that `propose` uses. */
   readonly #session: Session<Request, Response, CallOptions>;
-  #isClosed = false;
 
-  /** @throws TypeError, ConfigError for options that are wrong */
+  /** @throws TypeError for an unknown option, `CONFIG` for an invalid value */
   constructor(options: ClientOptions<Request, Response>) {
-    this.#parts = resolveClientOptions(options);
-    this.clusterName = this.#parts.clusterName;
-    this.#asker = new Asker(this.#parts);
+    this.#deps = resolveClientOptions(options);
+    this.clusterName = this.#deps.clusterName;
+    this.#failover = new Failover(this.#deps);
     this.#session = this.session();
   }
 
   /**
-   * Applies a request once, however often it must be sent, and resolves with the state machine's response.
-   * @throws IndeterminateError at the deadline, if the outcome is unknown
+   * Proposes a request in the client's session, so that it is applied at most once however often it is sent.
+   * @param request - The request for the state machine.
+   * @param options - `timeoutMs` covers all attempts.
+   * @returns The state machine's response.
+   * @throws `INDETERMINATE` if the outcome is still unknown at the deadline
    * @throws the other errors of `ConsensusNode.propose`
    */
   propose(request: Request, options?: CallOptions): Promise<Response> {
     return this.#session.propose(request, options);
   }
 
-  /** Creates a session separate from the one that `propose` uses. */
+  /**
+   * Creates a session separate from the one that `propose` uses.
+   * @param options - `ttlMs` is how long the cluster retains the session while it is idle.
+   * @returns A session, which registers with its first request.
+   */
   session(options: SessionOptions = {}): Session<Request, Response, CallOptions> {
-    checkOptionNames('a session', options, SESSION_OPTIONS);
-    const { clock, timers, codec, timeoutMs } = this.#parts;
-    return new Session({
-      clock,
+    const { timers, codec } = this.#deps;
+    return new Session(options, {
       timers,
-      ttlMs: options.ttlMs ?? DEFAULT_SESSION_TTL_MS,
-      defaultTimeoutMs: timeoutMs,
+      deadline: (given = NO_OPTIONS) => this.#deadline(given),
       encode: (request) => {
         this.#assertOpen();
         return encodeForSession(codec, request);
       },
-      checkOptions: (given) => void pendingOptions(given, timeoutMs),
-      send: (payload, callOptions = NO_OPTIONS, answer, recover) => {
-        const pending = pendingOptions(callOptions, timeoutMs);
-        const deadlineMs = clock.nowMs() + pending.timeoutMs;
-        const proposing = this.#propose(payload, pending, answer);
-        return recover === undefined
-          ? proposing
-          : proposing.catch((error: unknown) => recover(error, payload, callOptions, deadlineMs));
+      send: (payload, given = NO_OPTIONS, toResult, recover) => {
+        const deadline = this.#deadline(given);
+        const proposing = this.#propose(payload, deadline, toResult);
+        return recover === undefined ? proposing : proposing.catch((error) => recover(error, payload, given, deadline));
       },
-      isStopped: () => this.#isClosed,
-      trouble: () => this.#asker.trouble,
+      isStopped: () => this.#failover.isClosed,
+      lastError: () => this.#failover.freshness.error,
     });
   }
 
-  /** Sends a question to the nodes' `onQuery` function. See `ReadConsistency` for how fresh the state is. */
-  async query<Answer = unknown>(question: unknown, options: ReadOptions = NO_OPTIONS): Promise<Answer> {
-    this.#assertOpen();
-    const { codec, timeoutMs } = this.#parts;
-    const pending = pendingOptions(options, timeoutMs, QUERY_OPTIONS);
+  /**
+   * Reads the state through the `onQuery` handler of a node (thesis §6.4).
+   * @param query - The argument of the handler, encoded like a request.
+   * @param options - `consistency` selects how fresh the state must be; see `ReadConsistency`.
+   * @returns The handler's result.
+   * @throws `INVALID_REQUEST` if the handler throws, `PROTOCOL` if there is none; never `INDETERMINATE`
+   */
+  async query<Result = unknown>(query: unknown, options: ReadOptions = NO_OPTIONS): Promise<Result> {
+    const { codec } = this.#deps;
+    const deadline = this.#deadline(options, QUERY_OPTIONS);
     const { consistency = 'linearizable', maxAgeMs } = options;
     // Safe: a consistency level is plain data.
-    const request = { payload: codec.encodeRequest(question), consistency: consistency as JsonValue, maxAgeMs };
+    const request = { payload: codec.encodeRequest(query), consistency: consistency as JsonValue, maxAgeMs };
     const provesFreshness = consistency !== 'stale' && typeof consistency !== 'object';
-    const { payload } = (await this.#asker.call({ method: 'query', request, provesFreshness }, pending)).result;
-    // What the application answers to this question is an Answer.
-    return codec.decodeResponse(payload) as Answer;
+    const { result } = await this.#failover.call({ method: 'query', request, provesFreshness }, deadline);
+    // The caller states the handler's result type.
+    return codec.decodeResponse(result.payload) as Result;
   }
 
   /**
-   * Asks a node's `onCall` handler, preferably the leader's. A lost answer causes a retry, so the handler must be
-   * idempotent.
+   * Calls the `onCall` handler of a node, preferably the leader, without writing to the log. The call is retried if its
+   * response is lost, so the handler must be idempotent.
+   * @param argument - The argument of the handler, encoded like a request.
+   * @param options - `address` selects the node.
+   * @returns The handler's result.
+   * @throws `INVALID_REQUEST` if the handler throws, `PROTOCOL` if there is none; never `INDETERMINATE`
    */
-  async call<Answer = unknown>(question: unknown, options: ClientCallOptions = NO_OPTIONS): Promise<Answer> {
-    this.#assertOpen();
-    const { codec, timeoutMs } = this.#parts;
-    const pending = pendingOptions(options, timeoutMs, ASK_OPTIONS);
-    const request = { payload: codec.encodeRequest(question) };
+  async call<Result = unknown>(argument: unknown, options: ClientCallOptions = NO_OPTIONS): Promise<Result> {
+    const { codec } = this.#deps;
+    const deadline = this.#deadline(options, CLIENT_CALL_OPTIONS);
     const { address, isLongPoll } = options;
-    const { payload } = (await this.#asker.call({ method: 'call', request, address, isLongPoll }, pending)).result;
-    // What the application answers to this question is an Answer.
-    return codec.decodeResponse(payload) as Answer;
+    const request = { payload: codec.encodeRequest(argument) };
+    const { result } = await this.#failover.call({ method: 'call', request, address, isLongPoll }, deadline);
+    // The caller states the handler's result type.
+    return codec.decodeResponse(result.payload) as Result;
   }
 
   /**
-   * Yields the applied requests once each, in order, until the signal aborts. It resumes across node failures.
-   * @throws CompactedError, now or later, if the next entry was purged: see `ConsensusNode.changes`
+   * Follows the applied requests. The feed resumes on another node after a failure, and retries through outages.
+   * @param options - `from` is the first log index, and `signal` ends the feed.
+   * @returns Each applied request once, in log order.
+   * @throws `COMPACTED`, now or later, if no node has the next entry any longer; see `ConsensusNode.changes`
    */
   changes(options: ChangesOptions = NO_OPTIONS): AsyncIterableIterator<AppliedRequest<Request>> {
     this.#assertOpen();
     const { signal } = options;
     return appliedRequests(options, {
-      read: (from) => askPiece(this.#asker, from, signal),
-      // What was proposed is a Request.
-      decode: (payload) => this.#parts.codec.decodeRequest(payload) as Request,
-      now: () => askNow(this.#asker, signal),
+      read: (from) => this.#pollChanges(from, signal),
+      // Safe: only a Request can have been proposed.
+      decode: (payload) => this.#deps.codec.decodeRequest(payload) as Request,
+      now: async () => (await this.#fetchChanges(null, signal)).nextIndex,
     });
   }
 
   /**
-   * How long ago a working node last answered, and the failure since then, if any. `changes` retries through outages
-   * without failing: this shows how stale it may be. While it runs, a healthy cluster answers at least every 10 seconds.
+   * Shows how stale a feed may be, since `changes` retries through outages without failing. While a feed runs, a healthy
+   * cluster responds at least every 10 seconds.
+   * @returns The time in ms since a working node last responded, and the failure since then, if any.
    */
   freshness(): Freshness {
-    return this.#asker.freshness;
+    return this.#failover.freshness;
   }
 
-  /** The cluster's status, from the leader if there is one: only it knows how far the others are. */
+  /**
+   * Fetches the status of the cluster.
+   * @param options - The signal and the timeout.
+   * @returns The leader's view if there is a leader, since only it knows the progress of the other members.
+   */
   async status(options: CallOptions = NO_OPTIONS): Promise<ClusterStatus> {
-    this.#assertOpen();
-    const pending = pendingOptions(options, this.#parts.timeoutMs);
-    const isLastResort = (answer: Reply<'status'>): boolean => statusIn(answer).leader === null;
-    const question = { method: 'status', request: {}, provesFreshness: false, isLastResort } as const;
-    const first = await this.#asker.call(question, pending);
-    return statusIn(first.leader === null ? first : await this.#asker.call(question, pending));
+    const deadline = this.#deadline(options);
+    const isLastResort = (reply: Reply<'status'>): boolean => statusIn(reply).leader === null;
+    const call = { method: 'status', request: {}, provesFreshness: false, isLastResort } as const;
+    const first = await this.#failover.call(call, deadline);
+    return statusIn(first.leader === null ? first : await this.#failover.call(call, deadline));
   }
 
-  /** As `ConsensusNode.addLearner`. */
+  /** Adds a learner. See `ConsensusNode.addLearner` for parameters and errors. */
   async addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('addLearner', { id: nodeId, address }, options);
+    await this.#admin('addLearner', { id: nodeId, address }, options);
   }
 
-  /** As `ConsensusNode.addVoter`. */
+  /** Adds a voter. See `ConsensusNode.addVoter` for parameters and errors. */
   async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('addVoter', { id: nodeId, address }, options);
+    await this.#admin('addVoter', { id: nodeId, address }, options);
   }
 
-  /** As `ConsensusNode.changeMembership`. */
+  /** Replaces the set of voters. See `ConsensusNode.changeMembership` for parameters and errors. */
   async changeMembership(voterIds: readonly NodeId[], options: ChangeMembershipOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('changeMembership', { ids: voterIds }, options);
+    await this.#admin('changeMembership', { ids: voterIds }, options);
   }
 
-  /** As `ConsensusNode.removeMember`. */
+  /** Removes a member. See `ConsensusNode.removeMember` for parameters and errors. */
   async removeMember(nodeId: NodeId, options: RemoveMemberOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('removeMember', { id: nodeId }, options);
+    await this.#admin('removeMember', { id: nodeId }, options);
   }
 
-  /** As `ConsensusNode.transferLeadership`. */
+  /** Transfers leadership. See `ConsensusNode.transferLeadership` for parameters and errors. */
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
-    await this.#change('transferLeadership', { id: to ?? undefined }, options);
+    await this.#admin('transferLeadership', { id: to ?? undefined }, options);
   }
 
-  /** Ends all connections; calls that wait fail. Safe to call twice. */
+  /** Closes all connections and rejects the pending calls. Idempotent. */
   async close(): Promise<void> {
-    if (!this.#isClosed) {
-      this.#isClosed = true;
-      await this.#asker.close();
-    }
+    await this.#failover.close();
   }
 
-  /** `await using client = ...` closes it. */
+  /** Calls `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  async #propose<T>(payload: Uint8Array, options: PendingOptions, answer: SessionAnswer<T>): Promise<T> {
+  async #propose<T>(payload: Uint8Array, deadline: Deadline, toResult: SessionResultMapper<T>): Promise<T> {
     const { tracing } = this;
     const send = (): Promise<Reply<'propose'>> =>
-      this.#asker.call({ method: 'propose', request: { payload, trace: tracing?.carrier() } }, options);
+      this.#failover.call({ method: 'propose', request: { payload, trace: tracing?.carrier() } }, deadline);
     const { result } = await (tracing === null ? send() : tracing.trace('propose', null, send));
-    return answer(result.logId, this.#parts.codec.decodeResponse(result.payload), payload);
+    return toResult(result.logId, this.#deps.codec.decodeResponse(result.payload), payload);
   }
 
-  async #change<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void> {
+  async #admin<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void> {
+    const deadline = this.#deadline(options, ADMIN_OPTIONS);
+    await this.#failover.call({ method, request: adminRequest<Name>(args, options) }, deadline);
+  }
+
+  /** Polls until there is an entry at `from`. Any node will do, since log indexes are the same on all. */
+  async #pollChanges(from: LogIndex, signal: AbortSignal | undefined): Promise<AppliedBatch> {
+    const { clock, timers } = this.#deps;
+    const forever = new Deadline(clock, { signal }, Number.POSITIVE_INFINITY);
+    for (;;) {
+      const batch = await retry(forever, fixedPause(timers, RETRY_PAUSE_MS), () => this.#fetchChanges(from, signal));
+      if (batch.nextIndex > from) {
+        return batch;
+      }
+    }
+  }
+
+  async #fetchChanges(from: LogIndex | null, signal: AbortSignal | undefined): Promise<AppliedBatch> {
+    const deadline = this.#deadline({ signal, timeoutMs: POLL_TIMEOUT_MS });
+    const { result } = await this.#failover.call(
+      { method: 'changes', request: { from }, isLongPoll: from !== null },
+      deadline,
+    );
+    return { requests: entriesIn(result.payload), nextIndex: result.nextIndex };
+  }
+
+  #deadline(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
     this.#assertOpen();
-    const pending = pendingOptions(options, this.#parts.timeoutMs, ADMIN_OPTIONS);
-    await this.#asker.call({ method, request: adminRequest<Name>(args, options) }, pending);
+    return new Deadline(this.#deps.clock, options, this.#deps.timeoutMs, names);
   }
 
   #assertOpen(): void {
-    if (this.#isClosed) {
+    if (this.#failover.isClosed) {
       throw closedError();
     }
   }
 }
 
 function statusIn({ result }: Reply<'status'>): ClusterStatus {
-  // A cast: nodes of this release send this shape.
+  // Safe: a node of this protocol version sends a ClusterStatus.
   return result as unknown as ClusterStatus;
+}
+
+function entriesIn(bytes: Uint8Array): readonly Entry[] {
+  const entries: Entry[] = [];
+  for (let offset = 0; offset < bytes.byteLength; ) {
+    const { entry, nextOffset } = decodeRecord(bytes, offset);
+    entries.push(entry);
+    offset = nextOffset;
+  }
+  return entries;
 }

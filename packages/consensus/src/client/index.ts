@@ -3,8 +3,8 @@
  *
  * @module zlayer-consensus/client
  */
-export type { CallOptions } from '../base/call-options.ts';
+export type { CallOptions } from '../base/deadline.ts';
 export type { ClientCallOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';
+export type { Freshness } from './failover.ts';
 export type { ClientOptions } from './options.ts';
-export type { Freshness } from './retrying-client.ts';

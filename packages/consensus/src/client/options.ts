@@ -1,4 +1,4 @@
-/** Options of a client, and what it works with. */
+/** The options of a client and their validation. */
 
 import { ConfigError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
@@ -10,9 +10,9 @@ import type { Codec } from '../ports/codec.ts';
 import type { Network } from '../ports/network.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 
-/** What `ConsensusClient` takes. */
+/** The options of `ConsensusClient`. */
 export interface ClientOptions<Request = unknown, Response = unknown> {
-  /** `host:port` of one or more nodes. The client learns of the others, and goes to the leader. */
+  /** The `host:port` of one or more nodes. The client discovers the other members and connects to the leader. */
   readonly endpoints: readonly string[];
   /** The cluster's shared secret. */
   readonly authToken?: AuthToken;
@@ -26,13 +26,15 @@ export interface ClientOptions<Request = unknown, Response = unknown> {
   readonly timeoutMs?: number | undefined;
   /** Replaces HTTP. The client owns this network and closes it. */
   readonly network?: Network | undefined;
-  /** For simulations; the defaults are the real ones. */
+  /** Replaces the system clock, for simulations. */
   readonly clock?: Clock | undefined;
+  /** Replaces the system timers, for simulations. */
   readonly timers?: Timers | undefined;
+  /** Replaces the system's random source, for simulations. */
   readonly random?: Random | undefined;
 }
 
-export interface ClientParts {
+export interface ClientDeps {
   readonly endpoints: readonly string[];
   readonly clusterName: string;
   readonly codec: Codec<unknown, unknown>;
@@ -57,10 +59,10 @@ const OPTIONS: OptionNames<ClientOptions> = {
 };
 
 /** @throws TypeError, ConfigError */
-export function resolveClientOptions<Request, Response>(options: ClientOptions<Request, Response>): ClientParts {
+export function resolveClientOptions<Request, Response>(options: ClientOptions<Request, Response>): ClientDeps {
   checkOptionNames('ConsensusClient', options, OPTIONS);
   const { endpoints, tls, timeoutMs = DEFAULT_CONFIG.proposeTimeoutMs, clusterName, codec } = options;
-  // An explicit `undefined` is probably a mistake: it is passed on, to be refused.
+  // An explicit `undefined` is probably an unset environment variable. Pass it on, so that the network rejects it.
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};
   const network = options.network ?? new HttpNetwork({ ...token, ...(tls && { tls }) });
   const isList = Array.isArray(endpoints) && endpoints.length > 0;
@@ -77,7 +79,7 @@ export function resolveClientOptions<Request, Response>(options: ClientOptions<R
   return {
     endpoints: [...endpoints],
     clusterName: clusterName ?? DEFAULT_CONFIG.clusterName,
-    // What the application gives it, it gets back.
+    // Safe: the codec only ever receives the application's own requests and responses.
     codec: (codec as Codec<unknown, unknown> | undefined) ?? msgpackCodec(),
     timeoutMs,
     network,

@@ -1,280 +1,281 @@
-/** Requests that are applied once, however often they must be sent (thesis §6.3). */
+/** Client sessions: a request is applied at most once, however often it is sent (thesis §6.3). */
 
+import { abortable } from '../base/abort.ts';
+import { type Deadline, withTimeout } from '../base/deadline.ts';
 import type { ErrorCode } from '../base/error-codes.ts';
-import { ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
-import { whenAborted } from '../base/when-aborted.ts';
-import { encodeRegistration, numberIn } from '../codec/session-bytes.ts';
+import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
+import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { fixedPause, isLeaderChange, isTransient, retry } from '../base/retry.ts';
+import { encodeRegistration, numberIn, putSessionHeader, UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
 import type { LogId } from '../core/ids.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
-import { RequestNumbers } from './request-numbers.ts';
+import type { Timers } from '../ports/clock.ts';
 
+/** The options of `ConsensusNode.session` and `ConsensusClient.session`. */
 export interface SessionOptions {
   /**
-   * How long the cluster remembers an idle session, in ms of log time. It should exceed the timeout of requests, and
-   * must be at least 100. Default 600,000 (ten minutes).
+   * How long the cluster retains an idle session, in ms of log time. It should exceed the timeout of requests, and must
+   * be at least 100. Default 600,000 (ten minutes).
    */
   readonly ttlMs?: number | undefined;
 }
 
-/** A session that expires before its first request arrives would begin again and again. */
-export const SESSION_OPTIONS: OptionNames<SessionOptions> = { ttlMs: 'count>=100?' };
-
-export const DEFAULT_SESSION_TTL_MS = 600_000;
-
-/** The options of a call; the sender may accept more. */
+/** The options that every `Session.propose` accepts. A node's session also accepts the other `ProposeOptions`. */
 export interface SessionCallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs?: number | undefined;
 }
 
-/** Builds the caller's result from the response and the payload. */
-export type SessionAnswer<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
+/** Builds the caller's result from the response and the payload that was proposed. */
+export type SessionResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
-/** Takes over a failed request, to retry it. */
+/** Handles a failed proposal, possibly by retrying it. */
 export type Recover<T, Options> = (
   error: unknown,
   payload: Uint8Array,
   options: Options,
-  deadlineMs: number,
+  deadline: Deadline,
 ) => T | Promise<T>;
 
-export interface SessionParts<Options extends SessionCallOptions> {
-  readonly clock: Clock;
+export interface SessionDeps<Options extends SessionCallOptions> {
   readonly timers: Timers;
-  readonly ttlMs: number;
-  readonly defaultTimeoutMs: number;
-  /** As `encodeForSession`. @throws what keeps the request from being sent at all */
+  /** Validates the options of a call and starts its deadline. */
+  readonly deadline: (options: Options | undefined) => Deadline;
+  /** Encodes a request like `encodeForSession`. Throws if it cannot be sent at all. */
   readonly encode: (request: unknown) => Uint8Array;
-  /** @throws TypeError, RangeError: `send` checks its options by itself, but is not always the first step */
-  readonly checkOptions: (options: Options) => void;
-  /** Brings it to the leader, and repeats only what was certainly not applied. */
+  /** Proposes a payload. It retries only attempts that certainly were not applied. */
   readonly send: <T>(
     payload: Uint8Array,
     options: Options | undefined,
-    answer: SessionAnswer<T>,
+    toResult: SessionResultMapper<T>,
     recover?: Recover<T, Options>,
   ) => Promise<T>;
-  /** Will nothing be sent any more? */
+  /** True once the node has stopped or the client is closed. */
   readonly isStopped: () => boolean;
-  /** Why nobody answers at the moment, where that is known. */
-  readonly trouble?: () => string | null;
+  /** The error of the latest failed attempt to reach the cluster, if known. */
+  readonly lastError?: () => Error | null;
 }
 
-/** A pending request. */
 interface SessionCall<Options> {
-  /** With its number, once it has one. */
+  /** Contains the request's sequence number once one is assigned. */
   readonly payload: Uint8Array;
   readonly options: Options | undefined;
-  readonly deadlineMs: number;
+  readonly deadline: Deadline;
 }
 
-/** A registered session. All its requests share these functions. */
-interface Registered<Response, Options> {
-  readonly numbers: RequestNumbers;
-  readonly answer: SessionAnswer<Response>;
+/** A registered session. Its requests share the two functions, so that none allocates its own closures. */
+interface Registration<Response, Options> {
+  readonly numbers: SequenceNumbers;
+  readonly toResult: SessionResultMapper<Response>;
   readonly recover: Recover<Response, Options>;
 }
 
-/** The pause between retries; the first retry is immediate. */
+/** With a shorter TTL, a session could expire before each first request and register forever. */
+const SESSION_OPTIONS: OptionNames<SessionOptions> = { ttlMs: 'count>=100?' };
+
+const DEFAULT_SESSION_TTL_MS = 600_000;
+
+/** The pause between retries. The first retry of a request is immediate. */
 const PAUSE_MS = 20;
 
 /**
- * Made by `ConsensusNode.session`. Up to 4,096 requests may be in flight, in any order. Each is applied at most once
- * and gets its original response, even if leaders or connections are lost. The session registers with its first
- * request, and again after it expires.
+ * Proposes requests that are applied at most once and return their original response, even if leaders or connections are
+ * lost (thesis §6.3). Created by `ConsensusNode.session` and `ConsensusClient.session`.
+ *
+ * Up to 4,096 requests may be in flight, in any order. The session registers with its first request, and again after it
+ * has expired.
  */
 export class Session<Request, Response, Options extends SessionCallOptions = SessionCallOptions> {
-  readonly #parts: SessionParts<Options>;
-  #registered: Registered<Response, Options> | null = null;
-  #registering: Promise<Registered<Response, Options>> | null = null;
+  readonly #deps: SessionDeps<Options>;
+  readonly #ttlMs: number;
+  #registration: Registration<Response, Options> | null = null;
+  #registering: Promise<Registration<Response, Options>> | null = null;
 
   /** @internal */
-  constructor(parts: SessionParts<Options>) {
-    this.#parts = parts;
+  constructor(options: SessionOptions, deps: SessionDeps<Options>) {
+    checkOptionNames('a session', options, SESSION_OPTIONS);
+    this.#deps = deps;
+    this.#ttlMs = options.ttlMs ?? DEFAULT_SESSION_TTL_MS;
   }
 
   /**
-   * Like `ConsensusNode.propose`, but retries until the deadline when the outcome is unknown.
-   * @throws IndeterminateError if it is still unknown at the deadline, or when the session expires. The request will
-   *   not be applied after this session's next one
+   * Like `ConsensusNode.propose`, but retries until the deadline while the outcome is unknown.
+   * @param request - The request for the state machine.
+   * @param options - `timeoutMs` covers all attempts.
+   * @returns The state machine's response.
+   * @throws `INDETERMINATE` if the outcome is still unknown at the deadline, or when the session expires. The request
+   *   will not be applied after this session's next one.
+   * @throws `BUSY` if 4,096 requests were made since the oldest pending one, and the errors of `ConsensusNode.propose`
    */
   propose(request: Request, options?: Options): Promise<Response> {
     try {
-      const payload = this.#parts.encode(request);
-      return this.#registered === null
-        ? this.#begin({ payload, options, deadlineMs: this.#parts.clock.nowMs() + this.#timeoutMs(options) })
-        : this.#sendNew(payload, options, this.#registered);
+      const payload = this.#deps.encode(request);
+      return this.#registration === null
+        ? this.#registerAndSend({ payload, options, deadline: this.#deps.deadline(options) })
+        : this.#send(payload, options, this.#registration);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  async #begin(call: SessionCall<Options>): Promise<Response> {
-    if (call.options !== undefined) {
-      this.#parts.checkOptions(call.options);
-    }
-    const registered = this.#registered ?? (await this.#register(call));
-    return await this.#sendNew(call.payload, this.#rest(call), registered);
+  async #registerAndSend(call: SessionCall<Options>): Promise<Response> {
+    const registration = this.#registration ?? (await this.#register(call.deadline));
+    return await this.#send(call.payload, restOf(call), registration);
   }
 
-  #sendNew(
+  #send(
     payload: Uint8Array,
     options: Options | undefined,
-    { numbers, answer, recover }: Registered<Response, Options>,
+    { numbers, toResult, recover }: Registration<Response, Options>,
   ): Promise<Response> {
-    const number = numbers.take();
-    numbers.put(payload, number);
+    const number = numbers.assign(payload);
     try {
-      return this.#parts.send(payload, options, answer, recover);
+      return this.#deps.send(payload, options, toResult, recover);
     } catch (error) {
-      // It was not sent at all.
-      numbers.end(number);
+      numbers.release(number);
       throw error;
     }
   }
 
-  /** Asks again as long as the outcome is unknown. */
-  async #goOn(
+  /** Handles the failure of a request's first attempt. */
+  async #recover(
     call: SessionCall<Options>,
-    registered: Registered<Response, Options>,
-    failure: unknown,
+    registration: Registration<Response, Options>,
+    firstError: unknown,
   ): Promise<Response> {
-    const { numbers, answer } = registered;
-    let error = failure;
-    let mayBeApplied = false;
-    for (let isFirst = true; ; isFirst = false) {
-      const isExpired = codeOf(error) === 'SESSION_EXPIRED';
-      if (isExpired && !mayBeApplied) {
-        this.#registered = this.#registered === registered ? null : this.#registered;
-        // Copied, because a log may still hold the bytes that were sent.
-        return await this.#begin({ ...call, payload: new Uint8Array(call.payload) });
+    const { timers, send, isStopped } = this.#deps;
+    const { payload, deadline } = call;
+    if (codeOf(firstError) === 'SESSION_EXPIRED') {
+      this.#registration = this.#registration === registration ? null : this.#registration;
+      // The payload gets a new header, and a log may still reference the bytes that were sent.
+      return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
+    }
+    const number = numberIn(payload);
+    if (!isUnknown(firstError) || deadline.remainingMs === 0 || deadline.signal?.aborted === true || isStopped()) {
+      registration.numbers.release(number);
+      throw firstError;
+    }
+    const shouldRetry = (error: unknown): boolean =>
+      isTransient(error) && !isApplied(error) && codeOf(error) !== 'SESSION_EXPIRED' && !isStopped();
+    try {
+      return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () =>
+        send(payload, restOf(call), registration.toResult),
+      );
+    } catch (cause) {
+      registration.numbers.release(number);
+      if (isApplied(cause) || isUnknown(cause)) {
+        throw cause;
       }
-      const isFinal = isAnswer(error) || (!mayBeApplied && !isUnknown(error));
-      mayBeApplied ||= isUnknown(error);
-      const canRetry = isUnknown(error) || (ConsensusError.is(error) && error.retry === 'safe' && !isExpired);
-      if (isFinal || !canRetry || this.#isOver(call)) {
-        numbers.end(numberIn(call.payload));
-        throw isFinal || isUnknown(error) ? error : unknownAfter(error);
-      }
-      if (!isFirst) {
-        await this.#pause();
-      }
-      try {
-        return await this.#parts.send(call.payload, this.#rest(call), answer);
-      } catch (next) {
-        error = next;
-      }
+      // This error describes only the last attempt. The first one may have been applied.
+      const reason = codeOf(cause) === 'SESSION_EXPIRED' ? 'the client session expired' : 'the retries failed';
+      throw new IndeterminateError(`${reason}, and an earlier attempt may have been applied`, { cause });
     }
   }
 
-  /** All waiting calls share one registration. A call that fails here was not applied. */
-  async #register(call: SessionCall<Options>): Promise<Registered<Response, Options>> {
-    for (;;) {
-      this.#registering ??= this.#startRegistration();
+  /**
+   * Concurrent calls share one registration, which has the default timeout; a call with more time starts another. A call
+   * that fails here has not sent its request, so it never fails with `INDETERMINATE`.
+   */
+  async #register(deadline: Deadline): Promise<Registration<Response, Options>> {
+    const { timers, isStopped, lastError } = this.#deps;
+    const shouldRetry = (error: unknown): boolean =>
+      !isStopped() &&
+      (isLeaderChange(error) || isUnknown(error) || codeOf(error) === 'TIMEOUT' || codeOf(error) === 'NO_CLUSTER');
+    return await withTimeout(timers, deadline.rest, async (signal) => {
       try {
-        return await this.#inTime(this.#registering, call);
+        return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () => {
+          this.#registering ??= this.#startRegistration();
+          return abortable(this.#registering, signal);
+        });
       } catch (error) {
-        const mayPass = isUnknown(error) || codeOf(error) === 'TIMEOUT' || this.#isNobodyThere(error);
-        if (!mayPass || this.#isOver(call)) {
-          throw isUnknown(error) ? this.#notBegun(call) : error;
+        deadline.signal?.throwIfAborted();
+        if (error !== signal.reason && !isUnknown(error)) {
+          throw error;
         }
+        const cause = lastError?.() ?? null;
+        const outcome = `nothing was changed${cause === null ? '' : ` (${cause.message})`}`;
+        throw new TimeoutError('registering a client session', deadline.timeoutMs, outcome);
       }
-    }
+    });
   }
 
-  /** A client's registration has its own timeout, so a later one may still find a node. */
-  #isNobodyThere(error: unknown): boolean {
-    return (
-      this.#parts.trouble !== undefined && ['UNREACHABLE', 'NO_CLUSTER', 'NOT_LEADER'].includes(codeOf(error) ?? '')
-    );
-  }
-
-  #startRegistration(): Promise<Registered<Response, Options>> {
-    const { send, ttlMs, defaultTimeoutMs } = this.#parts;
-    // A cast: all options may be left out.
-    const options = { timeoutMs: defaultTimeoutMs } as Options;
-    const registering = send(encodeRegistration(ttlMs), options, ({ index }) => {
-      this.#registered = this.#begun(new RequestNumbers(index));
-      return this.#registered;
+  #startRegistration(): Promise<Registration<Response, Options>> {
+    const registering = this.#deps.send(encodeRegistration(this.#ttlMs), undefined, ({ index }) => {
+      const numbers = new SequenceNumbers(index);
+      const registration: Registration<Response, Options> = {
+        numbers,
+        toResult: (_logId, response, payload) => {
+          numbers.release(numberIn(payload));
+          // Safe: the state machine returns a Response for a Request.
+          return response as Response;
+        },
+        recover: (error, payload, options, deadline) =>
+          this.#recover({ payload, options, deadline }, registration, error),
+      };
+      this.#registration = registration;
+      return registration;
     });
     return registering.finally(() => {
       this.#registering = null;
     });
   }
+}
 
-  #begun(numbers: RequestNumbers): Registered<Response, Options> {
-    const registered: Registered<Response, Options> = {
-      numbers,
-      answer: (_logId, response, payload) => {
-        numbers.end(numberIn(payload));
-        // What the state machine returned for a request is a Response.
-        return response as Response;
-      },
-      recover: (error, payload, options, deadlineMs) => this.#goOn({ payload, options, deadlineMs }, registered, error),
-    };
-    return registered;
+/** Assigns the sequence numbers of a session, and tracks which requests are still pending. */
+class SequenceNumbers {
+  readonly #sessionId: number;
+  #last = 0;
+  /** No request up to this number is pending. The cluster discards their cached responses. */
+  #acknowledgedUpTo = 0;
+  /** The numbers above `#acknowledgedUpTo` that were released out of order. */
+  readonly #released = new Set<number>();
+
+  constructor(sessionId: number) {
+    this.#sessionId = sessionId;
   }
 
-  #inTime<T>(work: Promise<T>, call: SessionCall<Options>): Promise<T> {
-    const signal = call.options?.signal;
-    return new Promise((resolve, reject) => {
-      const onTimeout = (): void => reject(this.#notBegun(call));
-      const timer = this.#parts.timers.setTimer(this.#leftMs(call), onTimeout);
-      const stopListening = signal === undefined ? null : whenAborted(signal, () => reject(signal.reason));
-      if (signal?.aborted === true) {
-        reject(signal.reason);
-      }
-      work.then(resolve, reject).finally(() => {
-        timer.cancel();
-        stopListening?.();
-      });
-    });
+  /**
+   * Writes the session header with the next number into `payload`, and returns that number.
+   * @throws BusyError if the number would be too far ahead of the oldest pending one
+   */
+  assign(payload: Uint8Array): number {
+    if (this.#last - this.#acknowledgedUpTo >= UNACKNOWLEDGED_MAX) {
+      const message = `this session has made ${UNACKNOWLEDGED_MAX} requests since its oldest pending one; retry later`;
+      throw new BusyError('session', message);
+    }
+    this.#last += 1;
+    putSessionHeader(payload, this.#sessionId, this.#last, this.#acknowledgedUpTo);
+    return this.#last;
   }
 
-  #notBegun(call: SessionCall<Options>): TimeoutError {
-    const why = this.#parts.trouble?.() ?? null;
-    const outcome = `nothing was changed${why === null ? '' : ` (${why})`}`;
-    return new TimeoutError('beginning a client session', this.#timeoutMs(call.options), outcome);
+  /** Marks a request as no longer pending. Once the cluster learns this, it will never apply that request. */
+  release(number: number): void {
+    if (number !== this.#acknowledgedUpTo + 1) {
+      this.#released.add(number);
+      return;
+    }
+    this.#acknowledgedUpTo = number;
+    while (this.#released.size > 0 && this.#released.delete(this.#acknowledgedUpTo + 1)) {
+      this.#acknowledgedUpTo += 1;
+    }
   }
+}
 
-  #pause(): Promise<void> {
-    return new Promise((resolve) => this.#parts.timers.setTimer(PAUSE_MS, resolve));
-  }
-
-  #isOver(call: SessionCall<Options>): boolean {
-    return this.#leftMs(call) <= 0 || call.options?.signal?.aborted === true || this.#parts.isStopped();
-  }
-
-  #rest(call: SessionCall<Options>): Options {
-    // A cast: only what was given is replaced.
-    return { ...call.options, timeoutMs: Math.max(1, Math.ceil(this.#leftMs(call))) } as Options;
-  }
-
-  #leftMs(call: SessionCall<Options>): number {
-    return call.deadlineMs - this.#parts.clock.nowMs();
-  }
-
-  #timeoutMs(options: Options | undefined): number {
-    return options?.timeoutMs ?? this.#parts.defaultTimeoutMs;
-  }
+/** The options of a call's next attempt. */
+function restOf<Options>({ options, deadline }: SessionCall<Options>): Options {
+  // Safe: all options are optional, and only the timeout changes.
+  return { ...options, timeoutMs: deadline.rest.timeoutMs } as Options;
 }
 
 function codeOf(error: unknown): ErrorCode | null {
   return ConsensusError.is(error) ? error.code : null;
 }
 
-/** It may have been applied, or still may be. */
+/** True if the request may have been applied, or may be applied later. */
 function isUnknown(error: unknown): boolean {
   return codeOf(error) === 'INDETERMINATE' && !(error as IndeterminateError).isApplied;
 }
 
-/** The request was applied, and this is all that will ever be known of it. */
-function isAnswer(error: unknown): boolean {
+/** True if the request was applied, and a retry would return the same error. */
+function isApplied(error: unknown): boolean {
   return codeOf(error) === 'APPLY_FAILED' || (codeOf(error) === 'INDETERMINATE' && !isUnknown(error));
-}
-
-function unknownAfter(cause: unknown): IndeterminateError {
-  const reason = codeOf(cause) === 'SESSION_EXPIRED' ? 'the client session expired' : 'nobody took the request again';
-  return new IndeterminateError(`${reason} before it was known whether an earlier attempt was applied`, { cause });
 }

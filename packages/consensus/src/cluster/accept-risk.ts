@@ -1,6 +1,6 @@
 /** The two decisions that only an operator may make. Each is rejected unless the node is waiting for it. */
 
-import { type CallOptions, pendingOptions } from '../base/call-options.ts';
+import { type CallOptions, timeLimit } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError } from '../base/errors.ts';
 import type { Input } from '../core/input.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -34,7 +34,7 @@ export async function acceptClockJump(runtime: Runtime, options: CallOptions): P
 }
 
 async function step(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
-  const wait = new Wait(runtime, pendingOptions(options, runtime.context.config.proposeTimeoutMs));
+  const wait = new Wait(runtime, timeLimit(options, runtime.context.config.proposeTimeoutMs));
   options.signal?.throwIfAborted();
   runtime.group.post(input);
   await wait.metrics(isDone, input.type);

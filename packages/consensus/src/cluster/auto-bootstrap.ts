@@ -1,6 +1,6 @@
 /** One call that forms a cluster, the same on every node and at every start, in any order. */
 
-import { CALL_OPTIONS, Deadline } from '../base/call-options.ts';
+import { CALL_OPTIONS, Deadline } from '../base/deadline.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -8,7 +8,7 @@ import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { NodeContext } from '../engine/context.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { BootstrapInfo, HandshakeResponse } from '../ports/network.ts';
-import { news } from '../rpc/retry.ts';
+import { waitUntil } from '../rpc/leadership.ts';
 import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
 import { type Greeting, handshake, ownPeer } from './handshake.ts';
 import { addressProblem, checkedMetadata } from './node-info.ts';
@@ -166,10 +166,9 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
       if (budget.remainingMs === 0) {
         throw outOfTime(budget, waitsFor);
       }
-      await news(runtime, {
+      await waitUntil(runtime, () => isServed(runtime), {
         signal: budget.signal,
-        ms: Math.min(pauseMs, budget.remainingMs),
-        hasNews: () => isServed(runtime),
+        timeoutMs: Math.min(pauseMs, budget.remainingMs),
       });
     }
     return isFounder;

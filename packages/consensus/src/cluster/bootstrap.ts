@@ -1,6 +1,6 @@
 /** Forms a cluster of this node alone. */
 
-import type { Deadline } from '../base/call-options.ts';
+import type { Deadline } from '../base/deadline.ts';
 import { AlreadyInitializedError, IdentityError, TimeoutError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, StoredMembership } from '../core/membership/membership.ts';

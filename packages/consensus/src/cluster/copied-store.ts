@@ -7,7 +7,7 @@
  * leads and campaigns no more, and tells the other one. A node that hears a leader need not ask: it is at that address.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import type { Group } from '../engine/group.ts';
 import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
@@ -102,23 +102,23 @@ export class CopiedStore {
 
   async #ask(addr: string): Promise<void> {
     const { nodeId, network, timers, config, identity, switches, stopSignal } = this.#parts;
-    const { signal, release } = deadlineSignal(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs });
-    let line: PeerConnection | null = null;
-    try {
-      const own = identity.local;
-      const { instanceId, startId } = await network.handshake(addr, { signal });
-      if (stopSignal.aborted || instanceId !== own.instanceId || startId === own.startId) {
-        return;
+    await withTimeout(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs }, async (signal) => {
+      let line: PeerConnection | null = null;
+      try {
+        const own = identity.local;
+        const { instanceId, startId } = await network.handshake(addr, { signal });
+        if (stopSignal.aborted || instanceId !== own.instanceId || startId === own.startId) {
+          return;
+        }
+        this.met(`at ${addr}`);
+        switches.forbidLeading('COPIED_STORE');
+        line = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });
+        // It refuses whatever comes from its own id, and knows why.
+        await callPeer(line, 'readIndex', {}, { signal, timeoutMs: config.rpcTimeoutMs });
+      } finally {
+        line?.close();
       }
-      this.met(`at ${addr}`);
-      switches.forbidLeading('COPIED_STORE');
-      line = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });
-      // It refuses whatever comes from its own id, and knows why.
-      await callPeer(line, 'readIndex', {}, { signal, timeoutMs: config.rpcTimeoutMs });
-    } finally {
-      line?.close();
-      release();
-    }
+    });
   }
 }
 

@@ -6,7 +6,7 @@
  * room, and only that node ends in the end; they are refused when the next entries would take the majority.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import { NoSpaceError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import { isQuorum } from '../core/quorum.ts';
@@ -192,11 +192,8 @@ export class DiskRoom {
   async #tell(line: PeerConnection, hasRoom: boolean): Promise<void> {
     const { timers, config, stopSignal } = this.#parts;
     const timeoutMs = config.rpcTimeoutMs;
-    const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
-    try {
+    await withTimeout(timers, { timeoutMs, signal: stopSignal }, async (signal) => {
       await callPeer(line, 'diskSpace', { hasSpace: hasRoom }, { signal, timeoutMs });
-    } finally {
-      release();
-    }
+    });
   }
 }

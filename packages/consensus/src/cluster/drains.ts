@@ -3,7 +3,7 @@
  * the others can do without it. The leader says yes to as many as the cluster can do without together.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import type { NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';
@@ -184,11 +184,8 @@ export class Drains {
   async #ask(line: PeerConnection): Promise<boolean> {
     const { timers, config, stopSignal } = this.#parts;
     const timeoutMs = config.rpcTimeoutMs;
-    const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
-    try {
+    return await withTimeout(timers, { timeoutMs, signal: stopSignal }, async (signal) => {
       return (await callPeer(line, 'requestStop', { wasGranted: this.#isGranted }, { signal, timeoutMs })).isGranted;
-    } finally {
-      release();
-    }
+    });
   }
 }

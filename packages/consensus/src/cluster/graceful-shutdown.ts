@@ -1,13 +1,12 @@
 /** What a node does before it leaves: finish what it began, and hand over what others need. */
 
-import { Deadline, NO_OPTIONS } from '../base/call-options.ts';
+import { Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { ConsensusError, MembershipError } from '../base/errors.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
-import { isCoreLeader, isLiveLeader } from '../rpc/leadership.ts';
+import { isCoreLeader, isLiveLeader, waitUntil } from '../rpc/leadership.ts';
 import type { Proposer } from '../rpc/proposer.ts';
-import { news } from '../rpc/retry.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
 /**
@@ -103,10 +102,9 @@ async function transferForDrain(runtime: Runtime, budget: Deadline): Promise<voi
     if (!ConsensusError.is(error) || !['TRANSFER', 'NOT_LEADER', 'BUSY'].includes(error.code)) {
       throw error;
     }
-    await news(runtime, {
+    await waitUntil(runtime, () => false, {
       signal: budget.signal,
-      ms: runtime.context.config.heartbeatIntervalMs,
-      hasNews: () => false,
+      timeoutMs: runtime.context.config.heartbeatIntervalMs,
     });
   }
 }

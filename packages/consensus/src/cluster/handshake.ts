@@ -1,6 +1,6 @@
 /** Asks who answers at an address, before it becomes part of the cluster. */
-import type { Deadline } from '../base/call-options.ts';
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import type { Deadline } from '../base/deadline.ts';
+import { withTimeout } from '../base/deadline.ts';
 import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -93,21 +93,20 @@ export async function handshake(
 ): Promise<HandshakeResponse> {
   const { network, timers, config } = runtime.context;
   const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, budget.remainingMs));
-  const { signal, release } = deadlineSignal(timers, { signal: budget.signal, timeoutMs });
-  try {
-    return await network.handshake(address, { signal, caller });
-  } catch (error) {
-    runtime.assertRunning();
-    budget.signal?.throwIfAborted();
-    if (signal.aborted) {
-      // The limit as it was set, not what was left of it.
-      const limitMs = timeoutMs < config.rpcTimeoutMs ? budget.timeoutMs : config.rpcTimeoutMs;
-      throw new UnreachableError(address, `nobody answered within ${Math.ceil(limitMs)} ms`, error);
+  return await withTimeout(timers, { signal: budget.signal, timeoutMs }, async (signal) => {
+    try {
+      return await network.handshake(address, { signal, caller });
+    } catch (error) {
+      runtime.assertRunning();
+      budget.signal?.throwIfAborted();
+      if (signal.aborted) {
+        // The limit as it was set, not what was left of it.
+        const limitMs = timeoutMs < config.rpcTimeoutMs ? budget.timeoutMs : config.rpcTimeoutMs;
+        throw new UnreachableError(address, `nobody answered within ${Math.ceil(limitMs)} ms`, error);
+      }
+      throw error;
     }
-    throw error;
-  } finally {
-    release();
-  }
+  });
 }
 
 /**
@@ -138,15 +137,14 @@ async function answerAt(
 ): Promise<LocalIdentity | string> {
   // The caller waits for so long, and shall hear what came of it.
   const timeoutMs = config.rpcTimeoutMs / 2;
-  const { signal, release } = deadlineSignal(timers, { signal: caller, timeoutMs });
-  try {
-    return await network.handshake(addr, { signal });
-  } catch (error) {
-    if (signal.aborted) {
-      return `nobody answered within ${timeoutMs} ms`;
+  return await withTimeout(timers, { signal: caller, timeoutMs }, async (signal) => {
+    try {
+      return await network.handshake(addr, { signal });
+    } catch (error) {
+      if (signal.aborted) {
+        return `nobody answered within ${timeoutMs} ms`;
+      }
+      return error instanceof Error ? error.message : String(error);
     }
-    return error instanceof Error ? error.message : String(error);
-  } finally {
-    release();
-  }
+  });
 }

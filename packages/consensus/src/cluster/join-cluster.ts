@@ -3,7 +3,7 @@
 import { ConsensusError, type PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import { news } from '../rpc/retry.ts';
+import { waitUntil } from '../rpc/leadership.ts';
 import type { AddLearnerOptions } from './members.ts';
 
 /** The cluster, as a node sees it that is no member yet: a `ConsensusClient`. */
@@ -48,7 +48,7 @@ export async function joinCluster(
       if (isKnown && !isAwaited) {
         // The leader may be about to tell it so.
         isAwaited = true;
-        await news(runtime, { signal, ms: config.electionTimeoutMaxMs, hasNews: () => isMember(runtime) });
+        await waitUntil(runtime, () => isMember(runtime), { signal, timeoutMs: config.electionTimeoutMaxMs });
         continue;
       }
       await door.addLearner(nodeId, address, { blocking: false, metadata });
@@ -64,7 +64,7 @@ export async function joinCluster(
         );
       }
     }
-    await news(runtime, { signal, ms: config.electionTimeoutMaxMs, hasNews: () => false });
+    await waitUntil(runtime, () => false, { signal, timeoutMs: config.electionTimeoutMaxMs });
   }
 }
 

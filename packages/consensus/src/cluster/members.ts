@@ -1,9 +1,10 @@
 /** Changes of the membership, with all that makes them safe to call. */
 
 import { checkNodeId, checkNodeIds } from '../base/arguments.ts';
-import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
+import { retry } from '../base/retry.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import {
   type BasicNode,
@@ -17,8 +18,7 @@ import { rejectionError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { CHANGE_OPTIONS, type ChangeMembershipOptions } from '../node/raft-calls.ts';
 import { Wait } from '../node/wait.ts';
-import { isCoreLeader, notLeaderError } from '../rpc/leadership.ts';
-import { retry } from '../rpc/retry.ts';
+import { isCoreLeader, notLeaderError, waitUntil } from '../rpc/leadership.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { faultTolerance } from './cluster-view.ts';
 import { verifyCandidate } from './handshake.ts';
@@ -194,7 +194,12 @@ export class Members {
     };
     // A node that leads no more says so at once, and does not do it when it leads again.
     const hasNews = (): boolean => !isCoreLeader(runtime) || (!isForAnswers && !runtime.status.isChanging);
-    const stored = await retry({ runtime, budget, mayRetry, hasNews }, async () => {
+    const pause = ({ signal, remainingMs }: Deadline): Promise<boolean> =>
+      waitUntil(runtime, hasNews, {
+        signal,
+        timeoutMs: Math.min(remainingMs, runtime.context.config.heartbeatIntervalMs),
+      });
+    const stored = await retry(budget, { shouldRetry: mayRetry, pause }, async () => {
       this.#requireLeader();
       return await runtime.group.changes.changeMembership(makeChange(), manner, budget.rest);
     });

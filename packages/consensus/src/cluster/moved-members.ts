@@ -8,7 +8,7 @@
  *
  * An answer may also show that this node is no member any more, or that there is a second cluster.
  */
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import { PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
@@ -265,19 +265,18 @@ export class MovedMembers {
   /** `null` when nobody answers, or that node does not reach the caller. */
   async #greet(address: string, caller?: Peer): Promise<HandshakeResponse | null> {
     const { network, timers, config, stopSignal } = this.#parts;
-    const { signal, release } = deadlineSignal(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs });
-    try {
-      return await network.handshake(address, { signal, caller });
-    } catch (error) {
-      // Nobody else would tell that this node was given an address at which it is not.
-      const isMisplaced = error instanceof PeerRefusedError && error.reason === 'address';
-      if (isMisplaced) {
-        this.#parts.logger.warn({ nodeId: this.#parts.nodeId, error }, error.message);
+    return await withTimeout(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs }, async (signal) => {
+      try {
+        return await network.handshake(address, { signal, caller });
+      } catch (error) {
+        // Nobody else would tell that this node was given an address at which it is not.
+        const isMisplaced = error instanceof PeerRefusedError && error.reason === 'address';
+        if (isMisplaced) {
+          this.#parts.logger.warn({ nodeId: this.#parts.nodeId, error }, error.message);
+        }
+        return null;
       }
-      return null;
-    } finally {
-      release();
-    }
+    });
   }
 
   /** In the log, so that those who come later know it too. If it fails, the next look tries again. */

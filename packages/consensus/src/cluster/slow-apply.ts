@@ -3,7 +3,7 @@
  * voter takes over. Being behind would not tell: under an overload every leader is.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import type { NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Group } from '../engine/group.ts';
@@ -69,14 +69,11 @@ export class SlowApply {
   async #ask(voter: NodeId): Promise<number> {
     const { timers, config, connection, group } = this.#parts;
     const [ownIndex, timeoutMs] = [group.applyQueue.applied.index, config.rpcTimeoutMs];
-    const { signal, release } = deadlineSignal(timers, { timeoutMs });
-    try {
+    return await withTimeout(timers, { timeoutMs }, async (signal) => {
       const peer = connection(voter);
       const response = peer && (await callPeer(peer, 'applyTime', {}, { signal, timeoutMs }));
       return response !== null && response.appliedIndex >= ownIndex ? (response.totalMs ?? Number.NaN) : Number.NaN;
-    } finally {
-      release();
-    }
+    });
   }
 }
 

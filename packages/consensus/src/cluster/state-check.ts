@@ -8,7 +8,7 @@
  * that is an event, and changes nothing.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import {
   compareLogIds,
   isSameLogId,
@@ -201,15 +201,12 @@ export class StateCheck {
     if (line === null || checksum === undefined) {
       return;
     }
-    const { signal, release } = deadlineSignal(timers, { timeoutMs, signal: stopSignal });
-    try {
+    await withTimeout(timers, { timeoutMs, signal: stopSignal }, async (signal) => {
       const request = { checksum, isDiverged: this.#isWrong };
       const { majority } = await callPeer(line, 'compareState', request, { signal, timeoutMs });
       this.#judge(checksum, majority);
       this.#judge(this.#ownBefore ?? checksum, majority);
-    } finally {
-      release();
-    }
+    });
   }
 
   /** `own` may be older than what this node has by now: what was true of it then is still worth knowing. */

@@ -3,7 +3,7 @@
  * appends an activation. Nobody else has to know when the last node was updated.
  */
 
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { withTimeout } from '../base/deadline.ts';
 import { encodeActivation } from '../codec/session-bytes.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
@@ -58,12 +58,9 @@ export class VersionSwitch {
   /** Throws when it can't be asked. */
   async #newestOf(id: NodeId, { addr, instanceId }: BasicNode): Promise<number> {
     const { network, timers, config } = this.#parts;
-    const { signal, release } = deadlineSignal(timers, { timeoutMs: config.rpcTimeoutMs });
-    try {
+    return await withTimeout(timers, { timeoutMs: config.rpcTimeoutMs }, async (signal) => {
       const { nodeId, instanceId: found, versions } = await network.handshake(addr, { signal });
       return nodeId === id && found === instanceId ? versions.max : 0;
-    } finally {
-      release();
-    }
+    });
   }
 }

@@ -3,11 +3,12 @@
  * with its result, at its deadline, when its signal aborts, or when the node stops. All deadlines share one timer.
  */
 
+import { whenAborted } from '../base/abort.ts';
+import type { TimeLimit } from '../base/deadline.ts';
 import { Deadlines } from '../base/deadlines.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
 import { IndexQueue } from '../base/index-queue.ts';
 import { SerialMap } from '../base/serial-map.ts';
-import { whenAborted } from '../base/when-aborted.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
@@ -71,15 +72,7 @@ export class Call implements Caller {
   }
 }
 
-/** The validated options of a call, with defaults applied. */
-export interface PendingOptions {
-  readonly signal?: AbortSignal | undefined;
-  readonly timeoutMs: number;
-  /** The monotonic time at which `timeoutMs` expires. Callers that already know it can save a clock read. */
-  readonly deadlineMs?: number | undefined;
-}
-
-export interface WaitOptions extends PendingOptions {
+export interface WaitOptions extends TimeLimit {
   /** If present, the call is subject to admission control with this payload. */
   readonly payload?: Uint8Array | null;
   readonly caller?: CallerLocation;
@@ -375,7 +368,7 @@ export class IndexWaiters {
   }
 
   /** Resolves at the first `advance` to `index` or beyond. */
-  wait(kind: CallKind, index: LogIndex, options: PendingOptions): Promise<void> {
+  wait(kind: CallKind, index: LogIndex, options: TimeLimit): Promise<void> {
     return this.#calls.wait(kind, options, ({ id }) => this.#queue.add(index, id));
   }
 

@@ -1,12 +1,13 @@
 /** Pending membership changes and leadership transfers. */
 
+import type { TimeLimit } from '../base/deadline.ts';
 import { roundTripNodes } from '../codec/membership-bytes.ts';
 import type { Effect } from '../core/effect.ts';
 import { frozen } from '../core/frozen.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { BasicNode, MembershipChange, StoredMembership } from '../core/membership/membership.ts';
-import type { CallKind, Calls, PendingOptions } from './calls.ts';
+import type { CallKind, Calls } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
 export interface ChangesDeps {
@@ -40,18 +41,18 @@ export class Changes {
   changeMembership(
     change: MembershipChange,
     { retain = false, force = false }: ChangeManner,
-    options: PendingOptions,
+    options: TimeLimit,
   ): Promise<StoredMembership> {
     const input = { type: 'change-membership', change: changeAsRead(change), retain, needsMajority: !force } as const;
     return this.#submit(MEMBERSHIP, options, (id) => ({ ...input, id }));
   }
 
-  initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: PendingOptions): Promise<StoredMembership> {
+  initialize(nodes: ReadonlyMap<NodeId, BasicNode>, options: TimeLimit): Promise<StoredMembership> {
     const members = frozen(roundTripNodes(nodes));
     return this.#submit(MEMBERSHIP, options, (id) => ({ type: 'initialize', id, nodes: members }));
   }
 
-  transfer(to: NodeId | null, options: PendingOptions): Promise<void> {
+  transfer(to: NodeId | null, options: TimeLimit): Promise<void> {
     return this.#submit(TRANSFER, options, (id) => ({ type: 'transfer', id, to }));
   }
 
@@ -77,7 +78,7 @@ export class Changes {
     this.#deps.calls.abandonAll(MEMBERSHIP, reason);
   }
 
-  #submit<T>(kind: CallKind, options: PendingOptions, makeInput: (id: number) => Input): Promise<T> {
+  #submit<T>(kind: CallKind, options: TimeLimit, makeInput: (id: number) => Input): Promise<T> {
     const { calls, post } = this.#deps;
     return calls.wait(kind, options, ({ id }) => post(makeInput(id)));
   }

@@ -1,8 +1,8 @@
 /** Callers waiting for a condition on the node. All predicates are evaluated in one pass. */
 
+import { whenAborted } from '../base/abort.ts';
 import { callAll } from '../base/call-all.ts';
 import { BusyError } from '../base/errors.ts';
-import { whenAborted } from '../base/when-aborted.ts';
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 

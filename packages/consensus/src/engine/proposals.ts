@@ -4,12 +4,13 @@
  * term, the caller gets its response; otherwise the proposal was overwritten and certainly not applied.
  */
 
+import type { TimeLimit } from '../base/deadline.ts';
 import { NotLeaderError } from '../base/errors.ts';
 import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
-import type { Call, CallKind, Calls, PendingOptions } from './calls.ts';
+import type { Call, CallKind, Calls } from './calls.ts';
 import { type LeaderHint, rejectionError } from './rejection-error.ts';
 
 /**
@@ -38,7 +39,7 @@ export class Proposal {
 /** The log ID of an appended proposal, or the reason why it was not appended. */
 export type AppendResult = LogId | { readonly error: unknown };
 
-export interface ProposalOptions extends PendingOptions {
+export interface ProposalOptions extends TimeLimit {
   /**
    * True if the proposal already holds an admission ticket, for example because it is being retried after a leader
    * change.
@@ -85,7 +86,7 @@ export class Proposals {
   }
 
   /** Like `add`, but the leader appends the proposal. The response still comes from this node's state machine. */
-  forward<T>(payload: Uint8Array, options: PendingOptions, answer: ResultMapper<T>): Promise<T> {
+  forward<T>(payload: Uint8Array, options: TimeLimit, answer: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs } = options;
     const { calls, forward } = this.#deps;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
@@ -113,7 +114,7 @@ export class Proposals {
    */
   appendForPeer(
     payloads: readonly Uint8Array[],
-    options: PendingOptions,
+    options: TimeLimit,
     checkSent: (payload: Uint8Array) => void,
   ): Promise<AppendResult[]> {
     const { calls, check, post } = this.#deps;

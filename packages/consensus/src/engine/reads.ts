@@ -1,10 +1,11 @@
 /** Linearizable reads (thesis §6.4): obtain a read index from the leader, then wait until this node has applied it. */
 
+import type { TimeLimit } from '../base/deadline.ts';
 import { SerialMap } from '../base/serial-map.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { Input, ReadPolicy } from '../core/input.ts';
-import { type CallKind, type Calls, IndexWaiters, type PendingOptions } from './calls.ts';
+import { type CallKind, type Calls, IndexWaiters } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
 /** A read is linearizable once the state includes `readLogId`. */
@@ -40,14 +41,14 @@ export class Reads {
   }
 
   /** Obtains a read position from this node's core, which must be the leader. */
-  position(policy: ReadPolicy, options: PendingOptions): Promise<ReadPosition> {
+  position(policy: ReadPolicy, options: TimeLimit): Promise<ReadPosition> {
     return this.#deps.calls.wait(POSITION, options, ({ id }) => this.#submit(id, policy));
   }
 
   /**
    * Obtains a read position for a follower. Its request counts as its acknowledgement, so other reads cannot share it.
    */
-  positionFor(peer: NodeId, options: PendingOptions): Promise<ReadPosition> {
+  positionFor(peer: NodeId, options: TimeLimit): Promise<ReadPosition> {
     return this.#deps.calls.wait(POSITION, options, ({ id }) => {
       this.#batches.set(id, [id]);
       this.#deps.post({ type: 'read', id, policy: 'read-index', requestedBy: peer });
@@ -65,7 +66,7 @@ export class Reads {
    * Resolves when the state machine has applied all entries up to `index` and no batch is partly applied. That remains
    * true for the current iteration of the event loop. With an index of 0, any consistent state will do.
    */
-  async whenApplied(index: LogIndex, options: PendingOptions): Promise<void> {
+  async whenApplied(index: LogIndex, options: TimeLimit): Promise<void> {
     if (!this.hasApplied(index)) {
       await this.#waiting.wait(APPLIED, index, options);
     }
@@ -75,7 +76,7 @@ export class Reads {
    * Like `whenApplied`, but counts as a pending read, so that reads cannot pile up on a lagging node.
    * @throws BusyError if `maxPendingReads` is reached
    */
-  async whenReadable(index: LogIndex, options: PendingOptions): Promise<void> {
+  async whenReadable(index: LogIndex, options: TimeLimit): Promise<void> {
     if (!this.hasApplied(index)) {
       await this.#waiting.wait(READABLE, index, options);
     }

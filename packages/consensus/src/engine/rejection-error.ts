@@ -30,7 +30,12 @@ export function rejectionError(rejection: Refusal, nodeId: NodeId): ConsensusErr
     case 'not-leader':
       return new NotLeaderError(nodeId, rejection.leaderId, rejection.leaderNode);
     case 'transfer-in-progress':
-      return new BusyError('transfer', `leadership is being transferred to node ${rejection.to}; retry in a moment`);
+      return new NotLeaderError(
+        nodeId,
+        null,
+        null,
+        `leadership is being transferred to node ${rejection.to}; retry shortly`,
+      );
     case 'too-many-uncommitted-bytes':
       return new BusyError(
         'maxUncommittedBytes',

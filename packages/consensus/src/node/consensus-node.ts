@@ -8,10 +8,9 @@ import {
   logOf,
 } from '../apply/change-feed.ts';
 import { checkFunction, checkNodeId } from '../base/arguments.ts';
-import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
-import { openSession } from '../client/node-session.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
 import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
@@ -136,8 +135,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws TypeError when the state machine of this node survives restarts, but stores no `records`
    */
   session(options: SessionOptions = {}): Session<Request, Response, ProposeOptions> {
-    const parts = { runtime: this.#runtime, proposer: this.#proposer, assertMember: () => this.#assertMember() };
-    return openSession(parts, options);
+    return this.#proposer.openSession(options, () => this.#assertMember());
   }
 
   /**

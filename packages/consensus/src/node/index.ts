@@ -4,7 +4,7 @@
  * @module zlayer-consensus/raft
  */
 
-export type { CallOptions } from '../base/call-options.ts';
+export type { CallOptions } from '../base/deadline.ts';
 export type { AddLearnerOptions } from '../cluster/members.ts';
 export type { NodeInfo } from '../cluster/node-info.ts';
 export type {

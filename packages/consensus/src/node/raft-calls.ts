@@ -1,6 +1,6 @@
 /** What the calls of an engine take and return. */
 
-import { CALL_OPTIONS, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import type { LogId } from '../core/ids.ts';
 import type { ReadPolicy } from '../core/input.ts';

@@ -1,7 +1,7 @@
 /** The engine of one node: openraft's `Raft` handle, in camelCase and with deadlines. */
 
 import { checkFunction } from '../base/arguments.ts';
-import { type CallOptions, Deadline, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
+import { type CallOptions, Deadline, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { initialize, isInitialized } from '../cluster/bootstrap.ts';
@@ -147,7 +147,7 @@ export class Raft<Request, Response> {
     const runtime = this.#runtime;
     runtime.assertRunning();
     assertInCluster(runtime.group);
-    const pending = pendingOptions(options, runtime.context.config.proposeTimeoutMs);
+    const pending = timeLimit(options, runtime.context.config.proposeTimeoutMs);
     return runtime.group.proposals.add(payload, pending, runtime.context.responses.copying(answer, payload));
   }
 
@@ -293,7 +293,7 @@ export class Raft<Request, Response> {
   /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
     checkOptionNames('wait', options, { signal: 'signal?' });
-    return new Wait(this.#runtime, pendingOptions({ timeoutMs, ...options }, this.config().proposeTimeoutMs));
+    return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.config().proposeTimeoutMs));
   }
 
   /** Runs `read` on what the core shows of itself. It may be kept: it never changes. */

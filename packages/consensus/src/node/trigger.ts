@@ -1,7 +1,7 @@
 /** What an operator makes a node do now: openraft's `Trigger`. */
 
 import { checkIndex, checkNodeId } from '../base/arguments.ts';
-import { type CallOptions, NO_OPTIONS, pendingOptions } from '../base/call-options.ts';
+import { type CallOptions, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { ConsensusError, SnapshotError } from '../base/errors.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
@@ -77,7 +77,7 @@ export class Trigger {
     const { group, context, drains } = this.#runtime;
     await group.changes.transfer(
       to ?? drains.preferredSuccessor(),
-      pendingOptions(options, context.config.proposeTimeoutMs),
+      timeLimit(options, context.config.proposeTimeoutMs),
     );
   }
 }

@@ -1,10 +1,10 @@
 /** Waits until a node is in a wanted condition, openraft's `Wait`: looked at after changes, as a rule after each one. */
 
 import { checkFunction, checkIndex, checkLogId, checkNodeId, checkNodeIds } from '../base/arguments.ts';
+import type { TimeLimit } from '../base/deadline.ts';
 import { describeValue, TimeoutError } from '../base/errors.ts';
 import { isSameLogId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
-import type { PendingOptions } from '../engine/calls.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { checkMetric, compareMetric, describeMetric, type Metric, type Vote } from './metric.ts';
@@ -16,10 +16,10 @@ import { checkMetric, compareMetric, describeMetric, type Metric, type Vote } fr
  */
 export class Wait {
   readonly #runtime: Runtime;
-  readonly #options: PendingOptions;
+  readonly #options: TimeLimit;
 
   /** @internal */
-  constructor(runtime: Runtime, options: PendingOptions) {
+  constructor(runtime: Runtime, options: TimeLimit) {
     this.#runtime = runtime;
     this.#options = options;
   }

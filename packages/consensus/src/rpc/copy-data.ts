@@ -1,14 +1,14 @@
-/** Copies of what a query found: the state itself must stay out of the hands of those who read it. */
+/** Copies query results, so that a caller never holds a reference into the state. */
 
 /**
- * A copy of plain objects, arrays, `Map`s, `Set`s, dates and binary data, nested at will; an object that is reached in two
- * ways stays one. Instances of other classes are not copied, nor is what they hold.
+ * Deep-copies plain objects, arrays, `Map`s, `Set`s, dates and binary data, and preserves shared references and cycles.
+ * Instances of other classes are returned as they are.
  */
 export function copyOfData<T>(value: T): T {
   if (typeof value !== 'object' || value === null) {
     return value;
   }
-  // What comes back has the shape of what went in.
+  // Safe: a copy has the shape of its original.
   return copyOf(value, new Map()) as T;
 }
 
@@ -63,7 +63,7 @@ function copyOfContainer(value: object, prototype: unknown, copies: Map<object, 
     return Buffer.from(value);
   }
   if (prototype === Uint8Array.prototype) {
-    // A tenth of the time of `structuredClone`.
+    // Ten times faster than `structuredClone`.
     return (value as Uint8Array).slice();
   }
   const isLeaf = ArrayBuffer.isView(value) || value instanceof ArrayBuffer || prototype === Date.prototype;

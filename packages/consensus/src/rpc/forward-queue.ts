@@ -4,6 +4,7 @@
  */
 
 import { ConsensusError, IndeterminateError, NotLeaderError } from '../base/errors.ts';
+import { isLeaderChange } from '../base/retry.ts';
 import { fromRemoteFailure } from '../codec/remote-error.ts';
 import { logId, type NodeId } from '../core/ids.ts';
 import type { Calls } from '../engine/calls.ts';
@@ -151,7 +152,7 @@ export class ForwardQueue {
   }
 
   #onFailure(batch: readonly Proposal[], error: unknown, leaderId: NodeId | null): void {
-    if (ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE')) {
+    if (ConsensusError.is(error) && isLeaderChange(error)) {
       for (const { call } of batch) {
         call.mayHaveEffect = false;
         call.lastError = error;

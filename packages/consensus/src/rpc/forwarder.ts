@@ -1,6 +1,7 @@
 /** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
 
-import { type DeadlineSignal, deadlineSignal } from '../base/deadline-signal.ts';
+import type { TimeLimit } from '../base/deadline.ts';
+import { withTimeout } from '../base/deadline.ts';
 import {
   BusyError,
   ConsensusError,
@@ -11,11 +12,11 @@ import {
 } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Calls, PendingOptions } from '../engine/calls.ts';
+import type { Calls } from '../engine/calls.ts';
 import type { Proposal, Proposals } from '../engine/proposals.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
-import type { PeerConnection, PeerResponse } from '../ports/network.ts';
+import type { PeerConnection } from '../ports/network.ts';
 import type { Tracing } from '../ports/telemetry.ts';
 import { ForwardQueue } from './forward-queue.ts';
 import {
@@ -44,7 +45,9 @@ export interface ForwarderDeps {
 }
 
 /** A call in flight. */
-interface LeaderCall extends DeadlineSignal {
+interface LeaderCall {
+  readonly signal: AbortSignal;
+  readonly abort: (reason: Error) => void;
   readonly leaderId: NodeId;
   readonly addr: string;
   /** True if the call was aborted because another node has become leader. */
@@ -114,7 +117,7 @@ export class Forwarder {
   async call<Name extends MethodName>(
     method: Name,
     request: RequestOf<Name>,
-    options: PendingOptions,
+    options: TimeLimit,
   ): Promise<ResponseOf<Name>> {
     const { timers, hint, connection, onLeaderBusy, onFormerLeaderCallEnd } = this.#deps;
     options.signal?.throwIfAborted();
@@ -124,24 +127,24 @@ export class Forwarder {
       throw new NotLeaderError(nodeId, leaderId, leaderNode);
     }
     const encoded = encodeRequest(method, request, options.timeoutMs);
-    const call = { ...deadlineSignal(timers, options), leaderId, addr: leaderNode.addr, isSuperseded: false };
-    let response: PeerResponse;
-    this.#inFlight.add(call);
-    try {
-      response = await leader.request(encoded, { signal: call.signal });
-    } catch (error) {
-      throw this.#onNoResponse(method, call, options, error);
-    } finally {
-      this.#inFlight.delete(call);
-      call.release();
-      const now = hint();
-      if (now.leaderId !== leaderId || now.leaderNode === null) {
-        onFormerLeaderCallEnd();
+    const response = await withTimeout(timers, options, async (signal, abort) => {
+      const call = { signal, abort, leaderId, addr: leaderNode.addr, isSuperseded: false };
+      this.#inFlight.add(call);
+      try {
+        return await leader.request(encoded, { signal: call.signal });
+      } catch (error) {
+        throw this.#onNoResponse(method, call, options, error);
+      } finally {
+        this.#inFlight.delete(call);
+        const now = hint();
+        if (now.leaderId !== leaderId || now.leaderNode === null) {
+          onFormerLeaderCallEnd();
+        }
       }
-    }
+    });
     this.#unreached = null;
     try {
-      return unwrapResponse(method, response, call.addr).result;
+      return unwrapResponse(method, response, leaderNode.addr).result;
     } catch (error) {
       if (error instanceof BusyError) {
         onLeaderBusy(error);
@@ -150,11 +153,11 @@ export class Forwarder {
     }
   }
 
-  /** Like `call`, but reports an unreachable leader as `NOT_LEADER`: another node may be able to reach it. */
+  /** Like `call`, for a client. An unreachable leader is reported as `NOT_LEADER`: another node may reach it. */
   async relay<Name extends MethodName>(
     method: Name,
     request: RequestOf<Name>,
-    options: PendingOptions,
+    options: TimeLimit,
   ): Promise<ResponseOf<Name>> {
     const { nodeId, leaderNode } = this.#deps.hint();
     try {
@@ -221,7 +224,7 @@ export class Forwarder {
   }
 
   /** Records a call that got no response, and returns the error for its caller. */
-  #onNoResponse(method: MethodName, call: LeaderCall, { signal, timeoutMs }: PendingOptions, error: unknown): unknown {
+  #onNoResponse(method: MethodName, call: LeaderCall, { signal, timeoutMs }: TimeLimit, error: unknown): unknown {
     const { leaderId, leaderNode } = this.#deps.hint();
     const hasExpired = call.signal.aborted && !call.isSuperseded;
     // The caller's abort reason may be any error, and says nothing about the request.

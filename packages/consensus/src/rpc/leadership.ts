@@ -1,16 +1,21 @@
-/** The leader, as far as a node can tell. */
+/** What a node knows about its leader, and how a call waits for the next one. */
 
+import type { Deadline, TimeLimit } from '../base/deadline.ts';
 import { NotLeaderError } from '../base/errors.ts';
+import { isLeaderChange, type RetryPolicy, retry } from '../base/retry.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
 
-/** A leader and where it is. */
+/** The ID and address of a leader. */
 export interface LeaderInfo {
   readonly id: NodeId;
   readonly address: string;
 }
 
-/** Does this node lead, and has it heard from a quorum within an election timeout? An isolated leader does not. @internal */
+/**
+ * True if this node is the leader and a quorum has responded within the minimum election timeout.
+ * @internal
+ */
 export function isLiveLeader(runtime: Runtime): boolean {
   const { clock, config } = runtime.context;
   if (runtime.stopped !== null) {
@@ -19,6 +24,14 @@ export function isLiveLeader(runtime: Runtime): boolean {
   const nowMs = clock.nowMs();
   const contactMs = runtime.group.core.quorumContactMs(nowMs);
   return contactMs !== null && nowMs - contactMs < config.electionTimeoutMinMs;
+}
+
+/**
+ * True if the core is in the leader role and so accepts proposals, even if it is partitioned.
+ * @internal
+ */
+export function isCoreLeader(runtime: Runtime): boolean {
+  return runtime.group.core.isLeader;
 }
 
 /** @internal */
@@ -30,24 +43,19 @@ export function leaderInfo(runtime: Runtime): LeaderInfo | null {
   return leaderId === null || leaderNode === null ? null : { id: leaderId, address: leaderNode.addr };
 }
 
-/** Does the core of this node count itself as leader? It knows best whether it may append. @internal */
-export function isCoreLeader(runtime: Runtime): boolean {
-  return runtime.group.core.isLeader;
-}
-
 /** @internal */
 export function notLeaderError(runtime: Runtime): NotLeaderError {
   const { nodeId, leaderId, leaderNode } = runtime.leaderHint();
-  const error = new NotLeaderError(
-    nodeId,
-    leaderId === nodeId ? null : leaderId,
-    leaderId === nodeId ? null : leaderNode,
-  );
-  return explained(runtime, error);
+  const isSelf = leaderId === nodeId;
+  return explainNonMember(runtime, new NotLeaderError(nodeId, isSelf ? null : leaderId, isSelf ? null : leaderNode));
 }
 
-/** No election helps a node that is no member: it is not told who wins. Other errors stay as they are. @internal */
-export function explained<Failure>(runtime: Runtime, error: Failure): Failure | NotLeaderError {
+/**
+ * On a non-member, replaces "no leader is known" by an error that lists the members: waiting for an election would not
+ * help, because no leader contacts that node. Returns all other errors unchanged.
+ * @internal
+ */
+export function explainNonMember<Failure>(runtime: Runtime, error: Failure): Failure | NotLeaderError {
   const { nodeId } = runtime.context;
   if (!(error instanceof NotLeaderError) || error.leaderId !== null) {
     return error;
@@ -57,5 +65,57 @@ export function explained<Failure>(runtime: Runtime, error: Failure): Failure | 
     return error;
   }
   const members = [...nodes].map(([id, { addr }]) => `node ${id} at ${addr}`).join(', ');
-  return new NotLeaderError(nodeId, null, null, `it is no member (removed, or not yet added); ask ${members}`);
+  return new NotLeaderError(nodeId, null, null, `it is not a member (removed, or not yet added); use ${members}`);
+}
+
+/**
+ * Retries a call that needs the leader. The next attempt starts as soon as another leader is known, or after a heartbeat
+ * interval with the same one. No attempt is made while there is no leader: thousands of calls may be waiting, and
+ * creating their errors would delay the election.
+ * @internal
+ */
+export async function retryOnLeader<T>(
+  runtime: Runtime,
+  deadline: Deadline,
+  attempt: (startedMs: number) => Promise<T>,
+  shouldRetry: RetryPolicy['shouldRetry'] = isLeaderChange,
+): Promise<T> {
+  const { clock, config } = runtime.context;
+  const { core } = runtime.group;
+  let triedLeaderId: NodeId | null = null;
+  let startedMs = deadline.startedMs;
+  const isDue = (): boolean =>
+    core.leaderId !== null &&
+    (core.leaderId !== triedLeaderId || clock.nowMs() >= startedMs + config.heartbeatIntervalMs);
+  const pause = (): Promise<boolean> => waitUntil(runtime, isDue, deadline.rest);
+  if (core.leaderId === null) {
+    await pause();
+  }
+  try {
+    return await retry(deadline, { shouldRetry, pause }, () => {
+      runtime.assertRunning();
+      triedLeaderId = core.leaderId;
+      startedMs = clock.nowMs();
+      return attempt(startedMs);
+    });
+  } catch (error) {
+    throw explainNonMember(runtime, error);
+  }
+}
+
+/**
+ * Waits until `condition` holds, checking it whenever the node changes. Resolves with `false` on timeout.
+ * @throws the signal's reason; FatalError or StoppedError if the node stops
+ * @internal
+ */
+export function waitUntil(
+  runtime: Runtime,
+  condition: () => boolean,
+  { signal, timeoutMs }: TimeLimit,
+): Promise<boolean> {
+  const holds = (): boolean => {
+    runtime.assertRunning();
+    return condition();
+  };
+  return runtime.context.waiters.until(holds, timeoutMs, signal);
 }

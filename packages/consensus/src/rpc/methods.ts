@@ -6,7 +6,7 @@
  * because clients load it too, and must not load the engine.
  */
 
-import { CALL_OPTIONS, type CallOptions } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
@@ -357,6 +357,11 @@ export function callError(method: MethodName, error: unknown, peerAddr: string):
   return METHODS[method].idempotent && ConsensusError.is(error) && error.code === 'INDETERMINATE'
     ? new UnreachableError(peerAddr, `the ${method} call did not complete`, error)
     : error;
+}
+
+/** True if `error` says that the leader cannot reach the node that `request` adds. Retrying elsewhere would not help. */
+export function isNewMemberError(request: object, error: unknown): boolean {
+  return error instanceof UnreachableError && 'address' in request && error.addr === request.address;
 }
 
 export interface CallPeerOptions {

@@ -1,38 +1,46 @@
-/** Brings a request to the leader, here or elsewhere. */
+/**
+ * Routes a local proposal to the leader. There are three routes:
+ *
+ * - On the leader, the proposal goes straight into the log.
+ * - On a follower, it is forwarded in a batch, and the follower obtains the result by applying the entry.
+ * - Otherwise it is sent alone with `propose`, whose response carries the result. This route serves retries after a
+ *   leader change, traced proposals, `waitForLocalApply: false` and followers that lag too far.
+ */
 
 import type { PayloadResultMapper } from '../apply/result-codec.ts';
-import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
-import { type ApplyFailedError, type BusyError, ConsensusError, IndeterminateError } from '../base/errors.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS, type TimeLimit } from '../base/deadline.ts';
+import { type ApplyFailedError, ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
-import type { Recover } from '../client/session.ts';
+import { isLeaderChange } from '../base/retry.ts';
+import { type Recover, Session, type SessionOptions } from '../client/session.ts';
 import type { LogId } from '../core/ids.ts';
-import type { PendingOptions } from '../engine/calls.ts';
 import type { ProposalOptions } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import { explained, isCoreLeader } from './leadership.ts';
-import { retry } from './retry.ts';
+import { explainNonMember, isCoreLeader, retryOnLeader } from './leadership.ts';
 
+/** The options of `ConsensusNode.propose`. */
 export interface ProposeOptions extends CallOptions {
-  /** `false`: fail with `NotLeaderError` on a node that does not lead. Default true. */
+  /** If `false`, a node that is not the leader rejects with `NotLeaderError` instead of forwarding. Default `true`. */
   readonly forward?: boolean | undefined;
   /**
-   * Also wait until this node has applied the request, so that the next read here sees it, however stale it may be.
-   * Default true. `false` answers as soon as the leader has applied it.
+   * If `true` (the default), also waits until this node has applied the request, so that every later read here sees it,
+   * even a stale one. If `false`, resolves as soon as the leader has applied it.
    */
   readonly waitForLocalApply?: boolean | undefined;
 }
 
-export const PROPOSE_OPTIONS: OptionNames<ProposeOptions> = {
-  ...CALL_OPTIONS,
-  forward: 'flag?',
-  waitForLocalApply: 'flag?',
-};
+const PROPOSE_OPTIONS: OptionNames<ProposeOptions> = { ...CALL_OPTIONS, forward: 'flag?', waitForLocalApply: 'flag?' };
+
+interface Applied {
+  readonly logId: LogId;
+  readonly response: unknown;
+}
 
 /** @internal */
 export class Proposer {
   readonly #runtime: Runtime;
-  /** Requests on their way to a leader, and who waits for the last of them. */
-  #following = 0;
+  /** The number of proposals that are being forwarded or retried. */
+  #forwarding = 0;
   #onIdle: (() => void) | null = null;
 
   constructor(runtime: Runtime) {
@@ -40,52 +48,51 @@ export class Proposer {
   }
 
   /**
-   * Resolves with what `answer` makes of the response of the state machine that applied the request, and its position.
-   * The payload must not change any more. `recover` is given what it fails with: that costs less than a `catch` of its own.
+   * Proposes `payload`, which must not be modified afterwards, and resolves with the result as mapped by `toResult`.
+   * `recover` handles a failure; passing it in saves the caller a promise per proposal.
    */
   propose<T>(
     payload: Uint8Array,
     options: ProposeOptions,
-    answer: PayloadResultMapper<T>,
+    toResult: PayloadResultMapper<T>,
     recover: Recover<T, ProposeOptions> = rethrow,
   ): Promise<T> {
     const { tracing } = this.#runtime.forwarder;
     if (tracing !== null) {
-      return tracing.trace('propose', null, () => this.#propose(payload, options, answer, recover));
+      return tracing.trace('propose', null, () => this.#route(payload, options, toResult, recover));
     }
-    return this.#propose(payload, options, answer, recover);
+    return this.#route(payload, options, toResult, recover);
   }
 
-  #propose<T>(
-    payload: Uint8Array,
-    options: ProposeOptions,
-    answer: PayloadResultMapper<T>,
-    recover: Recover<T, ProposeOptions>,
-  ): Promise<T> {
-    const { clock, config } = this.#runtime.context;
-    const pending = new Deadline(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
-    const onFailure = (error: unknown): T | Promise<T> =>
-      recover(explained(this.#runtime, error), payload, options, pending.deadlineMs);
-    if (options.forward === false) {
-      return this.#here(payload, pending, answer).catch(onFailure);
+  /** Creates a session that proposes through this node. `assertAvailable` throws if the node accepts no requests. */
+  openSession<Request, Response>(
+    options: SessionOptions,
+    assertAvailable: () => void,
+  ): Session<Request, Response, ProposeOptions> {
+    const runtime = this.#runtime;
+    const { codec, timers, stateMachine } = runtime.context;
+    if (!stateMachine.supportsSessions) {
+      throw new TypeError('sessions are unavailable: the durable state machine of this node does not store `records`');
     }
-    const isAwaitedHere = options.waitForLocalApply !== false;
-    if (!isCoreLeader(this.#runtime)) {
-      return this.#there(payload, pending, answer, isAwaitedHere).catch(onFailure);
-    }
-    return this.#here(payload, pending, answer).catch((error: unknown) =>
-      // Refused within a turn: the deadline is still the one that was given.
-      mayRetry(error) ? this.#follow(payload, pending, answer, isAwaitedHere).catch(onFailure) : onFailure(error),
-    );
+    return new Session(options, {
+      timers,
+      deadline: (given = NO_OPTIONS) => this.#deadline(given),
+      encode: (request) => {
+        assertAvailable();
+        return codec.encodeForSession(request);
+      },
+      send: (payload, given = NO_OPTIONS, toResult, recover) => this.propose(payload, given, toResult, recover),
+      isStopped: () => runtime.stopped !== null,
+    });
   }
 
-  /** Resolves when no request is on its way to another node any more, or the time is over. */
-  async drain(budget: Deadline): Promise<void> {
-    if (this.#following === 0) {
+  /** Resolves when no proposal is being forwarded any longer, or at the deadline. */
+  async drain(deadline: Deadline): Promise<void> {
+    if (this.#forwarding === 0) {
       return;
     }
     await new Promise<void>((resolve) => {
-      const timer = this.#runtime.context.timers.setTimer(budget.remainingMs, resolve);
+      const timer = this.#runtime.context.timers.setTimer(deadline.remainingMs, resolve);
       this.#onIdle = () => {
         timer.cancel();
         resolve();
@@ -93,100 +100,123 @@ export class Proposer {
     });
   }
 
-  #here<T>(payload: Uint8Array, options: ProposalOptions, answer: PayloadResultMapper<T>): Promise<T> {
-    const { group, responses } = this.#runtime.context;
-    return group.proposals.add(payload, options, responses.copying(answer, payload));
+  #deadline(options: ProposeOptions): Deadline {
+    const { clock, config } = this.#runtime.context;
+    return new Deadline(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
   }
 
-  /**
-   * The usual way of a node that does not lead. It applies the request, too: the leader need only say where it stands,
-   * and those of one turn are asked for together.
-   */
-  async #there<T>(
+  #route<T>(
     payload: Uint8Array,
-    pending: Deadline,
-    answer: PayloadResultMapper<T>,
-    isAwaitedHere: boolean,
+    options: ProposeOptions,
+    toResult: PayloadResultMapper<T>,
+    recover: Recover<T, ProposeOptions>,
   ): Promise<T> {
-    const { group, responses, clock } = this.#runtime.context;
-    const { forwarder } = this.#runtime;
-    if (isAwaitedHere && forwarder.tracing === null) {
-      this.#following += 1;
+    const deadline = this.#deadline(options);
+    const onFailure = (error: unknown): T | Promise<T> =>
+      recover(explainNonMember(this.#runtime, error), payload, options, deadline);
+    if (options.forward === false) {
+      return this.#appendLocally(payload, deadline, toResult).catch(onFailure);
+    }
+    const waitsForApply = options.waitForLocalApply !== false;
+    if (!isCoreLeader(this.#runtime)) {
+      return this.#forward(payload, deadline, toResult, waitsForApply).catch(onFailure);
+    }
+    return this.#appendLocally(payload, deadline, toResult).catch((error: unknown) =>
+      isLeaderChange(error)
+        ? this.#sendAlone(payload, deadline, toResult, waitsForApply).catch(onFailure)
+        : onFailure(error),
+    );
+  }
+
+  #appendLocally<T>(payload: Uint8Array, options: ProposalOptions, toResult: PayloadResultMapper<T>): Promise<T> {
+    const { group, responses } = this.#runtime.context;
+    return group.proposals.add(payload, options, responses.copying(toResult, payload));
+  }
+
+  async #forward<T>(
+    payload: Uint8Array,
+    deadline: Deadline,
+    toResult: PayloadResultMapper<T>,
+    waitsForApply: boolean,
+  ): Promise<T> {
+    const { group, responses } = this.#runtime.context;
+    if (waitsForApply && this.#runtime.forwarder.tracing === null) {
+      this.#forwarding += 1;
       try {
-        return await group.proposals.forward(payload, pending, responses.copying(answer, payload));
+        return await group.proposals.forward(payload, deadline, responses.copying(toResult, payload));
       } catch (error) {
-        if (!mayRetry(error) || clock.nowMs() >= pending.deadlineMs) {
+        if (!isLeaderChange(error) || deadline.remainingMs === 0) {
           throw error;
         }
       } finally {
-        this.#leave();
+        this.#onForwarded();
       }
     }
-    // Where there was an attempt, it took its part of the time.
-    const timeoutMs = Math.max(1, pending.deadlineMs - clock.nowMs());
-    return await this.#follow(payload, { signal: pending.signal, timeoutMs }, answer, isAwaitedHere);
+    return await this.#sendAlone(payload, deadline, toResult, waitsForApply);
   }
 
-  async #onLeader(payload: Uint8Array, options: PendingOptions): Promise<ReturnType<typeof asProposed>> {
-    const { forwarder, context } = this.#runtime;
-    const result = await forwarder.call('propose', { payload, trace: forwarder.tracing?.carrier() }, options);
-    return asProposed(result.logId, context.responses.decode(result.logId, result.payload));
-  }
-
-  #leave(): void {
-    this.#following -= 1;
-    if (this.#following === 0) {
-      this.#onIdle?.();
-    }
-  }
-
-  /** Asks whoever leads until one takes it. Only what was certainly not appended is asked again. */
-  async #follow<T>(
+  /** Retries only after errors that guarantee that the proposal was not applied. */
+  async #sendAlone<T>(
     payload: Uint8Array,
-    pending: PendingOptions,
-    answer: PayloadResultMapper<T>,
-    isAwaitedHere: boolean,
+    deadline: Deadline,
+    toResult: PayloadResultMapper<T>,
+    waitsForApply: boolean,
   ): Promise<T> {
     const runtime = this.#runtime;
-    const budget = new Deadline(
-      runtime.context.clock,
-      { signal: pending.signal, timeoutMs: pending.timeoutMs },
-      pending.timeoutMs,
-    );
+    const { clock } = runtime.context;
     const { admission } = runtime.group;
-    const waiting = admission.enter(payload, pending.timeoutMs, budget.startedMs, isAwaitedHere ? 'here' : 'passing');
-    let isAnswered = false;
-    this.#following += 1;
+    deadline.signal?.throwIfAborted();
+    const admitted = admission.enter(
+      payload,
+      deadline.rest.timeoutMs,
+      clock.nowMs(),
+      waitsForApply ? 'here' : 'passing',
+    );
+    let hasSucceeded = false;
+    this.#forwarding += 1;
     try {
-      const { logId, response } = await retry({ runtime, budget, mayRetry }, () =>
+      const { logId, response } = await retryOnLeader(runtime, deadline, () =>
         isCoreLeader(runtime)
-          ? this.#here(payload, { ...budget.rest, isCounted: true }, asProposed)
-          : this.#onLeader(payload, budget.rest),
+          ? this.#appendLocally(payload, { ...deadline.rest, isCounted: true }, toApplied)
+          : this.#callLeader(payload, deadline.rest),
       );
-      if (isAwaitedHere) {
-        await this.#whenAppliedHere(logId, budget);
+      if (waitsForApply) {
+        await this.#whenApplied(logId, deadline);
       }
-      isAnswered = true;
-      return answer(logId, response, payload);
+      hasSucceeded = true;
+      return toResult(logId, response, payload);
     } catch (error) {
-      // It is applied all the same, and may have changed something. That is known, whatever becomes of this node.
-      if (isAwaitedHere && isApplyFailed(error)) {
-        await this.#whenAppliedHere(error.logId, budget).catch(() => undefined);
+      // A request whose `apply` threw may still have changed the state, so later reads here must see it too.
+      if (waitsForApply && isApplyFailed(error)) {
+        await this.#whenApplied(error.logId, deadline).catch(() => undefined);
       }
       throw error;
     } finally {
-      admission.leave(waiting, isAnswered ? runtime.context.clock.nowMs() : null);
-      this.#leave();
+      admission.leave(admitted, hasSucceeded ? clock.nowMs() : null);
+      this.#onForwarded();
     }
   }
 
-  /** The request is applied by the leader: whatever keeps this node from it, no error may say that it was not. */
-  async #whenAppliedHere(logId: LogId, budget: Deadline): Promise<void> {
+  async #callLeader(payload: Uint8Array, limit: TimeLimit): Promise<Applied> {
+    const { forwarder, context } = this.#runtime;
+    const result = await forwarder.call('propose', { payload, trace: forwarder.tracing?.carrier() }, limit);
+    return toApplied(result.logId, context.responses.decode(result.logId, result.payload));
+  }
+
+  /** The leader has applied the request, so no error from here on may imply that it had no effect. */
+  async #whenApplied(logId: LogId, deadline: Deadline): Promise<void> {
     try {
-      await this.#runtime.group.reads.whenApplied(logId.index, budget.rest);
+      await this.#runtime.group.reads.whenApplied(logId.index, deadline.rest);
     } catch (cause) {
-      const reason = 'the leader applied the request, but this node did not get so far';
+      const reason = 'the leader applied the request, but this node has not applied it yet';
       throw new IndeterminateError(reason, { logId, cause, isApplied: true });
+    }
+  }
+
+  #onForwarded(): void {
+    this.#forwarding -= 1;
+    if (this.#forwarding === 0) {
+      this.#onIdle?.();
     }
   }
 }
@@ -195,21 +225,10 @@ function rethrow(error: unknown): never {
   throw error;
 }
 
-const asProposed = (logId: LogId, response: unknown): { readonly logId: LogId; readonly response: unknown } => ({
-  logId,
-  response,
-});
+function toApplied(logId: LogId, response: unknown): Applied {
+  return { logId, response };
+}
 
 function isApplyFailed(error: unknown): error is ApplyFailedError {
   return ConsensusError.is(error) && error.code === 'APPLY_FAILED';
-}
-
-function mayRetry(error: unknown): boolean {
-  if (!ConsensusError.is(error)) {
-    return false;
-  }
-  if (error.code === 'BUSY') {
-    return (error as BusyError).limit === 'transfer';
-  }
-  return error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE';
 }

@@ -1,32 +1,35 @@
-/** Reads of the state machine, each as fresh as its caller asks for. */
+/** Reads the state machine at the consistency level that the caller requests (thesis §6.4). */
 
 import { checkFunction, checkIndex, checkLogId } from '../base/arguments.ts';
-import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/call-options.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { isLeaderChange } from '../base/retry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
+import type { CallKind } from '../engine/calls.ts';
 import type { ReadPosition } from '../engine/reads.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { copyOfData } from './copy-data.ts';
-import { isCoreLeader, isLiveLeader, notLeaderError } from './leadership.ts';
-import { retry } from './retry.ts';
-import { SharedPosition } from './shared-position.ts';
+import { isCoreLeader, isLiveLeader, notLeaderError, retryOnLeader } from './leadership.ts';
 
 /**
- * | level | sees | costs |
+ * How fresh the state must be for a read.
+ *
+ * | level | sees | cost |
  * |---|---|---|
- * | `'linearizable'` | everything that was acknowledged before the call | a round to a quorum, shared by all waiting reads |
- * | `'lease'` | the same, if clocks drift no more than `clockDriftBound` | nothing on the leader; else as linearizable |
- * | `'leader'` | what the leader applied; an outdated leader may miss the newest writes | nothing; fails on other nodes |
- * | `'stale'` | some earlier state, with `maxAgeMs` at most that old | nothing; with `maxAgeMs` now and then a round |
- * | `{ atLeast }` | this log position and all before it, e.g. your own write | waiting until this node applied it |
+ * | `'linearizable'` | every write acknowledged before the call | one round to a quorum, shared by concurrent reads |
+ * | `'lease'` | the same, if clocks drift by at most `clockDriftBound` | none on the leader; else as linearizable |
+ * | `'leader'` | what the leader has applied; a deposed leader may miss recent writes | none; fails on other nodes |
+ * | `'stale'` | some earlier state, at most `maxAgeMs` old | none; with `maxAgeMs` an occasional round |
+ * | `{ atLeast }` | all entries up to this one, such as your own write | waits until this node has applied it |
  */
 export type ReadConsistency = 'linearizable' | 'lease' | 'leader' | 'stale' | { readonly atLeast: LogId | LogIndex };
 
+/** The options of reads and queries. */
 export interface ReadOptions extends CallOptions {
   /** Default `'linearizable'`. */
   readonly consistency?: ReadConsistency | undefined;
-  /** Only with `'stale'`: how much older than the call the state may be, ms. Default: any age. */
+  /** Only with `'stale'`: the maximum age of the state at the time of the call, in ms. Default: unlimited. */
   readonly maxAgeMs?: number | undefined;
 }
 
@@ -34,86 +37,89 @@ const READ_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: t
 
 const LEVELS: readonly unknown[] = ['linearizable', 'lease', 'leader', 'stale'] satisfies ReadConsistency[];
 
-const RETRIED: ReadonlySet<string> = new Set(['NOT_LEADER', 'QUORUM_NOT_ENOUGH', 'UNREACHABLE']);
+const READ_INDEX: CallKind = Object.freeze({ what: 'requesting a read index from the leader', countedAs: 'read' });
 
-/** So many are answered without a turn, for so long. A loop of more would keep the node from all else. */
-const LEASE_READS_PER_TURN = 1024;
+/**
+ * Lease reads complete without yielding to the event loop, up to this count and this time. Without a limit, a loop of
+ * them would starve heartbeats.
+ */
+const LEASE_READS_PER_TICK = 1024;
 const LEASE_READS_MS = 2;
 
-/** Gets what the state machine shows of itself. */
+/** Receives the state machine's view of its state. */
 type Query<T> = (view: unknown) => T;
 
 /** @internal */
 export class Reader {
   readonly #runtime: Runtime;
-  readonly #position: SharedPosition;
-  /** This node's state holds everything that was acknowledged before this monotonic time. */
+  readonly #readIndex: ReadIndexBatcher;
+  /** This node's state contains every write that was acknowledged before this monotonic time. */
   #freshAsOfMs = Number.NEGATIVE_INFINITY;
-  /** Since the event loop last had a turn, and when the first of them came. */
+  /** The lease reads in the current event-loop tick, and the time of the first. */
   #leaseReads = 0;
   #leaseReadsSinceMs = 0;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
-    this.#position = new SharedPosition(runtime);
+    this.#readIndex = new ReadIndexBatcher(runtime);
   }
 
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
     const { clock, config } = this.#runtime.context;
     const { reads } = this.#runtime.group;
-    const budget = new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
+    const deadline = new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
     checkFunction('the query', query);
     if (consistency === 'lease') {
-      if (!this.#isLeased(budget)) {
-        await this.#confirmByLease(budget);
+      if (!this.#isLeased(deadline)) {
+        await this.#confirmByLease(deadline);
       }
     } else if (consistency === 'leader') {
-      await this.#waitForOwnTerm(budget);
+      await this.#waitForOwnTerm(deadline);
     } else if (consistency === 'linearizable' || this.#isTooOld(options.maxAgeMs)) {
-      // Mostly a leader is asked, and confirmed at once. To be ready for a retry would cost as much as the read.
+      // Fast path for a leader. Setting up the retry loop of `confirm` would cost as much as the read itself.
       let position: ReadPosition | null = null;
       try {
-        position = isCoreLeader(this.#runtime) ? await reads.position('read-index', budget) : null;
+        position = isCoreLeader(this.#runtime) ? await reads.position('read-index', deadline) : null;
       } catch (error) {
-        if (!mayRetry(error)) {
+        if (!isLeaderChange(error)) {
           throw error;
         }
       }
       if (position === null) {
-        await this.confirm(budget);
+        await this.confirm(deadline);
       } else if (!reads.hasApplied(position.readLogId.index)) {
-        await reads.whenReadable(position.readLogId.index, budget);
+        await reads.whenReadable(position.readLogId.index, deadline);
       }
-      this.#freshAsOfMs = Math.max(this.#freshAsOfMs, budget.startedMs);
+      this.#freshAsOfMs = Math.max(this.#freshAsOfMs, deadline.startedMs);
     } else {
       const index = typeof consistency === 'object' ? indexOf(consistency.atLeast) : 0;
-      await reads.whenReadable(index, budget);
+      await reads.whenReadable(index, deadline);
     }
-    // Looked at in the very step that reads: on the way here the next entries may have come from the disk.
+    // Check this synchronously with the read: more entries may have started to apply during the waits above.
     while (!reads.isConsistent) {
-      await reads.whenReadable(0, budget);
+      await reads.whenReadable(0, deadline);
     }
     return this.#run(query);
   }
 
   /** Resolves when everything that was committed at the time of the call is applied on this node. */
-  confirm(budget: Deadline): Promise<LogId> {
+  confirm(deadline: Deadline): Promise<LogId> {
     const runtime = this.#runtime;
     const { reads } = runtime.group;
-    return retry({ runtime, budget, mayRetry }, async (askedMs) => {
+    return retryOnLeader(runtime, deadline, async (startedMs) => {
       const readLogId = isCoreLeader(runtime)
-        ? (await reads.position('read-index', budget)).readLogId
-        : await this.#position.ask(budget);
+        ? (await reads.position('read-index', deadline)).readLogId
+        : await this.#readIndex.request(deadline);
       if (!reads.hasApplied(readLogId.index)) {
-        await reads.whenReadable(readLogId.index, budget);
+        await reads.whenReadable(readLogId.index, deadline);
       }
-      this.#freshAsOfMs = Math.max(this.#freshAsOfMs, askedMs);
+      this.#freshAsOfMs = Math.max(this.#freshAsOfMs, startedMs);
       return readLogId;
     });
   }
 
-  /** Did the lease hold when the call began, and is all applied that was committed then? */
+  /** True if the lease was valid at the start of the call and all committed entries are applied. */
   #isLeased({ startedMs }: Deadline): boolean {
     const { context, group } = this.#runtime;
     const { core, reads } = group;
@@ -124,19 +130,19 @@ export class Reader {
       });
     }
     this.#leaseReads += 1;
-    const hasTime = this.#leaseReads <= LEASE_READS_PER_TURN && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
-    const mayHurry = context.config.leaseReads && hasTime;
-    return mayHurry && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
+    const hasTime = this.#leaseReads <= LEASE_READS_PER_TICK && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
+    const mayUseFastPath = context.config.leaseReads && hasTime;
+    return mayUseFastPath && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
-  async #confirmByLease(budget: Deadline): Promise<void> {
+  async #confirmByLease(deadline: Deadline): Promise<void> {
     const { context, group } = this.#runtime;
     const { reads } = group;
     if (context.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
-        const { readLogId, leaseUntilMs } = await reads.position('lease', budget);
-        await reads.whenReadable(readLogId.index, budget);
-        // At the moment of use, in the same turn as the query: the node may have slept since the lease was granted.
+        const { readLogId, leaseUntilMs } = await reads.position('lease', deadline);
+        await reads.whenReadable(readLogId.index, deadline);
+        // Check the lease when it is used: the process may have been paused since it was granted.
         if (leaseUntilMs !== null && context.clock.nowMs() < leaseUntilMs) {
           return;
         }
@@ -146,17 +152,19 @@ export class Reader {
         }
       }
     }
-    await this.confirm(budget);
+    await this.confirm(deadline);
   }
 
-  /** A new leader may not have applied yet what its predecessor acknowledged: its own first entry comes after that. */
-  async #waitForOwnTerm(budget: Deadline): Promise<void> {
+  /**
+   * A new leader may not have applied all that its predecessor acknowledged until it has applied its own first entry.
+   */
+  async #waitForOwnTerm(deadline: Deadline): Promise<void> {
     const runtime = this.#runtime;
     const { blankIndex } = runtime.status;
     if (blankIndex === null || !isLiveLeader(runtime)) {
       throw notLeaderError(runtime);
     }
-    await runtime.group.reads.whenReadable(blankIndex, budget.rest);
+    await runtime.group.reads.whenReadable(blankIndex, deadline.rest);
     if (!isLiveLeader(runtime)) {
       throw notLeaderError(runtime);
     }
@@ -173,32 +181,81 @@ export class Reader {
     if (result instanceof Promise) {
       // The promise is discarded, so a later rejection would end the process.
       result.catch(() => undefined);
-      throw new TypeError('the query returned a promise: it must read the state synchronously, or later writes mix in');
+      throw new TypeError(
+        'the query returned a promise; it must read the state synchronously to get a consistent view',
+      );
     }
     return copyOfData(result);
   }
 }
 
-function mayRetry(error: unknown): boolean {
-  return ConsensusError.is(error) && RETRIED.has(error.code);
+/**
+ * Requests read indexes from the leader for a follower, with one call in flight at a time. Reads that arrive meanwhile
+ * share the next call, because a read index is valid only for reads that started before it was requested.
+ */
+class ReadIndexBatcher {
+  readonly #runtime: Runtime;
+  /** The IDs of the calls that wait for the next request. */
+  #waiting: number[] = [];
+  #isInFlight = false;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  request(deadline: Deadline): Promise<LogId> {
+    return this.#runtime.group.calls.wait(READ_INDEX, deadline, ({ id }) => {
+      this.#waiting.push(id);
+      void this.#sendNext();
+    });
+  }
+
+  async #sendNext(): Promise<void> {
+    if (this.#isInFlight) {
+      return;
+    }
+    const { group, context, forwarder } = this.#runtime;
+    const ids = this.#waiting.filter((id) => group.calls.isWaiting(id));
+    this.#waiting = [];
+    if (ids.length === 0) {
+      return;
+    }
+    this.#isInFlight = true;
+    try {
+      // A leader that is silent for longer than this is about to be replaced.
+      const readLogId = await forwarder.call('readIndex', {}, { timeoutMs: context.config.electionTimeoutMinMs });
+      for (const id of ids) {
+        group.calls.resolve(id, readLogId);
+      }
+    } catch (error) {
+      if (ConsensusError.is(error) && error.code === 'TIMEOUT') {
+        // Each read has its own deadline, which may be later.
+        this.#waiting = [...ids, ...this.#waiting];
+      } else {
+        for (const id of ids) {
+          group.calls.reject(id, error);
+        }
+      }
+    }
+    this.#isInFlight = false;
+    void this.#sendNext();
+  }
 }
 
 function checkConsistency({ consistency = 'linearizable', maxAgeMs }: ReadOptions): ReadConsistency {
   if (maxAgeMs !== undefined) {
     if (consistency !== 'stale') {
-      throw new TypeError("maxAgeMs goes with consistency 'stale' only");
+      throw new TypeError("maxAgeMs requires consistency 'stale'");
     }
     if (typeof maxAgeMs !== 'number' || !(maxAgeMs >= 0)) {
-      throw new RangeError(`maxAgeMs must be a number that is not negative, not ${describeValue(maxAgeMs)}`);
+      throw new RangeError(`maxAgeMs must be a non-negative number, not ${describeValue(maxAgeMs)}`);
     }
   }
   if (LEVELS.includes(consistency)) {
     return consistency;
   }
   if (typeof consistency !== 'object' || consistency === null) {
-    throw new TypeError(
-      `there is no consistency ${describeValue(consistency)}; take ${LEVELS.join(', ')} or { atLeast }`,
-    );
+    throw new TypeError(`unknown consistency ${describeValue(consistency)}; use ${LEVELS.join(', ')} or { atLeast }`);
   }
   checkOptionNames('consistency', consistency, { atLeast: true });
   const { atLeast } = consistency;

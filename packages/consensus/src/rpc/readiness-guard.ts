@@ -1,7 +1,7 @@
 /** Aborts client calls that wait on a node that is not ready, so that the clients retry on another node. */
 
+import { whenAborted } from '../base/abort.ts';
 import { NotLeaderError } from '../base/errors.ts';
-import { whenAborted } from '../base/when-aborted.ts';
 import type { Raft } from '../node/raft.ts';
 import type { TimerHandle } from '../ports/clock.ts';
 import { HEALTH_WARNINGS, type HealthReason } from '../telemetry/health-reason.ts';

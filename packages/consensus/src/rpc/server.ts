@@ -1,6 +1,6 @@
 /** Dispatches the remote calls that a node receives: access check, validation, routing to the leader, handler. */
 
-import type { CallOptions } from '../base/call-options.ts';
+import type { CallOptions } from '../base/deadline.ts';
 import {
   type ConsensusError,
   IndeterminateError,

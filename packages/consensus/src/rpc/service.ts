@@ -2,8 +2,7 @@
 
 import type { AppliedRequests } from '../apply/change-feed.ts';
 import { checkFunction } from '../base/arguments.ts';
-import { type CallOptions, Deadline } from '../base/call-options.ts';
-import { deadlineSignal } from '../base/deadline-signal.ts';
+import { type CallOptions, Deadline, withTimeout } from '../base/deadline.ts';
 import {
   ConsensusError,
   IndeterminateError,
@@ -12,6 +11,7 @@ import {
   ProtocolError,
 } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { isLeaderChange } from '../base/retry.ts';
 import { acceptClockJump, acceptLogLoss } from '../cluster/accept-risk.ts';
 import { drain } from '../cluster/graceful-shutdown.ts';
 import { Members } from '../cluster/members.ts';
@@ -22,12 +22,14 @@ import type { Runtime } from '../engine/runtime.ts';
 import type { Raft } from '../node/raft.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import { clusterStatus } from '../telemetry/cluster-status.ts';
-import { isCoreLeader } from './leadership.ts';
+import { isCoreLeader, retryOnLeader, waitUntil } from './leadership.ts';
 import {
   ADMIN_OPTIONS,
   type AdminMethod,
   type AdminOptions,
   adminRequest,
+  callError,
+  isNewMemberError,
   METHODS,
   type MembershipResult,
   type RequestOf,
@@ -35,7 +37,6 @@ import {
 } from './methods.ts';
 import type { ReadOptions } from './reader.ts';
 import { ReadinessGuard } from './readiness-guard.ts';
-import { news, retry } from './retry.ts';
 import type { CallContext, Handlers, Service } from './server.ts';
 
 /**
@@ -116,13 +117,15 @@ export class NodeService implements Service {
     const runtime = this.#runtime;
     const { codec, timers } = runtime.context;
     const request = { payload: codec.encodeRequest(argument) };
-    const { payload } = await retry({ runtime, budget: deadline, mayRetry: isLeaderLost }, async () => {
-      if (!isCoreLeader(runtime)) {
-        return await runtime.forwarder.relay('call', request, deadline.rest);
-      }
-      const { signal, release } = deadlineSignal(timers, deadline.rest);
-      return await this.#handleCall(request, { signal, timeoutMs: deadline.rest.timeoutMs }).finally(release);
-    });
+    const attempt = (): Promise<ResponseOf<'call'>> => {
+      const limit = deadline.rest;
+      return isCoreLeader(runtime)
+        ? withTimeout(timers, limit, (signal) => this.#handleCall(request, { signal, timeoutMs: limit.timeoutMs }))
+        : runtime.forwarder.call('call', request, limit);
+    };
+    // The handler is idempotent, so an unknown outcome inside it is retried too.
+    const shouldRetry = (error: unknown): boolean => isLeaderChange(callError('call', error, 'the leader'));
+    const { payload } = await retryOnLeader(runtime, deadline, attempt, shouldRetry);
     return codec.decodeResponse(payload);
   }
 
@@ -141,13 +144,12 @@ export class NodeService implements Service {
       await handler(request, deadline);
       return;
     }
-    const result: ResponseOf<AdminMethod> = await retry(
-      { runtime, budget: deadline, mayRetry: isNotLeader },
-      async () =>
-        isCoreLeader(runtime)
-          ? await handler(request, deadline.rest)
-          : await runtime.forwarder.relay(method, request, deadline.rest),
-    );
+    const attempt = async (): Promise<ResponseOf<AdminMethod>> =>
+      await (isCoreLeader(runtime)
+        ? handler(request, deadline.rest)
+        : runtime.forwarder.call(method, request, deadline.rest));
+    const shouldRetry = (error: unknown): boolean => isLeaderChange(error) && !isNewMemberError(request, error);
+    const result = await retryOnLeader(runtime, deadline, attempt, shouldRetry);
     if ('memberIds' in result) {
       await this.#waitForMembership(result, deadline);
     }
@@ -158,9 +160,9 @@ export class NodeService implements Service {
     const { nodeId, config } = runtime.context;
     // The leader informs a removed node on a best-effort basis only, so such a node must not depend on it.
     const isMember = memberIds.includes(nodeId);
-    const ms = isMember ? deadline.remainingMs : Math.min(deadline.remainingMs, config.electionTimeoutMinMs);
-    const hasNews = (): boolean => runtime.status.committedMembership.logId.index >= index;
-    const isVisible = await news(runtime, { signal: deadline.signal, ms, hasNews }).catch(() => false);
+    const timeoutMs = isMember ? deadline.remainingMs : Math.min(deadline.remainingMs, config.electionTimeoutMinMs);
+    const hasArrived = (): boolean => runtime.status.committedMembership.logId.index >= index;
+    const isVisible = await waitUntil(runtime, hasArrived, { signal: deadline.signal, timeoutMs }).catch(() => false);
     if (isMember && !isVisible) {
       const reason = `the leader committed the membership change, but node ${nodeId} has not received it yet`;
       throw new IndeterminateError(reason, { isApplied: true, cause: deadline.signal?.reason });
@@ -242,12 +244,4 @@ function adminHandlers(raft: Raft<unknown, unknown>): Handlers<AdminMethod, Call
       done(drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs))),
     buildSnapshot: () => done(raft.trigger().snapshot()),
   };
-}
-
-function isNotLeader(error: unknown): boolean {
-  return ConsensusError.is(error) && error.code === 'NOT_LEADER';
-}
-
-function isLeaderLost(error: unknown): boolean {
-  return ConsensusError.is(error) && (error.code === 'NOT_LEADER' || error.code === 'INDETERMINATE');
 }

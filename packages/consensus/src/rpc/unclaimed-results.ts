@@ -1,6 +1,6 @@
 /**
- * Results of entries that nobody here waits for, while a leader may still say that one of them was asked for here: what it
- * says can take longer to get here than the entry.
+ * Buffers the results of applied entries while a forwarded batch is in flight. The entries may arrive, and be applied,
+ * before the response that assigns them to local proposals.
  */
 
 import { SerialMap } from '../base/serial-map.ts';
@@ -11,27 +11,27 @@ export interface AppliedResult {
   readonly response: unknown;
 }
 
-/** The oldest goes when there are more: a leader that is so late says nothing any more. */
+/** Beyond this count the oldest results are dropped, and their proposals fail with `INDETERMINATE`. */
 const RESULTS_MAX = 16_384;
 
 export class UnclaimedResults {
   readonly #results = new SerialMap<AppliedResult>();
-  /** None has a lower index. */
+  /** A lower bound of the buffered indexes. */
   #firstIndex: LogIndex = 0;
-  /** What was applied when each question began that is not answered yet. */
-  readonly #questions = new Set<{ readonly appliedIndex: LogIndex }>();
+  /** The applied index at the start of each batch in flight, oldest first. */
+  readonly #batches = new Set<{ readonly appliedIndex: LogIndex }>();
 
-  /** Whether any are kept at the moment. */
+  /** True while results are being buffered. */
   get areKept(): boolean {
-    return this.#questions.size > 0;
+    return this.#batches.size > 0;
   }
 
-  /** Keeps what is applied after `appliedIndex`. Returns what ends that. */
+  /** Buffers the results after `appliedIndex` until the returned function is called. */
   keepFrom(appliedIndex: LogIndex): () => void {
-    const question = { appliedIndex };
-    this.#questions.add(question);
+    const batch = { appliedIndex };
+    this.#batches.add(batch);
     return () => {
-      this.#questions.delete(question);
+      this.#batches.delete(batch);
       this.#forget();
     };
   }
@@ -49,9 +49,9 @@ export class UnclaimedResults {
     return this.#results.get(index);
   }
 
-  /** What no question can be about. */
+  /** Drops the results that cannot belong to any batch in flight. */
   #forget(): void {
-    const [oldest] = this.#questions;
+    const [oldest] = this.#batches;
     this.#forgetUpTo(oldest?.appliedIndex ?? Number.POSITIVE_INFINITY);
   }
 

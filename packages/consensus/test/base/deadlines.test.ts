@@ -13,7 +13,7 @@ function sweeper(time: FakeTime): { readonly deadlines: Deadlines; readonly swep
   return Object.assign(state, { deadlines });
 }
 
-test('one timer serves all deadlines, armed for the earliest', async () => {
+test('arms one timer, for the earliest deadline', async () => {
   const time = new FakeTime();
   const { deadlines, swept, due } = sweeper(time);
   for (const deadlineMs of [500, 300, 400, 300]) {
@@ -26,7 +26,7 @@ test('one timer serves all deadlines, armed for the earliest', async () => {
   assert.equal(time.timerCount, 0);
 });
 
-test('a new deadline after the last one fired arms the timer anew', async () => {
+test('arms the timer again for a deadline added after it fired', async () => {
   const time = new FakeTime();
   const { deadlines, swept } = sweeper(time);
   deadlines.note(10);
@@ -36,7 +36,7 @@ test('a new deadline after the last one fired arms the timer anew', async () => 
   assert.deepEqual(swept, [10, 200]);
 });
 
-test('after stop no timer is set, nor will be', async () => {
+test('sets no timer after stop', async () => {
   const time = new FakeTime();
   const { deadlines, swept } = sweeper(time);
   deadlines.note(10);

@@ -1,4 +1,4 @@
-/** A client of a real cluster that is none of its members. */
+/** A client of a cluster of whole nodes, in real time. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import {
@@ -45,7 +45,7 @@ const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>
   cluster.member(id).journal.map(({ request }) => request.key);
 
 describe('a client', () => {
-  test('writes and reads, whichever nodes it was told of', async (t) => {
+  test('writes and reads when its only endpoint is a follower', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] }, [2]);
     assert.equal(await client.propose({ key: 'a', value: 1 }), null);
     assert.equal(await client.propose({ key: 'a', value: 2 }), 1);
@@ -56,7 +56,7 @@ describe('a client', () => {
     assert.equal(await client.query('nothing', { consistency: 'stale', maxAgeMs: 0 }), undefined);
   });
 
-  test('asks the node whose address it is given, and no other', async (t) => {
+  test('calls only the node at the given address', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     for (const id of cluster.ids) {
       cluster.node(id).onCall(() => id);
@@ -67,7 +67,7 @@ describe('a client', () => {
     await assert.rejects(client.call(null, { address: addressOf(3), timeoutMs: 150 }));
   });
 
-  test('has a request applied once, and its answer, although the leader is lost with it', async (t) => {
+  test('applies a request once and returns its response when the leader is lost meanwhile', async (t) => {
     const lose = (): void => cluster.isolate(1);
     const { cluster, client } = await start(t, {
       ids: [1, 2, 3],
@@ -86,7 +86,7 @@ describe('a client', () => {
     }
   });
 
-  test('begins its session whenever somebody is there, within the deadline of each request', async (t) => {
+  test('retries the session registration within the deadline of each request', async (t) => {
     const { cluster } = await start(t, { ids: [1] });
     const client = new ConsensusClient<KvRequest, KvResponse>({
       endpoints: [addressOf(1)],
@@ -102,29 +102,29 @@ describe('a client', () => {
     assert.equal(await proposed, null);
   });
 
-  test('is told at once of a node that can be no member', { timeout: 10_000 }, async (t) => {
+  test('rejects immediately when the node to add has another ID', { timeout: 10_000 }, async (t) => {
     const { client } = await start(t, { ids: [1, 2] });
     await assert.rejects(client.addVoter(9, addressOf(2), { timeoutMs: 60_000 }), { code: 'PEER_REFUSED' });
   });
 
-  test('stays with the leader that refused a member for good', async (t) => {
+  test('stays with the leader after it rejected a new member', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     for (const id of cluster.ids) {
       cluster.node(id).onQuery(() => id);
     }
-    // Another one would be the node itself that lost its data, and wants to be added again.
+    // The next node could be the rejected one itself, which has lost its data and is trying to rejoin.
     await assert.rejects(client.addVoter(9, addressOf(2)), { code: 'PEER_REFUSED' });
     assert.equal(await client.query('who', { consistency: 'stale' }), 1);
   });
 
-  test('goes through another node where it does not reach the leader', async (t) => {
+  test('uses a follower as a relay when it cannot reach the leader', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     cluster.hub.cut(CLIENT, addressOf(1));
     assert.equal(await client.propose({ key: 'a', value: 1 }), null);
     assert.equal(await client.query('a'), 1);
   });
 
-  test('shows the cluster as its leader sees it, and changes it', async (t) => {
+  test('returns the status of the leader and changes the membership', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2], spares: [3] }, [2]);
     const { nodeId, members } = await client.status();
     assert.deepEqual([nodeId, members.map(({ id, role }) => `${id} ${role}`)], [1, ['1 voter', '2 voter']]);
@@ -145,7 +145,7 @@ describe('a client', () => {
     );
   });
 
-  test('is told what is wrong, and nothing is changed', async (t) => {
+  test('rejects invalid calls with specific errors and changes nothing', async (t) => {
     const validate = ({ key }: KvRequest): void => assert.notEqual(key, '', 'the key is empty');
     const { cluster, client } = await start(t, { ids: [1], validate });
     await assert.rejects(client.propose({ key: '', value: 1 }), InvalidRequestError);
@@ -157,7 +157,7 @@ describe('a client', () => {
     assert.deepEqual(cluster.node(1).allMemberIds(), [1]);
   });
 
-  test('ends a call with its signal or its time, and says what is unknown', async (t) => {
+  test('ends a call on abort or timeout, with INDETERMINATE only for a write', async (t) => {
     const { cluster, client } = await start(t, { ids: [1, 2] });
     await client.propose({ key: 'a', value: 1 });
     cluster.isolate(2);
@@ -171,7 +171,7 @@ describe('a client', () => {
     await assert.rejects(client.query('a', { timeoutMs: 100 }), UnreachableError);
   });
 
-  test('does not take a node of another cluster for one of its own', async (t) => {
+  test('rejects a node of another cluster at a known address', async (t) => {
     const { cluster, client } = await start(t, { ids: [1] });
     await client.propose({ key: 'a', value: 1 });
     await cluster.stop(1);
@@ -182,7 +182,7 @@ describe('a client', () => {
     assert.deepEqual(appliedKeys(cluster, 1), []);
   });
 
-  test('takes no more calls once it is closed', async (t) => {
+  test('rejects calls with STOPPED after close', async (t) => {
     const { client } = await start(t, { ids: [1] });
     await client.propose({ key: 'a', value: 1 });
     await client.close();
@@ -193,7 +193,7 @@ describe('a client', () => {
   });
 });
 
-test('a node asks the application of its leader as a client does, whoever leads', async (t) => {
+test('node.call reaches the handler of the leader, also after a leader change', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   for (const id of cluster.ids) {
     cluster.node(id).onCall((word: string) => `${word.trim()} ${id}`);
@@ -204,10 +204,10 @@ test('a node asks the application of its leader as a client does, whoever leads'
   assert.match(await cluster.node(2).call<string>('by', { timeoutMs: 60_000 }), /by [23]/);
 });
 
-test('a client goes on to another node than one whose start has not resolved yet', async (t) => {
+test('a client fails over from a node that has not finished bootstrapping', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2] });
   cluster.node(1).onQuery(() => 'answered');
-  // As in the last moment of `bootstrapIfNeeded`: it is a member, and its application has not said how it answers.
+  // The last moment of `bootstrapIfNeeded`: the node is a member, but the application has not registered handlers.
   cluster.node(2).raft.runtime.context.identity.founding = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
 });

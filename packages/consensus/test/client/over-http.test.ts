@@ -1,4 +1,4 @@
-/** A client of nodes that are reached over HTTP, as they are in production. */
+/** A client that reaches its nodes over HTTP, as in production. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, type TestContext, test } from 'node:test';
@@ -28,7 +28,7 @@ async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authTo
 }
 
 describe('a client over HTTP', () => {
-  test('needs the token of the cluster', async (t) => {
+  test('requires the token of the cluster', async (t) => {
     const { address } = await startOne(t, { authToken: 'secret' });
     const wrong = new ConsensusClient({ endpoints: [address], authToken: 'wrong' });
     t.after(() => wrong.close());
@@ -41,7 +41,7 @@ describe('a client over HTTP', () => {
     assert.equal((await client.status()).address, address);
   });
 
-  test('and a node know one another by certificates of the cluster', async (t) => {
+  test('authenticates with a certificate, and rejects a node of another cluster', async (t) => {
     const config = { clusterName: 'shop' };
     const { cert, key } = makeCertificate('node', 'zlayer-consensus:/shop/1');
     const own = makeCertificate('client', 'zlayer-consensus:/shop/99');
@@ -61,7 +61,7 @@ describe('a client over HTTP', () => {
     await assert.rejects(stranger.query(1, { timeoutMs: 200 }), { code: 'PEER_REFUSED', reason: 'cluster' });
   });
 
-  test('is told once that an answer is too large for it, and what to do', async (t) => {
+  test('rejects an oversized response with a remedy, without retrying', async (t) => {
     const { address, node } = await startOne(t, { authToken: 'secret' });
     let asked = 0;
     node.onQuery(() => {
@@ -76,7 +76,7 @@ describe('a client over HTTP', () => {
     assert.equal(asked, 1);
   });
 
-  test('is refused for options that can not work', () => {
+  test('throws for invalid options', () => {
     const make = (options: object) => () => new ConsensusClient(options as never);
     assert.throws(make({ endpoints: [] }), ConfigError);
     assert.throws(make({ endpoints: ['no port'] }), ConfigError);
@@ -86,7 +86,7 @@ describe('a client over HTTP', () => {
   });
 });
 
-test('a process lives until its call has ended, although nobody can be asked', async () => {
+test('keeps the process alive until a call ends, even if no node is reachable', async () => {
   const program = `
     import { ConsensusClient } from 'zlayer-consensus/client';
     const client = new ConsensusClient({ endpoints: ['127.0.0.1:9'] });

@@ -1,7 +1,7 @@
 /** Nodes that are about to be stopped, one after the other. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Deadline } from '../../src/base/call-options.ts';
+import { Deadline } from '../../src/base/deadline.ts';
 import { MembershipError, TimeoutError } from '../../src/base/errors.ts';
 import { drain } from '../../src/cluster/graceful-shutdown.ts';
 import type { NodeId } from '../../src/core/ids.ts';

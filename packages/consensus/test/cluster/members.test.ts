@@ -292,7 +292,7 @@ describe('removing members', () => {
     await cluster.node(1).wait().state('learner');
     assert.equal(await leader.propose({ key: 'a', value: 1 }), null);
     const [removed, soon] = [cluster.node(1), { timeoutMs: 20 }];
-    const refusal = { code: 'NOT_LEADER', message: /no member.*ask node 2 at .*, node 3 at / };
+    const refusal = { code: 'NOT_LEADER', message: /not a member.*use node 2 at .*, node 3 at / };
     await assert.rejects(removed.propose({ key: 'a', value: 2 }, soon), refusal);
     await assert.rejects(removed.propose({ key: 'a', value: 2 }, { forward: false }), refusal);
     await assert.rejects(removed.addVoter(1, addressOf(1), soon), refusal);

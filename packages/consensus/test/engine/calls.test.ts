@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
+import type { TimeLimit } from '../../src/base/deadline.ts';
 import { BusyError, IndeterminateError, TimeoutError } from '../../src/base/errors.ts';
-import type { CallKind, PendingOptions } from '../../src/engine/calls.ts';
+import type { CallKind } from '../../src/engine/calls.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
@@ -15,7 +16,7 @@ function makeKit() {
   const time = new FakeTime();
   const calls = makeCalls(time, { maxPendingReads: 2, maxUncommittedBytes: 1000, maxRequestBytes: 1000 });
   const ids: number[] = [];
-  const wait = (awaited: CallKind, options: PendingOptions): Promise<string> =>
+  const wait = (awaited: CallKind, options: TimeLimit): Promise<string> =>
     calls.wait(awaited, options, ({ id }) => ids.push(id));
   return { time, calls, ids, wait };
 }

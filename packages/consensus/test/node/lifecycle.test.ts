@@ -132,7 +132,7 @@ test('a log of no cluster beside an old snapshot is refused: it is not that of a
   const { logStore } = new MemStorage();
   const error = await failureOf(build({ ...storage, logStore }));
   assert.ok(error instanceof IdentityError);
-  assert.match(error.message, /^the log of node 1 is empty .* a snapshot up to entry \d+: put the log back/);
+  assert.match(error.message, /^the log of node 1 is empty .* snapshot up to entry \d+ exists: put the log back/);
   await (await build(storage)).shutdown();
 });
 

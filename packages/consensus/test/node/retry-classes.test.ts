@@ -33,7 +33,7 @@ function errorOf(code: ErrorCode): ConsensusError {
   if (code === 'NOT_LEADER' || code === 'QUORUM_NOT_ENOUGH') {
     return code === 'NOT_LEADER' ? new NotLeaderError(2, null, null) : new QuorumNotEnoughError([1, 2, 3], [2]);
   }
-  return code === 'BUSY' ? new BusyError('transfer', 'leadership moves') : new ConsensusError(code, 'for a moment');
+  return code === 'BUSY' ? new BusyError('maxPendingReads', 'for a moment') : new ConsensusError(code, 'for a moment');
 }
 
 /** A follower whose leader fails with this once, and then answers; resolves with how often it was asked. */

@@ -144,3 +144,16 @@ describe('a call through a follower', () => {
     await run(client.removeMember(1));
   });
 });
+
+test('writes wait for the end of a leadership transfer, on every route', async (t) => {
+  const { cluster, client, time, run } = await startVirtualCluster(t);
+  const session = cluster.node(2).session();
+  cluster.hang(3);
+  const transfer = assert.rejects(cluster.node(1).transferLeadership(3), { code: 'TRANSFER' });
+  await time.runTurns();
+  const request = { key: 'a', value: 1 };
+  await assert.rejects(run(cluster.node(1).propose(request, { forward: false })), { code: 'NOT_LEADER' });
+  const writers = [cluster.node(1), cluster.node(2), session, client];
+  await run(Promise.all([transfer, ...writers.map((writer) => writer.propose(request))]));
+  assert.equal(cluster.member(1).journal.length, writers.length);
+});

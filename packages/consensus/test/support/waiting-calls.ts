@@ -1,9 +1,10 @@
 /** `Calls` and `Proposals` with their dependencies, for tests without a whole node. */
 
+import type { TimeLimit } from '../../src/base/deadline.ts';
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
 import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/admission.ts';
-import { Calls, type PendingOptions } from '../../src/engine/calls.ts';
+import { Calls } from '../../src/engine/calls.ts';
 import { type Proposal, Proposals } from '../../src/engine/proposals.ts';
 import type { LeaderHint } from '../../src/engine/rejection-error.ts';
 import { basicNode } from './fake-node.ts';
@@ -38,7 +39,7 @@ export class WaitingRequests {
     });
   }
 
-  add(payload: Uint8Array, options: PendingOptions): Promise<{ readonly logId: LogId; readonly response: unknown }> {
+  add(payload: Uint8Array, options: TimeLimit): Promise<{ readonly logId: LogId; readonly response: unknown }> {
     return this.proposals.add(payload, options, (logId, response) => ({ logId, response }));
   }
 

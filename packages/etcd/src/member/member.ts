@@ -17,7 +17,6 @@ import { rejection, statusOfWrite } from '../rpc/status.ts';
 import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { clusterIdOf } from './member-id.ts';
-import { proposePatiently } from './propose-patiently.ts';
 
 /** The response type of a request. Requests without a response type of their own return a `DoneResponse`. */
 type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['type']
@@ -63,7 +62,7 @@ export class Member {
     this.logger = logger;
     const session = this.node.session();
     const propose = (request: Request, signal?: AbortSignal) =>
-      proposePatiently(session, request, { timeoutMs: times.requestMs, signal });
+      session.propose(request, { timeoutMs: times.requestMs, signal });
     this.#changes = new ChangeQueue(propose);
   }
 

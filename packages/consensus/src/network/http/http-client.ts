@@ -2,7 +2,7 @@
 
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { abortable } from '../../base/abortable.ts';
+import { abortable } from '../../base/abort.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
 import { fromRemoteFailure, remoteFailure } from '../../codec/remote-error.ts';
 import { validate } from '../../codec/schema.ts';

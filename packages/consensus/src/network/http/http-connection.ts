@@ -10,7 +10,7 @@
  * next try and large ones are lost, as are all of them when the try fails.
  */
 
-import { abortable } from '../../base/abortable.ts';
+import { abortable } from '../../base/abort.ts';
 import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { encodeMessage } from '../../codec/message-bytes.ts';
 import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';

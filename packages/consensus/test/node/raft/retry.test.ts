@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Deadline } from '../../../src/base/call-options.ts';
-import { retry } from '../../../src/rpc/retry.ts';
+import { Deadline } from '../../../src/base/deadline.ts';
+import { retryOnLeader } from '../../../src/rpc/leadership.ts';
 import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 
@@ -11,8 +11,8 @@ test('without a leader nothing is tried until there is one', async (t) => {
   const node = cluster.node(2);
   await node.wait().metrics(({ currentLeader }) => currentLeader === null, 'no leader');
   const { runtime } = node.raft;
-  const budget = new Deadline(systemClock, {}, 60_000);
-  const leaderId = retry({ runtime, budget, mayRetry: () => true }, async () => runtime.leaderHint().leaderId);
+  const deadline = new Deadline(systemClock, {}, 60_000);
+  const leaderId = retryOnLeader(runtime, deadline, async () => runtime.leaderHint().leaderId);
   await cluster.startNode(1);
   assert.notEqual(await leaderId, null);
 });

@@ -1,4 +1,4 @@
-/** A client leaves a node that can't help it. In virtual time, with the default timeouts. */
+/** A client fails over from a node that cannot serve it. Runs in virtual time. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -8,7 +8,7 @@ import { addressOf, type Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { startVirtualCluster } from './virtual-cluster.ts';
 
-describe('after a call that a silent node left unanswered, the next goes elsewhere', () => {
+describe('after a call to a silent node times out, the next call uses another node', () => {
   for (const isConnected of [true, false]) {
     test(isConnected ? 'with a connection to that node' : 'without a connection to that node', async (t) => {
       const { cluster, client, run } = await startVirtualCluster(t);
@@ -22,7 +22,7 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
     });
   }
 
-  test('also when a signal ended it before it was sent', async (t) => {
+  test('also when the call was aborted before it was sent', async (t) => {
     const { cluster, client, time, run } = await startVirtualCluster(t);
     cluster.hang(1);
     await run(cluster.leader([2, 3]));
@@ -32,7 +32,7 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
     assert.notEqual(await run(client.query('who', { timeoutMs: 1500 })), 1);
   });
 
-  test('and the one after it to the leader again, if that was only slow', async (t) => {
+  test('and the call after that returns to a leader that was only slow', async (t) => {
     const { cluster, client, run } = await startVirtualCluster(t);
     cluster.node(1).onCall(() => new Promise(() => undefined));
     await assert.rejects(run(client.call(null, { timeoutMs: 100 })), { code: 'TIMEOUT' });
@@ -40,14 +40,14 @@ describe('after a call that a silent node left unanswered, the next goes elsewhe
   });
 });
 
-test('after a node said that its time was over, the next call goes elsewhere', async (t) => {
+test('uses another node after a node responded with TIMEOUT', async (t) => {
   const { cluster, client, run } = await startVirtualCluster(t);
   cluster.node(1).onCall(() => Promise.reject(new TimeoutError('waiting', 100)));
   await assert.rejects(run(client.call(null)), { code: 'TIMEOUT' });
   assert.equal(await run(client.query('who')), 2);
 });
 
-describe('a client leaves a node that cannot serve', () => {
+describe('a client fails over from a node that is not ready', () => {
   const causes: Record<string, (cluster: Cluster) => unknown> = {
     'was removed': (cluster) => cluster.node(1).removeMember(2),
     drains: (cluster) => cluster.node(2).drain(),
@@ -56,7 +56,7 @@ describe('a client leaves a node that cannot serve', () => {
       cluster.node(2).raft.runtime.context.health.state('STATE_DIVERGED', 'diverged'),
   };
   for (const [what, cause] of Object.entries(causes)) {
-    test(`for a call that waits, if the node ${what}`, async (t) => {
+    test(`during a waiting call, if the node ${what}`, async (t) => {
       const { cluster, client, time, run } = await startVirtualCluster(t, [2]);
       for (const id of cluster.ids) {
         const answer = (_: unknown, { signal }: { signal: AbortSignal }) =>
@@ -79,7 +79,7 @@ describe('a client leaves a node that cannot serve', () => {
   });
 });
 
-test('freshness shows for how long a feed has been retrying, and why', async (t) => {
+test('freshness reports how long a feed has been retrying, and the error', async (t) => {
   const { cluster, client, time, run } = await startVirtualCluster(t);
   assert.equal(client.freshness().staleMs, Number.POSITIVE_INFINITY);
   const feed = new AbortController();
@@ -91,7 +91,7 @@ test('freshness shows for how long a feed has been retrying, and why', async (t)
     cluster.isolate(id);
   }
   await time.advance(30_000);
-  // A node without a leader still answers this, which proves nothing.
+  // A node without a leader still serves stale queries, so this must not count as fresh.
   await run(client.query('who', { consistency: 'stale' }));
   assert.ok(client.freshness().staleMs > 25_000);
   assert.ok(client.freshness().error instanceof Error);
@@ -99,7 +99,7 @@ test('freshness shows for how long a feed has been retrying, and why', async (t)
   await run(next);
 });
 
-describe('a client leaves a node that is cut off from the others', () => {
+describe('a client fails over from a partitioned node', () => {
   const cutOff = (cluster: Cluster, id: number): void => {
     for (const other of cluster.ids.filter((member) => member !== id)) {
       cluster.cut(id, other);
@@ -127,7 +127,7 @@ describe('a client leaves a node that is cut off from the others', () => {
     assert.ok(time.nowMs() - electedMs <= 300, `the write took ${time.nowMs() - electedMs} ms`);
   });
 
-  test('within a query that the node took while it still led', async (t) => {
+  test('within a query that the node accepted while it was still the leader', async (t) => {
     const { cluster, client, run } = await startVirtualCluster(t);
     assert.equal(await run(client.query('who')), 1);
     cutOff(cluster, 1);
@@ -135,7 +135,7 @@ describe('a client leaves a node that is cut off from the others', () => {
   });
 
   for (const [who, id] of [['the leader', 1] as const, ['a learner, which never campaigns', 4] as const]) {
-    test(`for changes that it waits for, if that is ${who}`, async (t) => {
+    test(`while polling for changes, if that node is ${who}`, async (t) => {
       const { cluster, client, time, run } = await startVirtualCluster(t, [id]);
       const next = client.changes({ from: cluster.node(id).metrics().lastApplied.index + 1 }).next();
       await time.runTurns();
@@ -143,7 +143,7 @@ describe('a client leaves a node that is cut off from the others', () => {
       const leader = await run(cluster.leader(cluster.ids.filter((other) => other !== id)));
       await run(leader.propose({ key: 'a', value: 1 }));
       const waited = watch(next);
-      // Less than the ten seconds after which a node says that there is nothing new.
+      // Less than the ten seconds after which a node returns an empty batch.
       await time.until(() => waited.result !== null, 5000);
       assert.deepEqual((await next).value?.request, { key: 'a', value: 1 });
     });
@@ -158,7 +158,7 @@ describe('a client leaves a node that is cut off from the others', () => {
     assert.equal((await run(client.status())).nodeId, leader.nodeId);
   });
 
-  test('for a call whose handler needs a leader, and for no other', async (t) => {
+  test('for a call only if its handler has needsLeader', async (t) => {
     const { cluster, client, time, run } = await startVirtualCluster(t);
     const answer = async (id: number, signal: AbortSignal): Promise<number> => {
       await new Promise<void>((resolve) => time.setTimer(1000, resolve));
@@ -175,7 +175,7 @@ describe('a client leaves a node that is cut off from the others', () => {
     assert.notEqual(await run(client.call(null)), 1);
   });
 
-  test('but takes from it what it has, where nobody has a leader', async (t) => {
+  test('but still gets stale reads, changes and the status from it when no node has a leader', async (t) => {
     const { cluster, client, time, run } = await startVirtualCluster(t);
     await run(client.propose({ key: 'a', value: 1 }));
     cluster.hang(2);
@@ -189,7 +189,7 @@ describe('a client leaves a node that is cut off from the others', () => {
   });
 });
 
-test('an empty answer of a node without a leader does not make a feed fresh', async (t) => {
+test('an empty response from a node without a leader does not make a feed fresh', async (t) => {
   const { cluster, client, time, run } = await startVirtualCluster(t, [1]);
   const feed = new AbortController();
   const next = client.changes({ signal: feed.signal }).next();

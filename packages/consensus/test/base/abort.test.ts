@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
-import { whenAborted } from '../../src/base/when-aborted.ts';
+import { whenAborted } from '../../src/base/abort.ts';
 
-test('calls that share a signal cost it one listener, and none when they are over', () => {
+test('adds one listener for all calls that share a signal, and removes it after the last', () => {
   const { signal } = new AbortController();
   const ends = Array.from({ length: 1000 }, () => whenAborted(signal, assert.fail));
   assert.equal(getEventListeners(signal, 'abort').length, 1);
@@ -13,7 +13,7 @@ test('calls that share a signal cost it one listener, and none when they are ove
   assert.equal(getEventListeners(signal, 'abort').length, 0);
 });
 
-test('an abort is told to each call once, but not to those that ended or that it ended', () => {
+test('calls each registered callback once on abort, and none that was unregistered', () => {
   const abort = new AbortController();
   const told: string[] = [];
   const endFirst = whenAborted(abort.signal, () => told.push('first'));

@@ -1,23 +1,22 @@
-/** Chooses which node to ask: the leader, since others only forward to it, or the next one after a failure. */
+/** Chooses the node that a client calls next: the leader if known, since others only relay to it, or else each in turn. */
 import type { Clock } from '../ports/clock.ts';
 
-/** The pause before a failed node is asked again. */
-const REST_MS = 100;
+/** The pause before a node that failed is called again. */
+const BACKOFF_MS = 100;
 
-/** The pause before retrying a leader that only other nodes can reach. */
+/** For this long after a node was unreachable, the client ignores hints that it is the leader and uses a relay. */
 const UNREACHABLE_MS = 10_000;
 
-/** A silent node is avoided for this long, so that the others can elect a leader. */
+/** For this long after a node was unreachable, the client prefers the others, which may be electing a leader. */
 const ELECTION_MS = 3000;
 
-export class Nodes {
+export class NodeSelector {
   readonly #clock: Clock;
   readonly #endpoints: readonly string[];
   /** Ordered with the most recent failure last. */
   #addresses: string[];
   #preferred: string | null = null;
-  /** Set when a node did not answer, or knew no leader. */
-  readonly #restsUntilMs = new Map<string, number>();
+  readonly #backoffUntilMs = new Map<string, number>();
   readonly #unreachableUntilMs = new Map<string, number>();
 
   constructor(clock: Clock, endpoints: readonly string[]) {
@@ -30,54 +29,54 @@ export class Nodes {
     return this.#addresses;
   }
 
-  /** The members, as one of them knows them. The endpoints stay: they may be the only ones that can be reached. */
-  learn(members: readonly string[]): void {
+  /** Replaces the known members. The configured endpoints remain, since they may be the only reachable addresses. */
+  setMembers(members: readonly string[]): void {
     const known = new Set([...this.#endpoints, ...members]);
     const added = [...known].filter((address) => !this.#addresses.includes(address));
     this.#addresses = [...this.#addresses.filter((address) => known.has(address)), ...added];
   }
 
-  /** Whom to ask now, and how long to wait before that, in ms. */
+  /** Returns the node to call, and how long to wait before calling it. */
   next(): { readonly address: string; readonly inMs: number } {
     const nowMs = this.#clock.nowMs();
-    const restOf = (address: string): number => Math.max(0, (this.#restsUntilMs.get(address) ?? 0) - nowMs);
-    if (this.#preferred !== null && restOf(this.#preferred) === 0) {
+    const backoffMs = (address: string): number => Math.max(0, (this.#backoffUntilMs.get(address) ?? 0) - nowMs);
+    if (this.#preferred !== null && backoffMs(this.#preferred) === 0) {
       return { address: this.#preferred, inMs: 0 };
     }
     const dueInMs = (address: string): number => {
       const unreachableMs = (this.#unreachableUntilMs.get(address) ?? 0) - UNREACHABLE_MS + ELECTION_MS - nowMs;
-      return Math.max(restOf(address), unreachableMs);
+      return Math.max(backoffMs(address), unreachableMs);
     };
     let [best = ''] = this.#addresses;
     for (const address of this.#addresses) {
       best = dueInMs(address) < dueInMs(best) ? address : best;
     }
-    return { address: best, inMs: restOf(best) };
+    return { address: best, inMs: backoffMs(best) };
   }
 
-  /** The node answered. `leader` is the leader's address, if that is another node. */
-  onAnswer(address: string, leader: string | null): void {
-    this.#preferred = leader !== null && this.#canBeReached(leader) ? leader : address;
+  /** Records a response. `leader` is the leader's address, if that is another node. */
+  onResponse(address: string, leader: string | null): void {
+    this.#preferred = leader !== null && this.#isReachable(leader) ? leader : address;
   }
 
-  /** The node failed. `leader` is the address that it named instead. */
+  /** Records a failure. `leader` is the address that the node suggested instead. */
   onFailure(address: string, { isUnreachable, leader }: { isUnreachable: boolean; leader: string | null }): void {
     const nowMs = this.#clock.nowMs();
-    this.#restsUntilMs.set(address, nowMs + REST_MS);
+    this.#backoffUntilMs.set(address, nowMs + BACKOFF_MS);
     if (isUnreachable) {
       this.#unreachableUntilMs.set(address, nowMs + UNREACHABLE_MS);
     }
-    this.passOver(address);
-    this.#preferred = leader !== null && leader !== address && this.#canBeReached(leader) ? leader : null;
+    this.demote(address);
+    this.#preferred = leader !== null && leader !== address && this.#isReachable(leader) ? leader : null;
   }
 
-  /** Others are asked first. It may only be slow: if it leads, the first that answers names it, and it is asked again. */
-  passOver(address: string): void {
+  /** Tries the other nodes first. If this one is merely a slow leader, the next response leads back to it. */
+  demote(address: string): void {
     this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
     this.#preferred = this.#preferred === address ? null : this.#preferred;
   }
 
-  #canBeReached(address: string): boolean {
+  #isReachable(address: string): boolean {
     return (this.#unreachableUntilMs.get(address) ?? 0) <= this.#clock.nowMs();
   }
 }
