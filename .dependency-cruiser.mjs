@@ -6,7 +6,7 @@ const folder = (name) => `${source}${name}/`;
 
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
-  '^packages/[^/]+/src/(index|(client|core|node|offline|telemetry)/index|(storage|network)/[^/]+/index)\\.ts$';
+  '^packages/[^/]+/src/(index|(client|core|node|offline|ports|storage(/memory)?|network/[^/]+|telemetry)/index)\\.ts$';
 const internal = `${source}internal\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.

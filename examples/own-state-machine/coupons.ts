@@ -3,17 +3,9 @@
  * coupons take 12.5 MB, and a snapshot takes a few milliseconds.
  */
 import { createHash } from 'node:crypto';
-import {
-  type AppliedState,
-  type Codec,
-  type Entry,
-  SnapshotError,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
-  StorageError,
-} from 'zlayer-consensus';
+import { SnapshotError, StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
+import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus/ports';
 
 export type Redemption = 'redeemed' | 'was redeemed before' | 'no such coupon';
 

@@ -1,6 +1,7 @@
 /** The file format: one line for each batch of writes. */
 import { crc32 } from 'node:zlib';
-import type { Entry, HardState, LogId, LogIndex, StoreIdentity } from 'zlayer-consensus';
+import type { LogId, LogIndex } from 'zlayer-consensus';
+import type { Entry, HardState, StoreIdentity } from 'zlayer-consensus/ports';
 
 /** One write. Exactly one field is set. */
 export interface LogWrite {

@@ -5,18 +5,20 @@ import { tryLock } from 'fs-native-extensions';
 import {
   ConsensusError,
   CorruptionError,
-  type Entry,
-  type HardState,
   IdentityError,
   type LogId,
   type LogIndex,
-  type LogStore,
-  type LogStoreOpenOptions,
-  type LogStoreState,
   StorageError,
-  type StoreIdentity,
 } from 'zlayer-consensus';
 import { withLossMark } from 'zlayer-consensus/core';
+import type {
+  Entry,
+  HardState,
+  LogStore,
+  LogStoreOpenOptions,
+  LogStoreState,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
 import { decodeLine, encodeLine, type LogWrite, linesOf, wasClosed } from './log-lines.ts';
 
 const NOTHING: LogId = { term: 0, index: 0 };

@@ -34,7 +34,7 @@ async function start(t: TestContext, id: number, directory: string, port = 0): P
   const service = raftService(node.raft);
   server.on('request', service);
   service.attach(server);
-  node.raft.shutdownSignal.addEventListener('abort', () => server.close());
+  node.signal.addEventListener('abort', () => server.close());
   t.after(() => node.raft.shutdown());
   return node;
 }

@@ -26,14 +26,14 @@ import { ProbeServer } from './telemetry/probe-server.ts';
 
 /** The state is given by `initialState` and `apply`, or by a `stateMachine`. */
 export type NodeOptions<State, Request, Response> = CommonNodeOptions &
-  (StateInMemory<State, Request, Response> | StateElsewhere<State, Request, Response>);
+  (MemoryStateOptions<State, Request, Response> | CustomStateOptions<State, Request, Response>);
 
 /** These are options of `MemStateMachine`. */
-export interface StateInMemory<State, Request, Response>
+export interface MemoryStateOptions<State, Request, Response>
   extends Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate' | 'versions'> {}
 
 /** A ready-made state machine. */
-export interface StateElsewhere<State, Request, Response> {
+export interface CustomStateOptions<State, Request, Response> {
   /** Replaces `initialState` and `apply`. An `LmdbStateMachine`, for example, has its own directory. */
   readonly stateMachine: StateMachine<Request, Response, State>;
 }
@@ -112,14 +112,14 @@ const COMMON: OptionNames<CommonNodeOptions> = {
   logger: true,
   signal: 'signal?',
 };
-const IN_MEMORY: OptionNames<CommonNodeOptions & StateInMemory<unknown, unknown, unknown>> = {
+const IN_MEMORY: OptionNames<CommonNodeOptions & MemoryStateOptions<unknown, unknown, unknown>> = {
   ...COMMON,
   initialState: 'synchronous',
   apply: 'synchronous',
   validate: 'synchronous?',
   versions: true,
 };
-const ELSEWHERE: OptionNames<CommonNodeOptions & StateElsewhere<unknown, unknown, unknown>> = {
+const ELSEWHERE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
   ...COMMON,
   stateMachine: true,
 };
@@ -172,11 +172,11 @@ export async function startNode<State, Request, Response>(
     second?.closeWith(node);
     await serve(node, options);
     await takePlace(node, options);
-    node.raft.shutdownSignal.addEventListener('abort', () => noteFailure(node), { once: true });
+    node.signal.addEventListener('abort', () => noteFailure(node), { once: true });
     noteFailure(node);
     if (options.stopOnSignals === true) {
       const stopListening = stopOnSignals(() => node.shutdown());
-      node.raft.shutdownSignal.addEventListener('abort', stopListening, { once: true });
+      node.signal.addEventListener('abort', stopListening, { once: true });
     }
     return node;
   } catch (error) {
@@ -225,7 +225,7 @@ async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeO
   if (listen !== undefined) {
     await listen(service);
   } else {
-    await serveAlone(service, { address, tls, signal: node.raft.shutdownSignal });
+    await serveAlone(service, { address, tls, signal: node.signal });
   }
 }
 
@@ -239,7 +239,7 @@ async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonN
   }
   const { clusterName } = config ?? {};
   const client = new ConsensusClient({ endpoints: others, ...credentialsOf(options), tls, clusterName });
-  node.raft.shutdownSignal.addEventListener('abort', () => void client.close(), { once: true });
+  node.signal.addEventListener('abort', () => void client.close(), { once: true });
   const joined = joinCluster(node.raft.runtime, client, { metadata, signal }).finally(() => client.close());
   joined.catch(() => undefined);
   const founding = { peers: [...others, address], metadata, signal };

@@ -1,5 +1,6 @@
 /** How this package handles failures that may pass: which errors are retried, and how background loops report them. */
-import { ConsensusError, type Logger, type Timers } from 'zlayer-consensus';
+import { ConsensusError, type Logger } from 'zlayer-consensus';
+import type { Timers } from 'zlayer-consensus/ports';
 import { CoordinationError } from './errors.ts';
 
 /** The pause before a single request is sent again. */

@@ -38,7 +38,7 @@ export async function startCoordination(options: StartOptions): Promise<Coordina
   if (isStoppedBySignals) {
     // Shut down through `keys`, not the node, so that locks and leases are released first.
     const forget = stopOnSignals(() => keys.shutdown());
-    node.raft.shutdownSignal.addEventListener('abort', forget, { once: true });
+    node.signal.addEventListener('abort', forget, { once: true });
   }
   return keys;
 }

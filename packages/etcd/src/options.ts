@@ -1,5 +1,5 @@
 /** The options of a member. Most correspond to the etcd flag of the same name. */
-import type { LockOptions } from 'zlayer-consensus';
+import type { LockOptions } from 'zlayer-consensus/storage/files';
 
 /** Options of `startEtcd`. */
 export interface EtcdOptions extends LockOptions {

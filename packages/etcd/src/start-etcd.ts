@@ -57,10 +57,10 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
   const member = new Member({ keys, state, stateDirectory, times, logger });
   if (options.retentionMs !== undefined) {
-    node.raft.shutdownSignal.addEventListener('abort', compactPeriodically(member, options.retentionMs));
+    node.signal.addEventListener('abort', compactPeriodically(member, options.retentionMs));
   }
   if (options.retainedRevisions !== undefined) {
-    node.raft.shutdownSignal.addEventListener('abort', compactByCount(member, options.retainedRevisions));
+    node.signal.addEventListener('abort', compactByCount(member, options.retainedRevisions));
   }
   const api = grpcServer(member, options);
   const open: ClientPort[] = [];

@@ -1,26 +1,11 @@
 /** A state machine whose state is on disk and may be larger than memory. */
 import {
-  type AppliedState,
-  type ApplyResult,
-  type Codec,
   ConsensusError,
-  type ContentChecksum,
-  type Entry,
   FailedRequest,
-  type KeepResponse,
-  type LockOptions,
   type LogId,
   type LogIndex,
-  type RequestVersions,
   SerializationError,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateRecord,
-  type StateSnapshot,
   StorageError,
-  type StoreIdentity,
-  type StoreOptions,
-  type TakeRecords,
 } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import {
@@ -33,6 +18,23 @@ import {
   type OptionNames,
   withFailedEntry,
 } from 'zlayer-consensus/internal';
+import type {
+  AppliedState,
+  ApplyResult,
+  Codec,
+  ContentChecksum,
+  Entry,
+  KeepResponse,
+  RequestVersions,
+  SnapshotMeta,
+  StateMachine,
+  StateRecord,
+  StateSnapshot,
+  StoreIdentity,
+  StoreOptions,
+  TakeRecords,
+} from 'zlayer-consensus/ports';
+import type { LockOptions } from 'zlayer-consensus/storage/files';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import { ChangeLayer } from './change-layer.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';

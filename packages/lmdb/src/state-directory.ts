@@ -12,7 +12,6 @@
  * state: after a crash it is either the old or the new one. Leftovers are removed at the next start.
  */
 import { join } from 'node:path';
-import type { LockOptions, StoreIdentity, StoreOptions } from 'zlayer-consensus';
 import {
   checkStoreOwner,
   type DirectoryLock,
@@ -22,6 +21,8 @@ import {
   storeName,
   systemFileSystemWith,
 } from 'zlayer-consensus/internal';
+import type { StoreIdentity, StoreOptions } from 'zlayer-consensus/ports';
+import type { LockOptions } from 'zlayer-consensus/storage/files';
 import { lmdbError } from './lmdb-errors.ts';
 import { StateEnvironment } from './state-environment.ts';
 

@@ -3,7 +3,7 @@ import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
 import { open, type RootDatabase, type Transaction } from 'lmdb';
-import { type AppliedState, CorruptionError, StorageError } from 'zlayer-consensus';
+import { CorruptionError, StorageError } from 'zlayer-consensus';
 import {
   CORRUPTION_HINT,
   corruptionErrorIn,
@@ -15,6 +15,7 @@ import {
   type Retry,
   retryTransient,
 } from 'zlayer-consensus/internal';
+import type { AppliedState } from 'zlayer-consensus/ports';
 import { checkDataFile } from './file-check.ts';
 import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
 import type { Row, RowChange } from './sorted-changes.ts';

@@ -1,16 +1,9 @@
 /** Takes snapshots of an on-disk state, and restores them into a new environment. */
 
 import type { Transaction } from 'lmdb';
-import {
-  type AppliedState,
-  ConsensusError,
-  type ContentChecksum,
-  type LogIndex,
-  SnapshotError,
-  type SnapshotMeta,
-  type StateSnapshot,
-} from 'zlayer-consensus';
+import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
 import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
+import type { AppliedState, ContentChecksum, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
 import {
   corruptSnapshot,
   decodeFrames,

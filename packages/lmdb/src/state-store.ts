@@ -1,6 +1,7 @@
 /** A write-back cache over an LMDB environment: the state on disk, plus the changes that are not written yet. */
 
-import { type AppliedState, ConsensusError, type StateRecord, StorageError } from 'zlayer-consensus';
+import { ConsensusError, StorageError } from 'zlayer-consensus';
+import type { AppliedState, StateRecord } from 'zlayer-consensus/ports';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows } from './sorted-changes.ts';

@@ -1,5 +1,5 @@
 /** Seeded random numbers in independent streams, so that extra draws for one purpose do not affect any other. */
-import type { Random } from 'zlayer-consensus';
+import type { Random } from 'zlayer-consensus/ports';
 
 const TWO_TO_32 = 4_294_967_296;
 

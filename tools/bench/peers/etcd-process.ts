@@ -13,7 +13,7 @@ import type { MemberCommands } from './systems.ts';
 
 /** Beyond so many that wait, calls count as refused, which spares this process and the member. */
 const CALLS_MAX = 20_000;
-const REFUSAL = new BusyError('calls', 'too many requests');
+const REFUSAL = new BusyError('requests', 'too many requests');
 const RESOURCE_EXHAUSTED = '8';
 const TICK_US = 10_000;
 

@@ -1,7 +1,7 @@
 /** What a leader feels of peers that ask without end, or never finish what they begin. */
 import type { Duplex } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LocalIdentity } from 'zlayer-consensus';
+import type { LocalIdentity } from 'zlayer-consensus/ports';
 import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
 import { askWithoutReading, neverFinish, openHostileStream } from '../support/hostile-stream.ts';
 import { HttpCluster } from '../support/http-cluster.ts';

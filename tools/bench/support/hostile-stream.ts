@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
-import type { LocalIdentity } from 'zlayer-consensus';
 import { encodeFrame, encodeMessage } from 'zlayer-consensus/internal';
+import type { LocalIdentity } from 'zlayer-consensus/ports';
 
 const MIB = 1024 * 1024;
 

@@ -1,6 +1,7 @@
 /** What the nodes replicate: a map from keys to text, and requests of a given size. */
 
-import { msgpackCodec, type StateMachine } from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 

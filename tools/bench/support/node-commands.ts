@@ -1,5 +1,6 @@
 /** What the process of a node can be told to do, and what it answers. */
-import type { ConsensusConfig, LocalIdentity } from 'zlayer-consensus';
+import type { ConsensusConfig } from 'zlayer-consensus';
+import type { LocalIdentity } from 'zlayer-consensus/ports';
 import type { LoadOptions, LoadResult } from './load.ts';
 import type { OfferOptions, OfferResult } from './offer.ts';
 

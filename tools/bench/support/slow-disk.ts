@@ -1,6 +1,6 @@
 /** A log whose disk is far slower than those of the others. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LogStore } from 'zlayer-consensus';
+import type { LogStore } from 'zlayer-consensus/ports';
 
 const SYNC_MS = 10;
 const BYTES_PER_MS = 4000;

@@ -1,6 +1,6 @@
 /** What the nodes replicate: keys with values, and a ledger of every write that was ever applied. */
 import { createHash } from 'node:crypto';
-import type { StateMachine } from 'zlayer-consensus';
+import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 

@@ -1,7 +1,8 @@
 /** What a node of the run replicates, started as the workload needs it, and looked into at the end. */
 import { createHash } from 'node:crypto';
 import type { RequestListener } from 'node:http';
-import type { ConsensusNode, ConsensusNodeBuilder, DurableStorage, Network } from 'zlayer-consensus';
+import type { ConsensusNode, ConsensusNodeBuilder, DurableStorage } from 'zlayer-consensus';
+import type { Network } from 'zlayer-consensus/ports';
 import { coordinate, diskStateMachine, memoryStateMachine } from 'zlayer-coordination';
 import { digestOf, stateInMemory, stateOnDisk } from './chaos-state.ts';
 import type { NodeSetup } from './node-commands.ts';

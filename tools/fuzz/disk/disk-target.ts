@@ -24,8 +24,8 @@ export const target: FuzzTarget = {
       const options = { codec: SOME_CODEC, wrap: <T>(network: T): T => network };
       try {
         const node = await world.start(recorded.nodeId, disk, options);
-        await world.time.wait(ALONE_MS, () => node.raft.shutdownSignal.aborted);
-        node.raft.shutdownSignal.throwIfAborted();
+        await world.time.wait(ALONE_MS, () => node.signal.aborted);
+        node.signal.throwIfAborted();
         await world.wait(node.shutdown());
         return 'taken';
       } catch (error) {

@@ -97,11 +97,42 @@ export class NotLeaderError extends ConsensusError {
 
 /** A limit is reached; nothing was done. Retry after a pause. It has no stack, which would be costly under load. */
 export class BusyError extends ConsensusError {
-  readonly limit: string;
+  /**
+   * The limit that was reached. A value in camel case is the name of the setting that raises it. The others are fixed
+   * (docs/reference/limits.md):
+   * - `'requests'`: writes that are waiting for a response;
+   * - `'pending-entries'`, `'delayed-entries'`: entries that are not yet both applied and durable on the node;
+   * - `'changes'`: pending membership changes and leadership transfers;
+   * - `'waits'`: calls that are waiting for a leader or another condition;
+   * - `'session'`, `'sessions'`: unacknowledged requests of one client session, and client sessions in the cluster;
+   * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
+   * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
+   * - `'transfer'`: leadership is being transferred;
+   * - `'version'`: a new cluster has not agreed on a request version yet.
+   */
+  readonly limit:
+    | 'maxQueueDelayMs'
+    | 'maxUncommittedBytes'
+    | 'maxPendingReads'
+    | 'maxQueueBytes'
+    | 'maxPendingRequests'
+    | 'maxStreams'
+    | 'requests'
+    | 'pending-entries'
+    | 'delayed-entries'
+    | 'changes'
+    | 'waits'
+    | 'session'
+    | 'sessions'
+    | 'snapshot-chunks'
+    | 'watches'
+    | 'transactions'
+    | 'transfer'
+    | 'version';
   /** Estimated ms until there is room again; `null` if unknown. */
   readonly retryAfterMs: number | null;
 
-  constructor(limit: string, message: string, retryAfterMs: number | null = null) {
+  constructor(limit: BusyError['limit'], message: string, retryAfterMs: number | null = null) {
     const { stackTraceLimit } = Error;
     Error.stackTraceLimit = 0;
     super('BUSY', message);
@@ -327,13 +358,13 @@ export class UnreachableError extends ConsensusError {
 }
 
 /** What did not match: the protocol version, the cluster, the node, its store or its address. */
-export type PeerRefusal = 'version' | 'cluster' | 'superseded' | 'node' | 'instance' | 'address';
+export type PeerRefusedReason = 'version' | 'cluster' | 'superseded' | 'node' | 'instance' | 'address';
 
 /** Sender and receiver do not belong together. Not retried until the configuration changes. */
 export class PeerRefusedError extends ConsensusError {
-  readonly reason: PeerRefusal;
+  readonly reason: PeerRefusedReason;
 
-  constructor(reason: PeerRefusal, message: string) {
+  constructor(reason: PeerRefusedReason, message: string) {
     super('PEER_REFUSED', message);
     this.reason = reason;
   }

@@ -75,7 +75,8 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
     NOT_LEADER: kind({ nodeId: is.nodeId, ...leader }, (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode)),
     BUSY: kind(
       { limit: is.string, retryAfterMs: is.nullable(is.number) },
-      (d, message) => new BusyError(d.limit, message, d.retryAfterMs),
+      // A newer peer may name a limit that this version does not know. The error is still `BUSY`, so pass it on.
+      (d, message) => new BusyError(d.limit as BusyError['limit'], message, d.retryAfterMs),
     ),
     NO_SPACE: kind({ nodes: nodeIds, minFreeBytes: is.number }, (d) => new NoSpaceError(d.nodes, d.minFreeBytes)),
     PAYLOAD_TOO_LARGE: kind(

@@ -45,6 +45,7 @@ export type {
   NotLeader,
   ProposalRejection,
   ReadRejection,
+  TransferInProgress,
   TransferRejection,
 } from './rejection.ts';
 export type { Role, RoleName } from './role/role.ts';

@@ -245,11 +245,7 @@ export class AdmissionControl {
     const waitingBytes = this.bytes;
     if (this.#count >= WAITING_REQUESTS_MAX) {
       const message = `overloaded: ${this.#count} proposals are pending; retry later`;
-      return new BusyError(
-        'WAITING_REQUESTS_MAX',
-        message,
-        Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs),
-      );
+      return new BusyError('requests', message, Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs));
     }
     if (waitingBytes > 0 && waitingBytes + bytes > config.maxUncommittedBytes) {
       const message = `overloaded: ${waitingBytes} bytes of proposals are pending, the limit is ${config.maxUncommittedBytes}; retry later`;
@@ -272,7 +268,7 @@ export class AdmissionControl {
       return null;
     }
     const message = `overloaded: ${entries} entries are waiting for a quorum, this node's disk or the state machine; retry later`;
-    return new BusyError(isLate ? 'LATE_ENTRIES_MAX' : 'UNSETTLED_ENTRIES_MAX', message, config.maxQueueDelayMs / 2);
+    return new BusyError(isLate ? 'delayed-entries' : 'pending-entries', message, config.maxQueueDelayMs / 2);
   }
 }
 

@@ -294,7 +294,7 @@ export class Calls {
     }
     if (countedAs === 'change' && change >= CHANGES_MAX) {
       throw new BusyError(
-        'CHANGES_MAX',
+        'changes',
         `${change} membership changes or leadership transfers are pending; make one at a time`,
       );
     }

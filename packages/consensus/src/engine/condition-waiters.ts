@@ -61,10 +61,7 @@ export class ConditionWaiters {
         return;
       }
       if (this.#listeners.size >= WAITS_MAX) {
-        throw new BusyError(
-          'WAITS_MAX',
-          `${WAITS_MAX} calls are waiting for a leader or another condition; retry later`,
-        );
+        throw new BusyError('waits', `${WAITS_MAX} calls are waiting for a leader or another condition; retry later`);
       }
       const settle = (how: () => void): void => {
         unsubscribe();

@@ -3,7 +3,7 @@
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { StartProgress } from '../engine/start-progress.ts';
-import type { Clock, Random, Timers } from '../ports/clock.ts';
+import type { NodePorts } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { Network } from '../ports/network.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
@@ -12,13 +12,6 @@ import type { Logger, Observer } from '../ports/telemetry.ts';
 import { ConsensusNode } from './consensus-node.ts';
 import { Raft } from './raft.ts';
 import { startRuntime } from './raft-options.ts';
-
-/** The machine, as a node sees it; what is left out is the real one. */
-export interface NodePorts {
-  readonly clock?: Clock | undefined;
-  readonly timers?: Timers | undefined;
-  readonly random?: Random | undefined;
-}
 
 interface Parts<Request, Response> extends NodePorts {
   readonly config?: Partial<ConsensusConfig>;

@@ -100,6 +100,14 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
+   * Aborts when the node has stopped. The reason is a `StoppedError` after `shutdown`, and a `FatalError` after a
+   * failure. Use it to end work that depends on the node.
+   */
+  get signal(): AbortSignal {
+    return this.raft.shutdownSignal;
+  }
+
+  /**
    * Replicates a request, through the leader wherever it is. Resolves with what the state machine returned when the
    * request is committed and applied, also on this node: any read here sees it from then on.
    *

@@ -7,6 +7,7 @@
 export type { CallOptions } from '../base/deadline.ts';
 export type { AddLearnerOptions } from '../cluster/members.ts';
 export type { NodeInfo } from '../cluster/node-info.ts';
+export type { MembershipChange } from '../core/membership/membership.ts';
 export type {
   AppendRequest,
   AppendResponse,

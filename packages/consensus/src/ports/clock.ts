@@ -29,3 +29,10 @@ export interface Random {
   /** Returns a globally unique identifier, such as a random UUID. */
   uniqueId(): string;
 }
+
+/** Replacements for the system's clock, timers and random source, for simulations. Each defaults to the real one. */
+export interface NodePorts {
+  readonly clock?: Clock | undefined;
+  readonly timers?: Timers | undefined;
+  readonly random?: Random | undefined;
+}

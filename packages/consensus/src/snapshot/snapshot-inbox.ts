@@ -63,7 +63,7 @@ export class SnapshotInbox {
     const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
     if (this.#waiting === WAITING_MAX || isFull) {
       const what = `${this.#waiting} snapshot chunks (${this.#waitingBytes} bytes) are waiting to be written`;
-      throw new BusyError('snapshot chunks', `${what}; retry later`);
+      throw new BusyError('snapshot-chunks', `${what}; retry later`);
     }
     this.#waiting += 1;
     this.#waitingBytes += byteLength;

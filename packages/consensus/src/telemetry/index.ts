@@ -4,7 +4,11 @@
  * @module zlayer-consensus/operations
  */
 
+export type { ProgressState } from '../core/leader/progress.ts';
 export type { ClusterStatus, Durations, MemberRole, MemberStatus } from './cluster-status.ts';
+export type { HealthCode, HealthReason } from './health-reason.ts';
+export { HEALTH_CODES, HEALTH_WARNINGS } from './health-reason.ts';
+export type { ReplicationStatus } from './metrics.ts';
 export type { HistoryLine } from './metrics-registry.ts';
 export type { OpenTelemetryMeter } from './open-telemetry.ts';
 export { reportMetrics } from './open-telemetry.ts';

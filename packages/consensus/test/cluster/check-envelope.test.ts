@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type PeerRefusal, PeerRefusedError, StoppedError } from '../../src/base/errors.ts';
+import { PeerRefusedError, type PeerRefusedReason, StoppedError } from '../../src/base/errors.ts';
 import { checkEnvelope } from '../../src/cluster/identity.ts';
 import { EMPTY_MEMBERSHIP, type Membership } from '../../src/core/membership/membership.ts';
 import { type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
@@ -34,7 +34,7 @@ const MEMBERSHIP: Membership = {
   retainRemoved: false,
 };
 
-const REFUSED: readonly (readonly [string, PeerRefusal, Partial<Envelope>])[] = [
+const REFUSED: readonly (readonly [string, PeerRefusedReason, Partial<Envelope>])[] = [
   ['a newer protocol', 'version', { protocolMin: PROTOCOL_MAX + 1, protocolMax: PROTOCOL_MAX + 3 }],
   ['an older protocol', 'version', { protocolMin: PROTOCOL_MIN - 1, protocolMax: PROTOCOL_MIN - 1 }],
   ['a message for another node', 'node', { to: 7 }],

@@ -67,10 +67,10 @@ test('limits the number of lagging entries, with a lower limit once the oldest i
   log.lastIndex = 5000;
   admission.enter(SMALL, TIMEOUT_MS);
   log.lastIndex = 65_536;
-  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('UNSETTLED_ENTRIES_MAX'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('pending-entries'));
   log.lastIndex = 5000;
   time.spend(501);
-  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('LATE_ENTRIES_MAX'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('delayed-entries'));
 });
 
 test('rejects a burst before any response is late when apply falls behind the commit index', () => {
@@ -107,7 +107,7 @@ test('keeps rejecting while the disk lags, even when its oldest entry is written
   enter();
   time.spend(600);
   [kit.settledIndex, log.lastIndex] = [5000, 15_000];
-  assert.throws(enter, busy('LATE_ENTRIES_MAX'));
+  assert.throws(enter, busy('delayed-entries'));
   kit.settledIndex = 11_000;
   enter();
 });
@@ -195,7 +195,7 @@ test('does not overestimate the queue delay after one expensive request', () => 
 test('limits the number of proposals that wait for a leader', () => {
   const { admission } = makeKit(Number.MAX_SAFE_INTEGER);
   Array.from({ length: 131_072 }, () => admission.enter(SMALL, TIMEOUT_MS));
-  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('WAITING_REQUESTS_MAX'));
+  assert.throws(() => admission.enter(SMALL, TIMEOUT_MS), busy('requests'));
 });
 
 test('reuses a rejection until a proposal completes or the rejection expires', () => {

@@ -33,7 +33,7 @@ function makeKit() {
 test('limits the number of pending changes', async () => {
   const { changes, posted } = makeKit();
   Array.from({ length: 1024 }, () => changes.changeMembership(CHANGE, {}, OPTIONS));
-  await assert.rejects(changes.transfer(2, OPTIONS), { code: 'BUSY', limit: 'CHANGES_MAX' });
+  await assert.rejects(changes.transfer(2, OPTIONS), { code: 'BUSY', limit: 'changes' });
   assert.equal(posted.length, 1024);
 });
 

@@ -36,7 +36,7 @@ test('limits the number of waits, except those whose condition already holds', a
   Array.from({ length: 65_536 }, () => waiters.add(() => undefined));
   await assert.rejects(
     waiters.until(() => false, 1000),
-    { code: 'BUSY', limit: 'WAITS_MAX' },
+    { code: 'BUSY', limit: 'waits' },
   );
   assert.equal(await waiters.until(() => true, 1000), true);
 });

@@ -8,7 +8,7 @@ import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { loadInitialState } from '../../src/engine/recovery.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../src/storage/index.ts';
 import { entries } from '../support/fake-node.ts';
 import { START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';

@@ -3,7 +3,7 @@ import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { jointMembership, uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { FileLogStore } from '../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../src/storage/index.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

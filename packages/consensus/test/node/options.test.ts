@@ -16,9 +16,8 @@ import {
   verifyStorage,
 } from '../../src/offline/index.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
+import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
-import { FileLogStore } from '../../src/storage/wal/index.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** As a program without types passes it. */

@@ -1,14 +1,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import {
-  type Codec,
-  type ConsensusNode,
-  ConsensusNodeBuilder,
-  msgpackCodec,
-  type SnapshotStore,
-  type SnapshotWriter,
-} from '../../src/index.ts';
+import { type ConsensusNode, ConsensusNodeBuilder, msgpackCodec } from '../../src/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
+import type { Codec, SnapshotStore, SnapshotWriter } from '../../src/ports/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 
 /** Writes what it can't read when the text is 'poison'. */

@@ -8,8 +8,7 @@ import { verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts';
 import { encodeRequest } from '../../src/rpc/methods.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
-import { FileLogStore } from '../../src/storage/wal/index.ts';
+import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
 import { addressOf, type KvNode, type Put, startOnDisk, Workspace, write } from './durable-cluster.ts';
 

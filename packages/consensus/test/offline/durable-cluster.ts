@@ -11,8 +11,8 @@ import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { inspectStorage } from '../../src/offline/inspect.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
+import { FileSnapshotStore } from '../../src/storage/index.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
 import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 
 export interface Put {

@@ -9,8 +9,7 @@ import { COUNTER_MAX, logId } from '../../src/core/ids.ts';
 import { backupStorage, type RecoveryProblem, restoreBackup, verifyStorage } from '../../src/offline/index.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
-import { FileLogStore } from '../../src/storage/wal/index.ts';
+import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { addressOf, compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };

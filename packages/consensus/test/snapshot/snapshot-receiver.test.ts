@@ -13,7 +13,7 @@ import type { SnapshotHeader, SnapshotStore } from '../../src/ports/snapshot-sto
 import type { SnapshotSink } from '../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotReceiver } from '../../src/snapshot/snapshot-receiver.ts';
 import { StoreLock } from '../../src/snapshot/store-access.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../src/storage/index.ts';
 import { membershipOf } from '../support/core-kit.ts';
 import { entries, watch } from '../support/fake-node.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-state-machine.ts';

@@ -88,7 +88,7 @@ describe('while the process is out of file descriptors', { skip: !hasLimit }, ()
   test('a node stops after storageTimeoutMs, and names the cause', async (t) => {
     const node = await start(t, temporaryDirectory(t), { storageTimeoutMs: 3000 });
     const release = await exhaustDescriptors();
-    await Promise.allSettled([node.propose(LARGE), once(node.raft.shutdownSignal, 'abort')]).finally(release);
+    await Promise.allSettled([node.propose(LARGE), once(node.signal, 'abort')]).finally(release);
     await assert.rejects(node.propose(''), { code: 'FATAL', message: /EMFILE/ });
   });
 });

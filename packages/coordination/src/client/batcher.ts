@@ -1,5 +1,6 @@
 /** Combines the requests of one event-loop tick into a batch, because a round trip costs more than most requests. */
-import { ConsensusError, type TimerHandle, type Timers } from 'zlayer-consensus';
+import { ConsensusError } from 'zlayer-consensus';
+import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 export interface BatcherDeps<Request, Response> {
   /**

@@ -1,5 +1,5 @@
 /** Combines concurrent writes into one log entry, because an entry costs more than most writes. */
-import type { Timers } from 'zlayer-consensus';
+import type { Timers } from 'zlayer-consensus/ports';
 import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
 import { Batcher } from './batcher.ts';

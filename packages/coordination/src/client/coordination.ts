@@ -1,15 +1,9 @@
 /** The key-value API on a cluster node, and the background work that each node runs for it. */
-import {
-  type CallOptions,
-  type ConsensusNode,
-  consoleLogger,
-  HEALTH_WARNINGS,
-  type Logger,
-  type NodePorts,
-  type ReadOptions,
-} from 'zlayer-consensus';
+import { type CallOptions, type ConsensusNode, consoleLogger, type Logger, type ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import { guardLogger } from 'zlayer-consensus/internal';
+import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
+import type { NodePorts } from 'zlayer-consensus/ports';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';

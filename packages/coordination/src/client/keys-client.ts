@@ -1,7 +1,8 @@
 /** The key-value API for processes that are not cluster nodes. */
 
-import { BusyError, type CallOptions, type ReadOptions, type Timers } from 'zlayer-consensus';
+import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
+import type { Timers } from 'zlayer-consensus/ports';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
 import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
@@ -196,7 +197,7 @@ async function whenFirst(wait: Wait, { prefix, key, signal }: Contender): Promis
 async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
   if (watches.count >= WATCHES_MAX) {
     throw new BusyError(
-      'WATCHES_MAX',
+      'watches',
       `this client already has ${WATCHES_MAX} watches; watch a prefix or use another client`,
     );
   }

@@ -1,15 +1,15 @@
 /** Adapts the key-value store to the state machine interface of zlayer-consensus, in memory or on disk. */
-import {
-  type AppliedState,
-  type Codec,
-  type ContentChecksum,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
-  StorageError,
-  type StoreIdentity,
-  type StoreOptions,
-} from 'zlayer-consensus';
+import { StorageError } from 'zlayer-consensus';
+import type {
+  AppliedState,
+  Codec,
+  ContentChecksum,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+  StoreOptions,
+} from 'zlayer-consensus/ports';
 import { applyRecovery, applyRequests, type OnApplied } from '../core/apply-request.ts';
 import { checkRequest } from '../core/check-request.ts';
 import type {

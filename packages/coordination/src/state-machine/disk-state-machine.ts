@@ -1,5 +1,5 @@
 /** Stores the keys in LMDB, where they may exceed memory. Requires the packages `lmdb` and `fs-native-extensions`. */
-import type { LockOptions } from 'zlayer-consensus';
+import type { LockOptions } from 'zlayer-consensus/storage/files';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';

@@ -1,5 +1,5 @@
 /** The real clock, timers and randomness. The rest of the package receives them as dependencies. */
-import type { Clock, Random, Timers } from 'zlayer-consensus';
+import type { Clock, Random, Timers } from 'zlayer-consensus/ports';
 
 export interface Ports {
   readonly clock: Clock;

@@ -66,7 +66,7 @@ test('keeps the lock and polls its key when the watch is rejected', SOON, async 
   const tooMany = Promise.withResolvers<void>();
   t.mock.method(Reflect.get(client, 'access'), 'watch', () => {
     tooMany.resolve();
-    throw new BusyError('WATCHES_MAX', 'too many watches');
+    throw new BusyError('watches', 'too many watches');
   });
   const leadership = await client.election('primary').campaign(LONG);
   await tooMany.promise;

@@ -1,6 +1,7 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
-import { ConsensusNodeBuilder, type Entry, type NodeId } from 'zlayer-consensus';
+import { ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
 import { guardLogger } from 'zlayer-consensus/internal';
+import type { Entry } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { addressOf } from '../../../testing/src/simulated/network/addresses.ts';

@@ -1,6 +1,6 @@
 /** The oracle for responses: the reference model applies the committed entries in order. */
 import assert from 'node:assert/strict';
-import type { Entry } from 'zlayer-consensus';
+import type { Entry } from 'zlayer-consensus/ports';
 import type { RangeRequest, RangeResponse, Response, SingleRequest } from '../../src/core/requests.ts';
 import { codec } from '../support/machines.ts';
 import { ReferenceStore } from '../support/reference-store.ts';

@@ -2,7 +2,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Codec, type Entry, msgpackCodec } from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import type { Codec, Entry } from 'zlayer-consensus/ports';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
 import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';

@@ -1,5 +1,5 @@
 /** A manually advanced clock with timers. */
-import type { Clock, TimerHandle, Timers } from 'zlayer-consensus';
+import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 interface ManualTimer {
   readonly dueMs: number;

@@ -93,7 +93,7 @@ async function serve(options: EtcdOptions): Promise<void> {
       void exitIfRemoved();
     }
   });
-  await once(node.raft.shutdownSignal, 'abort');
+  await once(node.signal, 'abort');
   const { stopped } = node.metrics();
   if (stopped?.code === 'FATAL') {
     await etcd.shutdown();

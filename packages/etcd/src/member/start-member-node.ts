@@ -33,7 +33,7 @@ export async function startMemberNode(
   };
   try {
     const node = await startNode({ ...options, ...deps, ...(peerPorts.length > 0 && { listen }) });
-    node.raft.shutdownSignal.addEventListener('abort', () => over.abort());
+    node.signal.addEventListener('abort', () => over.abort());
     return node;
   } catch (error) {
     over.abort();

@@ -1,5 +1,5 @@
 /** Adapters that turn plain functions into handlers for unary, server-streaming and bidirectional gRPC methods. */
-import { HEALTH_WARNINGS } from 'zlayer-consensus';
+import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
 import type { Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
 import type { Call } from './grpc-call.ts';

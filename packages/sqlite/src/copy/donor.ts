@@ -10,7 +10,8 @@
  * ```
  */
 import { hash } from 'node:crypto';
-import { type LogIndex, type NodeId, SnapshotError, type StoreIdentity } from 'zlayer-consensus';
+import { type LogIndex, type NodeId, SnapshotError } from 'zlayer-consensus';
+import type { StoreIdentity } from 'zlayer-consensus/ports';
 import { PAGE_BYTES } from '../file/database-file.ts';
 import { encodeAppliedState } from '../state-machine/entries.ts';
 import { after } from '../system/pause.ts';

@@ -13,23 +13,25 @@
 
 import { join } from 'node:path';
 import {
-  type AppliedState,
-  type Codec,
   type CommonNodeOptions,
   consoleLogger,
-  type Entry,
-  IN_PLACE_FORMAT,
   type Logger,
   type LogIndex,
   resolveConfig,
+  StoppedError,
+  StorageError,
+} from 'zlayer-consensus';
+import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
+import {
+  type AppliedState,
+  type Codec,
+  type Entry,
+  IN_PLACE_FORMAT,
   type SnapshotMeta,
   type StateMachine,
   type StateSnapshot,
-  StoppedError,
-  StorageError,
   type StoreIdentity,
-} from 'zlayer-consensus';
-import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
+} from 'zlayer-consensus/ports';
 import { isCorruption } from '../errors.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';

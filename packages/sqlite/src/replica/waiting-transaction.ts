@@ -101,7 +101,7 @@ export class WaitQueue {
 
   add(waiting: WaitingTransaction): void {
     if (this.#all.length >= this.#waitingMax) {
-      throw new BusyError('waitingMax', `overloaded: ${this.#waitingMax} transactions are queued; retry later`);
+      throw new BusyError('transactions', `overloaded: ${this.#waitingMax} transactions are queued; retry later`);
     }
     this.#all.push(waiting);
   }

@@ -1,5 +1,5 @@
 /** Helpers for log entries and applied state, shared by the consensus thread and the application thread. */
-import type { AppliedState, Entry } from 'zlayer-consensus';
+import type { AppliedState, Entry } from 'zlayer-consensus/ports';
 
 /** Identifies snapshots that consist of a database file. */
 export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';

@@ -4,7 +4,8 @@
  * lag behind the database. It then says nothing about the database's later batches.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { type AppliedState, IdentityError, StorageError, type StoreIdentity } from 'zlayer-consensus';
+import { IdentityError, StorageError } from 'zlayer-consensus';
+import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
 import { syncDirectoryOf } from '../file/database-file.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';

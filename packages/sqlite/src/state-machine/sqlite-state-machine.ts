@@ -6,22 +6,24 @@
 import { existsSync, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import {
-  type AppliedState,
   type CallOptions,
-  type Codec,
   ConsensusError,
-  type Entry,
   type ErrorCode,
   FatalError,
   type NodeId,
   SnapshotError,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
   StoppedError,
   StorageError,
-  type StoreIdentity,
 } from 'zlayer-consensus';
+import type {
+  AppliedState,
+  Codec,
+  Entry,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { View } from '../database/view.ts';
 import { isCorruption, type ReplicaFileError } from '../errors.ts';

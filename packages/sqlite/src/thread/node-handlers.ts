@@ -35,10 +35,10 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
         onFatal?.();
       }
     };
-    if (node.raft.shutdownSignal.aborted) {
+    if (node.signal.aborted) {
       onStop();
     } else {
-      node.raft.shutdownSignal.addEventListener('abort', onStop);
+      node.signal.addEventListener('abort', onStop);
     }
     return nodeHandlers(node);
   } finally {

@@ -1,6 +1,7 @@
 /** The consensus thread's proxy for the database file, and the handlers that serve it on the application thread. */
-import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus';
+
 import { releaseBuffer } from 'zlayer-consensus/internal';
+import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { appliedAfter, NOTHING_APPLIED, SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';

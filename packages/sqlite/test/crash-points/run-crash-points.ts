@@ -8,7 +8,8 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import { type Entry, msgpackCodec } from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import type { Entry } from 'zlayer-consensus/ports';
 import { Random } from '../../../../test/support/random.ts';
 import { PAGE_BYTES } from '../../src/file/database-file.ts';
 import { FRAME_HEADER_BYTES } from '../../src/file/wal-format.ts';

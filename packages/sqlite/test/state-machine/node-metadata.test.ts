@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { type Entry, msgpackCodec, type StoreIdentity } from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import type { Entry, StoreIdentity } from 'zlayer-consensus/ports';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';

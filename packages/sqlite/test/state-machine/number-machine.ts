@@ -3,16 +3,16 @@
  * inserts it. The first machine to receive a number in a given state executes the transaction, and all other machines
  * in that state reuse its batch.
  */
-import {
-  type AppliedState,
-  type Codec,
-  type Entry,
-  msgpackCodec,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
-  type StoreIdentity,
-} from 'zlayer-consensus';
+import { msgpackCodec } from 'zlayer-consensus';
+import type {
+  AppliedState,
+  Codec,
+  Entry,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
 import { readPosition } from '../../src/replica/position.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';

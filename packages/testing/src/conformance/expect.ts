@@ -1,7 +1,8 @@
 /** Assertions shared by the storage suites. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import { ConsensusError, type Entry, type ErrorCode } from 'zlayer-consensus';
+import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
+import type { Entry } from 'zlayer-consensus/ports';
 
 /** Asserts that the call rejects, rather than throws, with one of the given error codes. */
 export async function expectRejection(

@@ -1,5 +1,5 @@
 /** Fixtures: the storage that an adapter under test uses, and the faults that can be injected into it. */
-import type { StoreIdentity } from 'zlayer-consensus';
+import type { StoreIdentity } from 'zlayer-consensus/ports';
 
 /**
  * The storage behind one store, such as a directory, a database or a block of memory. It is initially empty.

@@ -1,12 +1,7 @@
 /** Requests, handshakes and closing. */
 import assert from 'node:assert/strict';
-import {
-  ConsensusError,
-  NotLeaderError,
-  PeerRefusedError,
-  type PeerRequest,
-  type PeerResponse,
-} from 'zlayer-consensus';
+import { ConsensusError, NotLeaderError, PeerRefusedError } from 'zlayer-consensus';
+import type { PeerRequest, PeerResponse } from 'zlayer-consensus/ports';
 import { expectRejection } from './expect.ts';
 import { RecordingHandler } from './network-handler.ts';
 import {

@@ -1,19 +1,16 @@
 /** A node's inbound side for the network suite: checks and records everything, and answers as a case tells it. */
+import { type ConsensusError, IndeterminateError, type NodeId, PeerRefusedError } from 'zlayer-consensus';
 import {
-  type ConsensusError,
   type Envelope,
   type HandshakeResponse,
   type InboundHandler,
-  IndeterminateError,
   type LocalIdentity,
   type Message,
-  type NodeId,
   type Peer,
-  PeerRefusedError,
   type PeerRequest,
   PROTOCOL_MAX,
   PROTOCOL_MIN,
-} from 'zlayer-consensus';
+} from 'zlayer-consensus/ports';
 import { Journal } from './network-journal.ts';
 
 /** A message that reached a node, and the way back. */

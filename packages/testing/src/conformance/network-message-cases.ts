@@ -1,9 +1,10 @@
 /** Messages: order, answers, refusal, loss. */
 
 import assert from 'node:assert/strict';
-import { ConsensusError, type LocalIdentity, type Message, type Peer, PeerRefusedError } from 'zlayer-consensus';
+import { ConsensusError, PeerRefusedError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import { COUNTER_MAX } from 'zlayer-consensus/internal';
+import type { LocalIdentity, Message, Peer } from 'zlayer-consensus/ports';
 import { RecordingHandler } from './network-handler.ts';
 import {
   append,

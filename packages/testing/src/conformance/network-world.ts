@@ -1,6 +1,5 @@
 /** What the network suite asks of the adapter under test, and the helpers its cases share. */
 
-import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus';
 import {
   type AppendRequest,
   type HeartbeatRequest,
@@ -8,6 +7,7 @@ import {
   logId,
   normalEntry,
 } from 'zlayer-consensus/core';
+import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus/ports';
 import type { CaseContext } from './conformance-suite.ts';
 import { RecordingHandler } from './network-handler.ts';
 import { Journal } from './network-journal.ts';

@@ -1,11 +1,22 @@
 /** What a service does not serve: the kind it is counted as, its status, and what whoever asked is told. */
 import type { ErrorCode } from '../../base/error-codes.ts';
-import { ConsensusError, type PeerRefusal, type PeerRefusedError, UnauthenticatedError } from '../../base/errors.ts';
+import {
+  ConsensusError,
+  type PeerRefusedError,
+  type PeerRefusedReason,
+  UnauthenticatedError,
+} from '../../base/errors.ts';
 
 export type HttpHeaders = Readonly<Record<string, string>>;
 
 /** Why something was refused. */
-export type RefusalKind = PeerRefusal | 'unauthenticated' | 'not-ready' | 'malformed' | 'no-such-endpoint' | 'failed';
+export type RefusalKind =
+  | PeerRefusedReason
+  | 'unauthenticated'
+  | 'not-ready'
+  | 'malformed'
+  | 'no-such-endpoint'
+  | 'failed';
 
 /** The status of each kind, unless a refusal has one of its own. */
 export const STATUSES: Readonly<Record<RefusalKind, number>> = {

@@ -7,7 +7,7 @@ import { messagesOf } from '../../../../testing/src/conformance/expect.ts';
 import { sampleEntries } from '../../../../testing/src/conformance/sample-entries.ts';
 import type { Entry } from '../../../src/core/entry.ts';
 import { NO_LOG_ID } from '../../../src/core/ids.ts';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 
 export interface LogTask {
   /**

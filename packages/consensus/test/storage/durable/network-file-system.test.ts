@@ -3,7 +3,7 @@ import fileSystem from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { LOG_OPTIONS } from './log-process.ts';
 import { temporaryDirectory } from './run-log-process.ts';
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { segmentName } from '../../../src/storage/wal/log-format.ts';
 import { faultEntries, LOG_OPTIONS } from './log-process.ts';
 import { runLogProcess, temporaryDirectory } from './run-log-process.ts';

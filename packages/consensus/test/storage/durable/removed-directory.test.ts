@@ -43,7 +43,7 @@ for (const [name, command] of Object.entries(CHANGES)) {
     const put = { type: 'put', key: Buffer.from('a'), value: Buffer.from('1') } as const;
     await node.propose(put);
     execFileSync('sh', ['-c', command], { cwd: root });
-    await once(node.raft.shutdownSignal, 'abort');
+    await once(node.signal, 'abort');
     await assert.rejects(node.propose(put), { code: 'FATAL', message: /was removed or replaced while in use/ });
     await node.shutdown();
   });
@@ -62,7 +62,7 @@ for (const command of ['rm -r data/snapshots', 'rm data/snapshots/*']) {
     await node.propose(null);
     await node.raft.trigger().snapshot();
     execFileSync('sh', ['-c', command], { cwd: root });
-    await once(node.raft.shutdownSignal, 'abort');
+    await once(node.signal, 'abort');
     await assert.rejects(node.propose(null), {
       code: 'FATAL',
       message: /snapshots.* was removed or replaced while in use/,

@@ -6,7 +6,7 @@ import { runSuite } from '../../../../testing/src/conformance/conformance-suite.
 import type { Fixture } from '../../../../testing/src/conformance/fixture.ts';
 import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store/suite.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../../src/storage/index.ts';
 import { SimulatedFixture } from './simulated-fixture.ts';
 
 describe('FileSnapshotStore on the real file system', () => {

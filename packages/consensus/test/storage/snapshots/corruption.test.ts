@@ -10,7 +10,7 @@ import {
 } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { CorruptionError } from '../../../src/base/errors.ts';
-import { type FileSnapshotStore, listSnapshotFiles, verifySnapshotFile } from '../../../src/storage/snapshots/index.ts';
+import { type FileSnapshotStore, listSnapshotFiles, verifySnapshotFile } from '../../../src/storage/index.ts';
 import {
   BLOCK_BYTES,
   complete,

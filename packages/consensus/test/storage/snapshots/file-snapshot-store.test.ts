@@ -10,7 +10,7 @@ import {
   expectLatest,
 } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../../src/storage/index.ts';
 import {
   BLOCK_BYTES,
   complete,

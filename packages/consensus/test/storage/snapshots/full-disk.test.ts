@@ -9,7 +9,7 @@ import {
 } from '../../../../testing/src/simulated/disk/disk-faults.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { FileSystem } from '../../../src/ports/file-system.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../../src/storage/index.ts';
 import { complete, expectDiskError, namesIn, openStore, smallSample, writePart } from './snapshot-disk.ts';
 
 const OLDER = smallSample(10);

@@ -8,7 +8,7 @@ import type {
 } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { SnapshotStore } from '../../../src/ports/snapshot-store.ts';
-import { FileSnapshotStore, type FileSnapshotStoreOptions } from '../../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore, type FileSnapshotStoreOptions } from '../../../src/storage/index.ts';
 import { SeededRandom } from '../../support/fake-ports.ts';
 import { DIRECTORY } from './snapshot-disk.ts';
 

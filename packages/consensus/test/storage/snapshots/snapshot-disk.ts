@@ -9,7 +9,7 @@ import type { DiskFault, DiskFaults, DiskOperation } from '../../../../testing/s
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { ConsensusError } from '../../../src/base/errors.ts';
 import type { SnapshotWriter } from '../../../src/ports/snapshot-store.ts';
-import { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
+import { FileSnapshotStore } from '../../../src/storage/index.ts';
 
 export const DIRECTORY = '/node/snapshots';
 export const BLOCK_BYTES = 600;

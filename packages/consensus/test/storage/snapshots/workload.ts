@@ -10,7 +10,7 @@ import {
 } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import type { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { StoredSnapshot } from '../../../src/ports/snapshot-store.ts';
-import type { FileSnapshotStore } from '../../../src/storage/snapshots/index.ts';
+import type { FileSnapshotStore } from '../../../src/storage/index.ts';
 import { complete, makeStore, namesIn, smallSample, writePart } from './snapshot-disk.ts';
 
 /** Oldest first. Each has a different size, so that they can be distinguished. */

@@ -9,7 +9,7 @@ import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { Timers } from '../../../src/ports/clock.ts';
 import type { LogStore } from '../../../src/ports/log-store.ts';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { corruptSegment } from './segment-file.ts';
 
 export const DIRECTORY = '/node/log';

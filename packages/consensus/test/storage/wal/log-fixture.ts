@@ -7,7 +7,7 @@ import {
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { Entry } from '../../../src/core/entry.ts';
 import type { LogStoreState } from '../../../src/ports/log-store.ts';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { DIRECTORY, IMMEDIATE_TIMERS } from './conformance-fixtures.ts';
 
 /** Segments of 4 KiB, so that a few entries fill several. */

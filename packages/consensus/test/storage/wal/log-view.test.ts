@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
 import { logId } from '../../../src/core/ids.ts';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { LogView } from '../../../src/storage/wal/log-view.ts';
 
 const OWNER = { nodeId: 1, clusterName: 'test', newInstanceId: 'a' };

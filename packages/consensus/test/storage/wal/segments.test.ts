@@ -5,7 +5,7 @@ import { sampleEntries, sampleEntry } from '../../../../testing/src/conformance/
 import { encodeEntries } from '../../../src/codec/record.ts';
 import { joinEntries } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
-import { FileLogStore } from '../../../src/storage/wal/index.ts';
+import { FileLogStore } from '../../../src/storage/index.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/storage/wal/log-format.ts';
 import { PREALLOCATED_SEGMENTS_MAX } from '../../../src/storage/wal/segment-writer.ts';
 import { DIRECTORY } from './conformance-fixtures.ts';

@@ -1,6 +1,6 @@
 /** Runs random sequences of writes against a log store, and compares it with an array model after each step. */
 import assert, { AssertionError } from 'node:assert/strict';
-import type { Entry } from 'zlayer-consensus';
+import type { Entry } from 'zlayer-consensus/ports';
 import { SeededRandom } from '../../seeded-random.ts';
 import type { Checks } from '../conformance-suite.ts';
 import { CRASH_TICKS, waitTicks } from '../crash-points.ts';

@@ -1,6 +1,7 @@
 /** Generates random log writes of the kind that a node issues. */
-import type { Entry, LogId, LogIndex, Term } from 'zlayer-consensus';
+import type { LogId, LogIndex, Term } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
+import type { Entry } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../seeded-random.ts';
 import { sampleBytes } from '../expect.ts';
 import { jointMembership } from '../sample-entries.ts';

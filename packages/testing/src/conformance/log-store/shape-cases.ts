@@ -3,8 +3,9 @@
  * it, and after reopening it.
  */
 import assert from 'node:assert/strict';
-import type { Entry, LogId, LogStore } from 'zlayer-consensus';
+import type { LogId } from 'zlayer-consensus';
 import { logId, NO_LOG_ID } from 'zlayer-consensus/core';
+import type { Entry, LogStore } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectEntries } from '../expect.ts';
 import { entriesOfEveryKind, sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';

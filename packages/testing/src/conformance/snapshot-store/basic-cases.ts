@@ -1,7 +1,7 @@
 /** Snapshot store cases for normal operation: publishing, replacing, reading and resuming snapshots. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { SnapshotReader, SnapshotStore } from 'zlayer-consensus';
+import type { SnapshotReader, SnapshotStore } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectRejection } from '../expect.ts';
 import { LOG_IDENTITY, OTHER_LOG_IDENTITY } from '../fixture.ts';

@@ -1,6 +1,7 @@
 /** Snapshot store cases for corrupt data: the store must skip or reject it, and never return it as valid. */
 import assert from 'node:assert/strict';
-import { ConsensusError, type ErrorCode, SnapshotError, type StoredSnapshot } from 'zlayer-consensus';
+import { ConsensusError, type ErrorCode, SnapshotError } from 'zlayer-consensus';
+import type { StoredSnapshot } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import {
   CODEC_ID,

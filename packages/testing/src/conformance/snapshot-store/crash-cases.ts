@@ -1,7 +1,7 @@
 /** Snapshot store cases for crashes: at every moment, either the old or the new snapshot is intact. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { SnapshotStore } from 'zlayer-consensus';
+import type { SnapshotStore } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { CRASH_TICKS, forEachCrashPoint, isFrozenFirst, waitTicks } from '../crash-points.ts';
 import { abandon } from '../expect.ts';

@@ -1,7 +1,8 @@
 /** State machine cases for applying entries. */
 import assert from 'node:assert/strict';
-import { type Entry, FailedRequest } from 'zlayer-consensus';
+import { FailedRequest } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
+import type { Entry } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectRejection } from '../expect.ts';
 import { appliedOf, checksumOf, expectApplied, inChunks, type StateMachineContext, takeSnapshot } from './context.ts';

@@ -1,19 +1,16 @@
 /** The fixture interface of the state machine suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
-import {
-  type AppliedState,
-  type ApplyResult,
-  type Codec,
-  type Entry,
-  type LogIndex,
-  type NodeId,
-  SerializationError,
-  type SnapshotMeta,
-  type StateMachine,
-  type StateSnapshot,
-  type Term,
-} from 'zlayer-consensus';
+import { type LogIndex, type NodeId, SerializationError, type Term } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
+import type {
+  AppliedState,
+  ApplyResult,
+  Codec,
+  Entry,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+} from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
 import type { CapabilityOptions } from '../fixture.ts';

@@ -1,6 +1,6 @@
 /** State machine cases for building, restoring and checksumming snapshots. */
 import assert from 'node:assert/strict';
-import type { Entry } from 'zlayer-consensus';
+import type { Entry } from 'zlayer-consensus/ports';
 import { MemSnapshotStore } from 'zlayer-consensus/storage/memory';
 import type { Checks } from '../conformance-suite.ts';
 import { expectRejection } from '../expect.ts';

@@ -1,5 +1,5 @@
 /** The bytes of a simulated file: what is on the disk, and what only the page cache holds. */
-import type { Random } from 'zlayer-consensus';
+import type { Random } from 'zlayer-consensus/ports';
 
 /** A disk writes whole sectors: power may fail between two of them, never within one. */
 const SECTOR_BYTES = 512;

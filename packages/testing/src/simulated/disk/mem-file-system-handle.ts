@@ -1,5 +1,5 @@
 /** One open file of a simulated file system. */
-import type { OpenFile } from 'zlayer-consensus/storage/snapshot-files';
+import type { OpenFile } from 'zlayer-consensus/ports';
 import { type DiskFault, type DiskOperation, systemError } from './disk-faults.ts';
 import type { MemFile } from './mem-file-system-tree.ts';
 

@@ -1,5 +1,5 @@
 /** The directories of a simulated file system: which names are on the disk, and which only in memory. */
-import type { Random } from 'zlayer-consensus';
+import type { Random } from 'zlayer-consensus/ports';
 import { FileContent } from './mem-file-system-content.ts';
 
 export type MemNode = MemFile | MemDirectory;

@@ -1,7 +1,6 @@
 /** A disk in memory that forgets what was not synced when its power fails. */
 
-import type { Random } from 'zlayer-consensus';
-import type { FileSystem, OpenFile } from 'zlayer-consensus/storage/snapshot-files';
+import type { FileSystem, OpenFile, Random } from 'zlayer-consensus/ports';
 import { type DiskFault, type DiskFaults, type DiskOperation, NO_DISK_FAULTS, systemError } from './disk-faults.ts';
 import { MemHandle, type MemHandleOwner } from './mem-file-system-handle.ts';
 import { failure, findDirectory, findFile, findNode, findPlace, namesOf } from './mem-file-system-paths.ts';

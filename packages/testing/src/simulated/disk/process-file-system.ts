@@ -1,5 +1,5 @@
 /** A file system as one process sees it: when the process is gone, none of its calls returns any more. */
-import type { FileSystem, OpenFile } from 'zlayer-consensus/storage/snapshot-files';
+import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
 import type { SimProcess } from '../time/sim-process.ts';
 import type { DiskConditions } from './disk-conditions.ts';
 

@@ -1,5 +1,5 @@
 /** The disk of one simulated node: the real stores over a simulated file system. */
-import type { NodeStorage } from 'zlayer-consensus';
+
 import { NO_LOG_ID } from 'zlayer-consensus/core';
 import {
   BATCH_HEADER_BYTES,
@@ -11,8 +11,8 @@ import {
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
 } from 'zlayer-consensus/internal';
-import { FileLogStore } from 'zlayer-consensus/storage/log-files';
-import { FileSnapshotStore } from 'zlayer-consensus/storage/snapshot-files';
+import type { NodeStorage } from 'zlayer-consensus/ports';
+import { FileLogStore, FileSnapshotStore } from 'zlayer-consensus/storage/files';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
 import { DiskConditions } from './disk-conditions.ts';

@@ -1,5 +1,5 @@
 /** The part of a simulated disk where a state machine keeps its state, together with how far it is. */
-import type { AppliedState } from 'zlayer-consensus';
+import type { AppliedState } from 'zlayer-consensus/ports';
 import type { DiskConditions } from './disk-conditions.ts';
 
 /** A state and what is applied to it: they change together, or not at all. */

@@ -1,5 +1,6 @@
 /** A message in a line. */
-import type { LogId, Message } from 'zlayer-consensus';
+import type { LogId } from 'zlayer-consensus';
+import type { Message } from 'zlayer-consensus/ports';
 
 export function describeMessage(message: Message): string {
   const { type, term } = message;

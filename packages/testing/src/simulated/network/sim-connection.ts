@@ -1,19 +1,16 @@
 /** A line from one simulated node to another. */
 
-import {
-  IndeterminateError,
-  type LocalIdentity,
-  type Message,
-  PayloadTooLargeError,
-  type Peer,
-  type PeerConnection,
-  type PeerEvents,
-  PeerRefusedError,
-  type PeerRequest,
-  type PeerResponse,
-  UnreachableError,
-} from 'zlayer-consensus';
+import { IndeterminateError, PayloadTooLargeError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import { encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
+import type {
+  LocalIdentity,
+  Message,
+  Peer,
+  PeerConnection,
+  PeerEvents,
+  PeerRequest,
+  PeerResponse,
+} from 'zlayer-consensus/ports';
 import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';

@@ -1,5 +1,6 @@
 /** One running node, as the simulated network sees it. */
-import type { InboundHandler, NodeId } from 'zlayer-consensus';
+import type { NodeId } from 'zlayer-consensus';
+import type { InboundHandler } from 'zlayer-consensus/ports';
 import type { SimProcess } from '../time/sim-process.ts';
 
 export class SimEndpoint {

@@ -1,5 +1,6 @@
 /** What lies between the simulated nodes: who is where, and how long what takes to get there, if it does. */
-import type { Message, NodeId } from 'zlayer-consensus';
+import type { NodeId } from 'zlayer-consensus';
+import type { Message } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { Timeline } from '../time/timeline.ts';
 import { type Lane, Link, type LinkRule } from './link.ts';

@@ -1,16 +1,14 @@
 /** The network port of one life of a simulated node. */
-import {
-  type HandshakeOptions,
-  type HandshakeResponse,
-  type InboundHandler,
-  type Network,
-  type NodeId,
-  type Peer,
-  type PeerConnection,
-  type PeerEvents,
-  PeerRefusedError,
-  UnreachableError,
-} from 'zlayer-consensus';
+import { type NodeId, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
+import type {
+  HandshakeOptions,
+  HandshakeResponse,
+  InboundHandler,
+  Network,
+  Peer,
+  PeerConnection,
+  PeerEvents,
+} from 'zlayer-consensus/ports';
 import type { SimProcess } from '../time/sim-process.ts';
 import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';

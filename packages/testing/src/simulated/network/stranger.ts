@@ -1,7 +1,8 @@
 /** Somebody who is no member and says what only members should: a hostile program, or one with a wrong configuration. */
 
-import type { Message, NodeId, Term } from 'zlayer-consensus';
+import type { NodeId, Term } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
+import type { Message } from 'zlayer-consensus/ports';
 import type { SimFabric } from './sim-fabric.ts';
 
 /** No run has so many nodes. */

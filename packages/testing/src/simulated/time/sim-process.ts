@@ -2,7 +2,7 @@
  * One process of the simulation: an event loop and clocks of its own, as Node.js has them. Each turn runs the timers
  * that are due, then what waits in the sockets and of the disk, then what was put off to the end of the turn.
  */
-import type { Clock, TimerHandle, Timers } from 'zlayer-consensus';
+import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
 import { type Runnable, roundUp, type Timeline } from './timeline.ts';
 
 /** The wall clock of a node whose clock is right, when the simulation starts. */
