@@ -10,7 +10,7 @@ import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
 import { openDurableStorage } from '../../packages/consensus/src/storage/data-directory.ts';
 import { MemStateMachine } from '../../packages/consensus/src/storage/memory/index.ts';
-import { listen } from '../../packages/consensus/test/network/http/http-world.ts';
+import { listen } from '../../packages/consensus/test/network/http/http-fixture.ts';
 
 type CounterNode = ConsensusNode<'add', number>;
 

@@ -6,7 +6,7 @@ import { HttpNetwork, raftService } from '../../packages/consensus/src/network/h
 import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../packages/consensus/src/storage/memory/index.ts';
-import { closeServer, listen } from '../../packages/consensus/test/network/http/http-world.ts';
+import { closeServer, listen } from '../../packages/consensus/test/network/http/http-fixture.ts';
 
 const CONFIG = { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 };
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { closeServer, listen } from '../../consensus/test/network/http/http-world.ts';
+import { closeServer, listen } from '../../consensus/test/network/http/http-fixture.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { SILENT } from '../../consensus/test/support/cluster.ts';
 import { InterruptedError, runCli } from '../src/run-cli.ts';

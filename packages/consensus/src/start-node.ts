@@ -10,7 +10,7 @@ import type { ConsensusConfig } from './config.ts';
 import type { NodeId } from './core/ids.ts';
 import type { JsonValue } from './core/membership/membership.ts';
 import { type AuthToken, HttpNetwork, type RaftService, raftService } from './network/http/index.ts';
-import { serveAlone } from './network/http/own-server.ts';
+import { startPeerServer } from './network/http/raft-service.ts';
 import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
@@ -225,7 +225,7 @@ async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeO
   if (listen !== undefined) {
     await listen(service);
   } else {
-    await serveAlone(service, { address, tls, signal: node.signal });
+    await startPeerServer(service, { address, tls, signal: node.signal });
   }
 }
 

@@ -174,11 +174,11 @@ describe('startNode', () => {
     await assert.rejects(startNode({ ...options, authToken }), /is the variable set/);
     // As that of a router which passes the port on.
     const elsewhere = '203.0.113.7:9000';
-    await assert.rejects(startNode({ ...options, address: elsewhere, peers: [elsewhere] }), /NAT .* take a host name/);
+    await assert.rejects(startNode({ ...options, address: elsewhere, peers: [elsewhere] }), /NAT .* use a host name/);
     const node = await startNode(options);
     await assert.rejects(
       startNode({ ...flags, id: 2, address, peers: [address] }),
-      /address = .* must be free to listen at/,
+      /address = .* must be available to listen on/,
     );
     await node.shutdown();
     await rm(directory, { recursive: true });

@@ -120,12 +120,12 @@ export class StateEnvironment {
 
   /** @throws CorruptionError if the record of the applied position is missing or corrupt */
   applied(view: Transaction | null = null): AppliedState {
-    const corrupt = corruptionErrorIn(`record of the applied position in ${this.path}`);
+    const makeError = corruptionErrorIn(`record of the applied position in ${this.path}`);
     const bytes = this.#getBytes(APPLIED_KEY, view);
     if (bytes === undefined) {
-      throw corrupt('it is missing');
+      throw makeError('it is missing');
     }
-    return decodeAppliedState(bytes, corrupt);
+    return decodeAppliedState(bytes, makeError);
   }
 
   /** @throws CorruptionError if the row is corrupt */

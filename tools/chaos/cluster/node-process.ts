@@ -28,7 +28,7 @@ async function start(setup: NodeSetup): Promise<NodeCommands['start']['answer']>
   const builder = new ConsensusNodeBuilder(setup.nodeId, setup.peerAddress)
     .withConfig(setup.config)
     .withLogger(logger(setup.nodeId));
-  const network = new HttpNetwork({ authToken: setup.run, refusedRetryMs: 1000 });
+  const network = new HttpNetwork({ authToken: setup.run, rejectedRetryMs: 1000 });
   const replica = await startReplica({ setup, builder, storage, network });
   const { node } = replica;
   void watch(node);

@@ -2,14 +2,19 @@
 import type { IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { UnauthenticatedError } from '../base/errors.ts';
-import { type AuthToken, isAuthorized } from '../network/http/bearer-token.ts';
-import { HttpRefusal } from '../network/http/rejection.ts';
-import { requireCaller, requireMatch, type TrustConfig } from '../network/http/trust.ts';
+import {
+  type AuthConfig,
+  type AuthToken,
+  authenticateCaller,
+  isAuthorized,
+  requireMatch,
+} from '../network/http/auth.ts';
+import { HttpRejection } from '../network/http/rejection.ts';
 
 /** `act` includes `read`. */
 export type Access = 'none' | 'read' | 'act';
 
-export interface AccessConfig extends TrustConfig {
+export interface AccessConfig extends AuthConfig {
   readonly readToken: AuthToken | undefined;
   readonly clusterName: string | null;
 }
@@ -21,7 +26,7 @@ export function accessOf(request: IncomingMessage, config: AccessConfig): Access
     if (config.readToken !== undefined && isAuthorized(authorization, config.readToken)) {
       return 'read';
     }
-    const certified = requireCaller(request, config);
+    const certified = authenticateCaller(request, config);
     if (config.clusterName !== null) {
       requireMatch(certified, { clusterName: config.clusterName, nodeId: null });
     }
@@ -46,10 +51,10 @@ function isNamedLocally({ headers: { host = '' } }: IncomingMessage): boolean {
 /** Throws with status 401 without a valid credential, and 403 if the credential is read-only. */
 export function requireAccess(access: Access, needed: 'read' | 'act'): void {
   if (access === 'none') {
-    throw new HttpRefusal('unauthenticated', new UnauthenticatedError('the credential is missing or wrong'));
+    throw new HttpRejection('unauthenticated', new UnauthenticatedError('the credential is missing or wrong'));
   }
   if (needed === 'act' && access !== 'act') {
     const hint = 'changes require the authToken of the cluster; without it, or with the readToken, access is read-only';
-    throw new HttpRefusal('unauthenticated', new UnauthenticatedError(hint), 403);
+    throw new HttpRejection('unauthenticated', new UnauthenticatedError(hint), 403);
   }
 }

@@ -212,12 +212,12 @@ const COUNTERS: readonly MeasuredSpec[] = [
     measured: 'append.contradicted',
   },
   {
-    name: 'http.refused',
+    name: 'http.rejected',
     type: 'counter',
     unit: '{request}',
     description: 'Requests that the HTTP service rejected, by reason.',
     attribute: 'reason',
-    measured: 'http.refused.*',
+    measured: 'http.rejected.*',
   },
   {
     name: 'http.streams',

@@ -2,10 +2,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConfigError, ProtocolError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
-import { type AuthToken, tokenProblems } from '../network/http/bearer-token.ts';
+import { type AuthToken, type IdentifyCertificate, identifyByAltName, tokenProblems } from '../network/http/auth.ts';
 import type { RaftService } from '../network/http/raft-service.ts';
-import { HttpRefusal, toRefusal } from '../network/http/rejection.ts';
-import { type IdentifyCertificate, identifyByAltName } from '../network/http/trust.ts';
+import { HttpRejection, toRejection } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
 import { answer, type OperationsCall, ROUTES, type Route } from './routes.ts';
@@ -141,15 +140,15 @@ async function serve({ path, route, node, request, response, config }: Served): 
     return;
   }
   if (route === undefined) {
-    throw new HttpRefusal('no-such-endpoint', new ProtocolError(`there is nothing at ${path}`));
+    throw new HttpRejection('no-such-endpoint', new ProtocolError(`there is nothing at ${path}`));
   }
   requireAccess(access, route.needs);
   if (request.method !== route.method) {
     const error = new ProtocolError(`only ${route.method} is possible here, not ${request.method}`);
-    throw new HttpRefusal('no-such-endpoint', error, 405, { allow: route.method });
+    throw new HttpRejection('no-such-endpoint', error, 405, { allow: route.method });
   }
   if (node === null) {
-    throw new HttpRefusal('not-ready', new Error('the node is starting: retry later'));
+    throw new HttpRejection('not-ready', new Error('the node is starting: retry later'));
   }
   await route.run({ node, access, allowActions: config.allowActions, request, response });
 }
@@ -178,7 +177,7 @@ function answerProbe(
 }
 
 function refuse(response: ServerResponse, error: unknown): void {
-  const refusal = toRefusal(error);
+  const refusal = toRejection(error);
   const { message } = refusal.error;
   if (refusal.status === 401) {
     response.setHeader('www-authenticate', 'Bearer');

@@ -1,6 +1,6 @@
 /** The separate HTTP server at `operationsAddress`. */
 import type { Server } from 'node:http';
-import { listenAt } from '../network/http/own-server.ts';
+import { listenAt } from '../network/http/raft-service.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { http } from '../system/node-http.ts';
 import type { OperationsService } from './operations-service.ts';

@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
 import * as is from '../codec/schema.ts';
-import { HttpRefusal } from '../network/http/rejection.ts';
+import { HttpRejection } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type AdminMethod, isAdminMethod, METHODS } from '../rpc/methods.ts';
 import type { Access } from './access.ts';
@@ -64,7 +64,7 @@ async function answerAction(
   // Browsers say for each page where it came from; nothing else does.
   if (request.headers.origin !== undefined && !allowActions) {
     const message = 'pages in browsers may only look: start the nodes with allowActions, or use the command line';
-    throw new HttpRefusal('unauthenticated', new UnauthenticatedError(message), 403);
+    throw new HttpRejection('unauthenticated', new UnauthenticatedError(message), 403);
   }
   try {
     await act(node, name, request);

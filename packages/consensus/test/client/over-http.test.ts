@@ -56,7 +56,7 @@ describe('a client over HTTP', () => {
     assert.equal(await client.propose('a'), 1);
     const stranger = new ConsensusClient({ endpoints: [address], tls: { ...own, ca } });
     t.after(() => stranger.close());
-    const message = /nothing was changed \(the certificate was made for node 1 of the cluster "shop"/;
+    const message = /nothing was changed \(the certificate was issued to node 1 of the cluster "shop"/;
     await assert.rejects(stranger.propose('b', { timeoutMs: 200 }), { code: 'TIMEOUT', message });
     await assert.rejects(stranger.query(1, { timeoutMs: 200 }), { code: 'PEER_REFUSED', reason: 'cluster' });
   });
@@ -71,7 +71,7 @@ describe('a client over HTTP', () => {
     const network = new HttpNetwork({ authToken: 'secret', maxFrameBytes: 9_000_000 });
     const client = new ConsensusClient({ endpoints: [address], network });
     t.after(() => client.close());
-    const message = /than the maxFrameBytes of whoever asked \(9000000\); ask for less at a time, or raise that limit/;
+    const message = /than the caller's maxFrameBytes \(9000000\); ask for less at a time, or raise that limit/;
     await assert.rejects(client.query('all'), { code: 'PAYLOAD_TOO_LARGE', message });
     assert.equal(asked, 1);
   });

@@ -1,11 +1,11 @@
-/** The suite must notice what it is there for: each sabotaged adapter fails one of its cases. */
+/** Tests the conformance suite itself: each deliberately broken adapter must fail one of its cases. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { networkSuite } from '../../../testing/src/conformance/network-suite.ts';
 import type { NetworkEndpoint, NetworkWorld } from '../../../testing/src/conformance/network-world.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { Network, Peer, PeerConnection, PeerEvents } from '../../src/ports/network.ts';
-import { createMemWorld } from './memory/mem-world.ts';
+import { createMemFixture } from './memory/mem-fixture.ts';
 
 /** Replaces parts of a connection or of its events. */
 type Sabotage = (good: PeerConnection, peer: Peer) => Partial<PeerConnection>;
@@ -45,7 +45,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
     }),
     noticedBy: 'delivers every kind of message and answer unchanged',
   },
-  'refuses large messages': {
+  'rejects large messages': {
     connection: (good) => ({
       send: (message) =>
         message.type === 'append-request' && message.entries.some(({ payload }) => payload.byteLength > 2_000_000)
@@ -58,7 +58,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
     events: (good) => ({ onUnreachable: () => good.onUnreachable(new Error('unreachable')) }),
     noticedBy: 'reports a peer that is not there, with its address',
   },
-  'reports a refusal again and again': {
+  'reports a rejection repeatedly': {
     events: (good) => ({
       onUnreachable: (error) => {
         good.onUnreachable(error);
@@ -71,7 +71,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
     connection: (good) => ({ send: (message) => good.send(message) || true }),
     noticedBy: 'queues a bounded number of bytes for a hanging peer',
   },
-  'answers after it was closed': {
+  'keeps working after close': {
     connection: (good) => ({ close: () => void good }),
     noticedBy: 'a closed connection neither sends nor reports',
   },
@@ -84,7 +84,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
     }),
     noticedBy: 'an error of the peer arrives with its code and leader',
   },
-  'does not tell unreachable from indeterminate': {
+  'does not distinguish unreachable from indeterminate': {
     connection: (good) => ({
       request: async (request, options) => {
         try {
@@ -104,18 +104,18 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
   },
 };
 
-async function createSabotagedWorld({ connection, events, network }: Saboteur): Promise<NetworkWorld> {
-  const world = await createMemWorld();
+async function createSabotagedFixture({ connection, events, network }: Saboteur): Promise<NetworkWorld> {
+  const fixture = await createMemFixture();
   return {
-    ...world,
+    ...fixture,
     async listen(addr, handler): Promise<NetworkEndpoint> {
-      const endpoint = await world.listen(addr, handler);
+      const endpoint = await fixture.listen(addr, handler);
       const good = endpoint.network;
       const bad = replace(good, {
         ...network?.(good),
         connect: (peer: Peer, goodEvents: PeerEvents) => {
-          const line = good.connect(peer, replace(goodEvents, events?.(goodEvents) ?? {}));
-          return replace(line, connection?.(line, peer) ?? {});
+          const inner = good.connect(peer, replace(goodEvents, events?.(goodEvents) ?? {}));
+          return replace(inner, connection?.(inner, peer) ?? {});
         },
       });
       return { ...endpoint, network: bad };
@@ -133,10 +133,10 @@ function replace<T extends object>(good: T, bad: Partial<T>): T {
   });
 }
 
-describe('the network suite notices an adapter that', () => {
+describe('the network suite detects an adapter that', () => {
   for (const [name, saboteur] of Object.entries(SABOTEURS)) {
     test(name, async () => {
-      const suite = networkSuite({ create: async () => await createSabotagedWorld(saboteur) });
+      const suite = networkSuite({ create: async () => await createSabotagedFixture(saboteur) });
       const found = suite.cases.find((candidate) => candidate.name === saboteur.noticedBy);
       assert.ok(found !== undefined, saboteur.noticedBy);
       await assert.rejects(found.run());

@@ -74,7 +74,7 @@ describe('proposals', () => {
     const aborted = failureOf(cluster.node(1).propose({ key: 'b', value: 1 }, { signal: abort.signal }));
     const long = failureOf(cluster.node(1).propose({ key: 'c', value: 1 }));
     await cluster.node(1).wait().logIndex(5);
-    abort.abort(new Error('not needed any more'));
+    abort.abort(new Error('no longer needed'));
     for (const [call, reason] of [
       [short, /not decided within 50 ms/],
       [aborted, /the caller stopped waiting/],

@@ -10,7 +10,7 @@ import {
   operationsService,
   type StatusUpdate,
 } from '../../src/telemetry/index.ts';
-import { closeServer, listen } from '../network/http/http-world.ts';
+import { closeServer, listen } from '../network/http/http-fixture.ts';
 import { SILENT, startCluster } from '../support/cluster.ts';
 
 async function serve(t: TestContext, target: OperationsTarget, options?: OperationsOptions): Promise<string> {

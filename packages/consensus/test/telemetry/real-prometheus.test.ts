@@ -11,7 +11,7 @@ import { setInterval } from 'node:timers/promises';
 import { findCodeBlocks, readRepositoryFile } from '../../../../test/docs/markdown.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { operationsService } from '../../src/telemetry/index.ts';
-import { closeServer, listen } from '../network/http/http-world.ts';
+import { closeServer, listen } from '../network/http/http-fixture.ts';
 import { startCluster, writeMany } from '../support/cluster.ts';
 
 const ALERTS = new URL('../../../../examples/monitoring/alerts.yml', import.meta.url);

@@ -1,198 +1,267 @@
 /**
- * The calling end of the stream between two nodes. These frames travel on it:
+ * The client end of the stream between two nodes. The stream carries these frames:
  *
  * ```text
  *   ClientStream                              ServerStream
- *   send(message)     ──── message ───────>   the node takes it
- *   onMessage         <─── message-reply ──   if the node has an answer
- *   request(...)      ──── request, id ───>   the node answers it
+ *   send(message)     ──── message ───────>   passed to the node
+ *   onMessage         <─── message-reply ──   if the node replies
+ *   request(...)      ──── request, id ───>   handled by the node
  *   resolves          <─── response, id ───
- *   the caller left   ──── error, id ─────>   aborts what the node does for it
- *   a long silence    ──── hello ─────────>
- *                     <─── hello-ack ──────   a sign of life; also while a frame is slow to arrive
- *   the stream ends   <─── error ──────────   says why it refuses the stream
+ *   request aborted   ──── error, id ─────>   aborts the handler
+ *   idle probe        ──── hello ─────────>
+ *                     <─── hello-ack ──────   liveness; also sent while a frame arrives slowly
+ *   stream closes     <─── error ──────────   the reason for rejecting the stream
  * ```
  */
-
 import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodeEnvelope, encodePeerRequest } from '../../codec/peer-bytes.ts';
 import { type Frame, frameBytes } from '../../codec/peer-frame.ts';
 import { fromRemoteFailure } from '../../codec/remote-error.ts';
 import type { Message } from '../../core/message.ts';
+import type { TimerHandle } from '../../ports/clock.ts';
 import { envelopeTo, type PeerRequest, type PeerResponse } from '../../ports/network.ts';
-import { FrameIntake, TURN_BYTES } from './frame-receiver.ts';
-import { FrameWriter, laneOf } from './frame-writer.ts';
-import { Silence } from './idle-timeout.ts';
-import type { LineParts, OpenedStream } from './open-stream.ts';
-import { toUnreachable } from './reach-error.ts';
+import { FrameReceiver, FrameWriter, queueOf, TICK_BYTES } from './frame-io.ts';
+import type { ConnectionDeps, OpenedStream } from './handshake.ts';
+import { toUnreachable } from './http-client.ts';
+import type { HttpNetworkConfig } from './options.ts';
 import { NO_REQUEST } from './wire.ts';
 
-/** A request without an answer. Thousands wait at a time, so each keeps little. */
-interface Asked {
+/** A request that is waiting for its response. Kept small, because thousands can be pending. */
+interface PendingRequest {
   readonly resolve: (response: PeerResponse) => void;
   readonly reject: (reason: unknown) => void;
   readonly signal: AbortSignal;
   readonly onAbort: () => void;
-  /** Once it is written, it may have reached the peer. */
+  /** True once the frame was handed to the socket. From then on it may have reached the peer. */
   isWritten: boolean;
 }
 
+/** Sends messages and requests on one upgraded socket, and matches the responses to their requests. */
 export class ClientStream {
-  /** Whether the peer has answered anything, which shows that the stream worked. */
-  hasAnswered = false;
-  readonly #line: LineParts;
+  /** True once the peer has responded to anything, which shows that the stream worked. */
+  hasResponded = false;
+  readonly #deps: ConnectionDeps;
   readonly #opened: OpenedStream;
-  readonly #intake: FrameIntake;
+  readonly #receiver: FrameReceiver;
   readonly #writer: FrameWriter;
-  readonly #silence: Silence;
-  readonly #asked = new Map<number, Asked>();
+  readonly #idleTimeout: IdleTimeout;
+  readonly #pending = new Map<number, PendingRequest>();
   #lastId = NO_REQUEST;
-  /** It is `null` once the stream is closed. */
+  /** `null` once the stream is closed. */
   #onLost: ((error: Error) => void) | null;
 
-  /** `onLost` is called at most once, when the stream breaks: what was under way may be lost. */
-  constructor(line: LineParts, opened: OpenedStream, onLost: (error: Error) => void) {
-    const { config } = line;
+  /** @param onLost Called at most once, when the stream breaks. Frames that were in flight may be lost. */
+  constructor(deps: ConnectionDeps, opened: OpenedStream, onLost: (error: Error) => void) {
+    const { config } = deps;
     const { socket } = opened;
-    this.#line = line;
+    this.#deps = deps;
     this.#opened = opened;
     this.#onLost = onLost;
     this.#writer = new FrameWriter(socket, config);
-    this.#silence = new Silence({
+    this.#idleTimeout = new IdleTimeout({
       ...config,
       onProbe: () => this.#sendHello(),
-      onSilent: () => this.#lose(`no answer for ${config.rpcTimeoutMs} ms (rpcTimeoutMs)`),
+      onTimeout: () => this.#fail(`no response for ${config.rpcTimeoutMs} ms (rpcTimeoutMs)`),
     });
-    this.#intake = new FrameIntake(socket, {
+    this.#receiver = new FrameReceiver(socket, {
       ...config,
-      shareBytes: () => TURN_BYTES,
-      isAnswering: false,
+      budgetBytes: () => TICK_BYTES,
+      isServer: false,
       onFrame: (frame) => this.#onFrame(frame),
-      onError: (error) => this.#lose(error),
+      onError: (error) => this.#fail(error),
     });
     socket.on('data', (chunk: Uint8Array) => {
-      this.#silence.onReceived();
-      this.#intake.add(chunk);
+      this.#idleTimeout.onReceived();
+      this.#receiver.add(chunk);
     });
-    socket.on('error', (error) => this.#lose(error));
-    socket.on('close', () => this.#lose('the peer closed the connection'));
+    socket.on('error', (error) => this.#fail(error));
+    socket.on('close', () => this.#fail('the peer closed the connection'));
   }
 
-  /** Returns `false` when there is no room. */
+  /** Returns false if the send queue is full. */
   send(message: Message): boolean {
     const { maxSendBytes } = this.#opened;
     const body = encodeMessage(message);
     const bytes = frameBytes(body);
     if (bytes > maxSendBytes) {
-      const what = `${message.type} of ${bytes} bytes is larger than ${this.#line.peer.addr} or this node allows`;
-      const cure = 'raise maxFrameBytes of both, or lower maxPayloadBytes';
-      this.#line.events.onUnreachable(new ProtocolError(`${what} (${maxSendBytes}): ${cure}`));
+      const what = `${message.type} of ${bytes} bytes exceeds the frame limit of ${this.#deps.peer.addr} or this node`;
+      const hint = 'raise maxFrameBytes on both nodes, or lower maxPayloadBytes';
+      this.#deps.events.onUnreachable(new ProtocolError(`${what} (${maxSendBytes}): ${hint}`));
       return true;
     }
-    this.#silence.onSent();
-    return this.#writer.write(laneOf(message), { type: 'message', id: NO_REQUEST, body });
+    this.#idleTimeout.onSent();
+    return this.#writer.write(queueOf(message), { type: 'message', id: NO_REQUEST, body });
   }
 
   /** The stream must be open and the signal not aborted. See `PeerConnection.request` for the errors. */
   request(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
-    this.#silence.onSent();
+    this.#idleTimeout.onSent();
     return new Promise((resolve, reject) => {
-      const id = this.#freeId();
-      const lane = request.isUrgent ? 'small' : 'large';
+      const id = this.#nextId();
+      const queue = request.isUrgent ? 'small' : 'large';
       const onAbort = (): void => {
-        // It takes the lane of the request, so that it can't arrive before it.
-        this.#writer.write(lane, { type: 'error', id, body: [] });
+        // Use the request's queue, so that the abort cannot overtake the request.
+        this.#writer.write(queue, { type: 'error', id, body: [] });
         this.#take(id)?.reject(signal.reason);
       };
-      const asked = { resolve, reject, signal, onAbort, isWritten: false };
+      const pending = { resolve, reject, signal, onAbort, isWritten: false };
       const onWritten = (): void => {
-        asked.isWritten = true;
+        pending.isWritten = true;
       };
-      if (!this.#writer.write(lane, { type: 'request', id, body: this.#encode(request) }, onWritten)) {
-        throw new BusyError('maxQueueBytes', `too much is waiting for ${this.#line.peer.addr}; retry later`);
+      if (!this.#writer.write(queue, { type: 'request', id, body: this.#encode(request) }, onWritten)) {
+        throw new BusyError('maxQueueBytes', `the send queue for ${this.#deps.peer.addr} is full; retry later`);
       }
-      this.#asked.set(id, asked);
+      this.#pending.set(id, pending);
       signal.addEventListener('abort', onAbort);
     });
   }
 
-  /** Ends everything at once. A request that never left this process certainly did not reach the peer. */
+  /**
+   * Closes the socket and rejects all pending requests: as indeterminate if they were written, otherwise with `error`.
+   */
   close(error: Error): void {
     this.#onLost = null;
-    this.#silence.stop();
-    this.#intake.close();
+    this.#idleTimeout.stop();
+    this.#receiver.close();
     this.#writer.close();
     this.#opened.socket.destroy();
-    for (const [id, { isWritten }] of this.#asked) {
+    for (const [id, { isWritten }] of this.#pending) {
       this.#take(id)?.reject(
         isWritten ? new IndeterminateError(`the connection was lost: ${error.message}`, { cause: error }) : error,
       );
     }
   }
 
-  /** Throws when the request must not be sent: the peer would end the stream, and all that is under way on it. */
+  /** Throws if the request exceeds a limit. Sending it would make the peer close the stream and fail other requests. */
   #encode(request: PeerRequest): readonly Uint8Array[] {
-    const { config, peer } = this.#line;
+    const { config, peer } = this.#deps;
     const { maxSendBytes } = this.#opened;
-    if (this.#asked.size >= config.maxPendingRequests) {
-      const what = `${config.maxPendingRequests} requests to ${peer.addr} are unanswered`;
+    if (this.#pending.size >= config.maxPendingRequests) {
+      const what = `${config.maxPendingRequests} requests to ${peer.addr} are pending`;
       throw new BusyError('maxPendingRequests', `${what}; retry later`);
     }
     const body = encodePeerRequest(request);
     const bytes = frameBytes(body);
     if (bytes > maxSendBytes) {
-      throw new PayloadTooLargeError(bytes, maxSendBytes, `what ${peer.addr} takes`);
+      throw new PayloadTooLargeError(bytes, maxSendBytes, `the frame limit of ${peer.addr}`);
     }
     return body;
   }
 
-  #freeId(): number {
+  #nextId(): number {
     do {
       this.#lastId = this.#lastId === 0xffff_ffff ? 1 : this.#lastId + 1;
-    } while (this.#asked.has(this.#lastId));
+    } while (this.#pending.has(this.#lastId));
     return this.#lastId;
   }
 
-  /** Nobody waits for it any more. */
-  #take(id: number): Asked | undefined {
-    const asked = this.#asked.get(id);
-    this.#asked.delete(id);
-    asked?.signal.removeEventListener('abort', asked.onAbort);
-    return asked;
+  /** Removes a request from the pending set, and returns it. */
+  #take(id: number): PendingRequest | undefined {
+    const pending = this.#pending.get(id);
+    this.#pending.delete(id);
+    pending?.signal.removeEventListener('abort', pending.onAbort);
+    return pending;
   }
 
   #onFrame({ type, id, body }: Frame): void {
-    const { peer, events } = this.#line;
+    const { peer, events } = this.#deps;
     if (type === 'message-reply') {
       const message = decodeMessage(body);
-      this.hasAnswered = true;
+      this.hasResponded = true;
       events.onMessage(message);
     } else if (type === 'response') {
-      this.hasAnswered = true;
-      // An answer to a request that was given up is not even read.
-      this.#asked.get(id)?.resolve(decodePeerResponse(body));
+      this.hasResponded = true;
+      // The response to an aborted request is not decoded.
+      this.#pending.get(id)?.resolve(decodePeerResponse(body));
       this.#take(id);
     } else if (type === 'error') {
       const context = { peerAddr: peer.addr, mayHaveAppended: false };
       throw fromRemoteFailure(decodeRemoteFailure(body), context);
     } else if (type !== 'hello-ack') {
-      throw new ProtocolError(`a ${type} frame is no answer`);
+      throw new ProtocolError(`unexpected ${type} frame from the server`);
     }
   }
 
   #sendHello(): void {
-    const { peer, identity } = this.#line;
+    const { peer, identity } = this.#deps;
     const body = [encodeEnvelope(envelopeTo(peer, identity()))];
     this.#writer.write('small', { type: 'hello', id: NO_REQUEST, body });
   }
 
-  #lose(reason: unknown): void {
+  #fail(reason: unknown): void {
     const onLost = this.#onLost;
     if (onLost !== null) {
-      const error = toUnreachable(this.#line.peer.addr, reason);
+      const error = toUnreachable(this.#deps.peer.addr, reason);
       this.close(error);
       onLost(error);
     }
   }
+}
+
+interface IdleTimeoutOptions extends Pick<HttpNetworkConfig, 'rpcTimeoutMs' | 'clock' | 'timers'> {
+  /** Sends a liveness probe to the peer. */
+  readonly onProbe: () => void;
+  readonly onTimeout: () => void;
+}
+
+/**
+ * Detects a peer that accepts data but never responds, such as a stopped process or a silently dropped connection. Any
+ * byte from the peer resets the timeout:
+ *
+ * ```text
+ *   sent, no response ──half of rpcTimeoutMs──> onProbe ──the other half──> onTimeout
+ * ```
+ */
+export class IdleTimeout {
+  readonly #options: IdleTimeoutOptions;
+  /** The time by which the peer must respond, or `null` if no response is expected. */
+  #dueMs: number | null = null;
+  #isProbed = false;
+  /** Not cancelled when data arrives, so that a busy connection sets one timer per half timeout and not per message. */
+  #timer: TimerHandle | null = null;
+
+  constructor(options: IdleTimeoutOptions) {
+    this.#options = options;
+  }
+
+  onReceived(): void {
+    this.#dueMs = null;
+    this.#isProbed = false;
+  }
+
+  onSent(): void {
+    if (this.#dueMs === null) {
+      const { rpcTimeoutMs, clock, timers } = this.#options;
+      this.#dueMs = clock.nowMs() + rpcTimeoutMs / 2;
+      this.#timer ??= timers.setTimer(rpcTimeoutMs / 2, this.#check);
+    }
+  }
+
+  /** Cancels the timeout. */
+  stop(): void {
+    this.onReceived();
+    this.#timer?.cancel();
+  }
+
+  readonly #check = (): void => {
+    const { clock, timers, onProbe, onTimeout } = this.#options;
+    const dueMs = this.#dueMs;
+    this.#timer = null;
+    if (dueMs === null) {
+      return;
+    }
+    const leftMs = dueMs - clock.nowMs();
+    if (leftMs > 0) {
+      this.#timer = timers.setTimer(leftMs, this.#check);
+    } else if (this.#isProbed) {
+      // If this process was stalled, the response may be waiting in the socket. Let pending I/O run first.
+      timers.scheduleImmediate(() => this.#dueMs === dueMs && onTimeout());
+    } else {
+      this.#isProbed = true;
+      this.#dueMs = null;
+      onProbe();
+      this.onSent();
+    }
+  };
 }

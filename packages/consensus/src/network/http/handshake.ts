@@ -1,45 +1,70 @@
 /**
- * The handshake, from both ends: `POST /handshake`, answered by 200 and who is there.
+ * Both ends of connection setup, which has two steps:
  *
- * It is a plain request, so that it passes everything that stands in between. That tells a peer that is away from a proxy
- * that passes no upgrade, and through it the peer's service learns which server it is mounted in.
+ * 1. The handshake: `POST /handshake` returns 200 and the node's identity. It is a plain request, so it passes any
+ * proxy. That distinguishes a peer that is down from a proxy that blocks upgrades, and it lets the peer's service
+ * discover the server that it is mounted in.
+ * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
+ * without identities only tests whether upgrades get through.
  */
-import type { IncomingHttpHeaders } from 'node:http';
-import { UnreachableError } from '../../base/errors.ts';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import { PeerRefusedError, ProtocolError, UnreachableError } from '../../base/errors.ts';
 import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../codec/peer-bytes.ts';
-import type { HandshakeResponse, Peer } from '../../ports/network.ts';
-import { type Attempt, call, errorOf, isOurs } from './http-client.ts';
-import type { NodeFor } from './trust.ts';
-import { HEADERS, nodeIdIn, ROUTES, requireProtocol, textIn, toHeaders } from './wire.ts';
+import {
+  type Envelope,
+  envelopeTo,
+  type HandshakeResponse,
+  type LocalIdentity,
+  type Peer,
+  type PeerEvents,
+} from '../../ports/network.ts';
+import type { NodeFor } from './auth.ts';
+import { type Attempt, call, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
+import type { HttpNetworkConfig } from './options.ts';
+import { type PeerStreams, ServerStream } from './server-stream.ts';
+import {
+  HEADERS,
+  KEEP_ALIVE_DELAY_MS,
+  maxFrameBytesOf,
+  NO_STREAM,
+  nodeHeaders,
+  nodeIdIn,
+  ROUTES,
+  requireProtocol,
+  STREAM_PROTOCOL,
+  stringIn,
+  toHeaders,
+} from './wire.ts';
 
-/** Asks whoever answers at an address who it is. If there is a `caller`, the other side is to reach that first. */
-export async function greet(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
+/** Requests the identity of the node at an address. With a `caller`, that node first checks that it can reach it. */
+export async function requestHandshake(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
   const { config, addr } = attempt;
   const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
-  const answer = await call(attempt, {
+  const response = await call(attempt, {
     method: 'POST',
     route: ROUTES.handshake,
     headers: { ...callBack, 'content-length': '0' },
-    // A call back takes its time.
+    // The callback needs a connection of its own.
     timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
   });
-  if ('socket' in answer) {
-    answer.socket.destroy();
-    throw new UnreachableError(addr, 'something else answers there (with an upgrade that nobody asked for)');
+  if ('socket' in response) {
+    response.socket.destroy();
+    throw new UnreachableError(addr, 'the server is not a node (it responded with an unrequested upgrade)');
   }
-  if (answer.status !== 200 || !isOurs(answer)) {
-    throw errorOf(answer, attempt);
+  if (response.status !== 200 || !isFromNode(response)) {
+    throw errorOf(response, attempt);
   }
-  requireProtocol(answer.headers);
+  requireProtocol(response.headers);
   try {
-    return decodeHandshakeResponse(answer.body);
+    return decodeHandshakeResponse(response.body);
   } catch (error) {
-    throw new UnreachableError(addr, 'the answer to the handshake is not readable', error);
+    throw new UnreachableError(addr, 'the handshake response cannot be decoded', error);
   }
 }
 
-/** Says who this node is, after it has called back if that is asked for. */
-export async function answerGreeting(
+/** Returns this node's handshake response, after calling the sender back if it requested that. */
+export async function handleHandshake(
   headers: IncomingHttpHeaders,
   nodeFor: NodeFor,
   signal: AbortSignal,
@@ -54,6 +79,123 @@ export async function answerGreeting(
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {
-  const addr = textIn(headers, 'callBack');
-  return { nodeId: nodeIdIn(headers, 'from'), instanceId: textIn(headers, 'fromInstanceId'), addr };
+  const addr = stringIn(headers, 'callBack');
+  return { nodeId: nodeIdIn(headers, 'from'), instanceId: stringIn(headers, 'fromInstanceId'), addr };
+}
+
+/** A stream to a peer that has accepted this node. */
+export interface OpenedStream {
+  readonly socket: Duplex;
+  /** The largest frame that both ends accept. */
+  readonly maxSendBytes: number;
+}
+
+/** The dependencies of a connection to one peer. */
+export interface ConnectionDeps {
+  readonly config: HttpNetworkConfig;
+  readonly peer: Peer;
+  readonly events: PeerEvents;
+  /** Returns this node's current identity. */
+  readonly identity: () => LocalIdentity;
+}
+
+const UPGRADE = { upgrade: STREAM_PROTOCOL, connection: 'Upgrade' };
+
+const PROXY_HINT =
+  'Any proxy in between must forward upgrades; nginx needs "proxy_http_version 1.1;", "proxy_set_header Upgrade $http_upgrade;" and "proxy_set_header Connection upgrade;"';
+
+/**
+ * Performs the handshake and the upgrade, and checks the peer's identity.
+ * @throws UnreachableError, PeerRefusedError, UnauthenticatedError, or the signal's reason
+ */
+export async function openStream(
+  { config, peer, identity }: ConnectionDeps,
+  signal: AbortSignal,
+): Promise<OpenedStream> {
+  const own = identity();
+  const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
+  const attempt = { config, addr: peer.addr, expected, signal };
+  const handshakeResponse = await requestHandshake(attempt, null);
+  const { socket, headers } = await upgrade(attempt, envelopeTo(peer, own));
+  try {
+    requireIdentity(handshakeResponse, peer, own);
+    const maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytesOf(headers));
+    requireProtocol(headers);
+    return { socket, maxSendBytes };
+  } catch (error) {
+    socket.destroy();
+    throw error;
+  }
+}
+
+/** Requests the upgrade. The handshake has just succeeded, so a failure that is not a rejection points to a proxy. */
+export async function upgrade(attempt: Attempt, envelope: Envelope | null): Promise<Upgraded> {
+  const explain = (reason: string): string =>
+    `it responds to requests, but the upgrade to a stream failed (${reason}). ${PROXY_HINT}`;
+  const response = await call(attempt, {
+    method: 'GET',
+    route: ROUTES.stream,
+    headers: { ...toHeaders(envelope ?? {}), ...UPGRADE },
+    timeoutMs: attempt.config.connectTimeoutMs,
+    explain,
+  });
+  if ('socket' in response) {
+    return response;
+  }
+  const failure = errorOf(response, attempt);
+  const isRejected = isCredentialRejected(response) || (isFromNode(response) && response.status !== NO_STREAM);
+  const reason = isFromNode(response) ? failure.message : `HTTP ${response.status}`;
+  throw isRejected ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
+}
+
+/** Accepts an upgrade and registers its stream. Throws to reject it, in which case nothing has been written. */
+export function acceptStream(request: IncomingMessage, socket: Duplex, nodeFor: NodeFor, streams: PeerStreams): void {
+  const { method, httpVersion, headers } = request;
+  if (method !== 'GET' || httpVersion !== '1.1' || headers.upgrade?.toLowerCase() !== STREAM_PROTOCOL) {
+    throw new ProtocolError(`expected an HTTP/1.1 GET request with an upgrade to ${STREAM_PROTOCOL}`);
+  }
+  const envelope = envelopeIn(headers);
+  const inbound = nodeFor(envelope?.from ?? null);
+  const lines = Object.entries({ ...UPGRADE, ...nodeHeaders(streams.config) }).map((line) => line.join(': '));
+  const responseHead = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
+  if (envelope === null) {
+    socket.end(responseHead, () => socket.destroy());
+    return;
+  }
+  inbound.admit(envelope);
+  streams.reserveSlot(envelope.from);
+  socket.write(responseHead);
+  // Unref the socket, so that a connected peer does not keep an otherwise idle process alive.
+  request.socket.setTimeout(0).setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY_MS).unref();
+  streams.add(new ServerStream({ streams, inbound, from: envelope.from, request, socket }));
+}
+
+/** Parses the identities in an upgrade request. Returns `null` for a test upgrade, which has none. */
+function envelopeIn(headers: IncomingHttpHeaders): Envelope | null {
+  const protocol = requireProtocol(headers);
+  if (headers[HEADERS.to] === undefined) {
+    return null;
+  }
+  return {
+    ...protocol,
+    clusterId: headers[HEADERS.clusterId] === undefined ? null : stringIn(headers, 'clusterId'),
+    from: nodeIdIn(headers, 'from'),
+    fromInstanceId: stringIn(headers, 'fromInstanceId'),
+    to: nodeIdIn(headers, 'to'),
+    toInstanceId: stringIn(headers, 'toInstanceId'),
+  };
+}
+
+/** Checks that the node that accepted the stream is the intended peer. */
+function requireIdentity(identity: LocalIdentity, { nodeId, instanceId, addr }: Peer, own: LocalIdentity): void {
+  if (identity.nodeId !== nodeId) {
+    throw new PeerRefusedError('node', `${addr} is node ${identity.nodeId}, not node ${nodeId}`);
+  }
+  if (identity.instanceId !== instanceId) {
+    const found = `has the instance id ${identity.instanceId} instead of ${instanceId}`;
+    throw new PeerRefusedError('instance', `node ${nodeId} at ${addr} ${found}: was its disk replaced?`);
+  }
+  if (own.clusterId !== null && identity.clusterId !== null && identity.clusterId !== own.clusterId) {
+    throw new PeerRefusedError('cluster', `${addr} is part of another cluster (${identity.clusterId})`);
+  }
 }

@@ -1,6 +1,7 @@
-/** Makes one request to a peer, on a connection of its own, and says what the answer means. */
-
+/** Sends one HTTP request to a peer on a new connection, and translates failures into errors with a remedy. */
+import { lookup } from 'node:dns';
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { LookupFunction } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { abortable } from '../../base/abort.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
@@ -8,16 +9,13 @@ import { fromRemoteFailure, remoteFailure } from '../../codec/remote-error.ts';
 import { validate } from '../../codec/schema.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
 import { http, https } from '../../system/node-http.ts';
-import { bearerHeaders } from './bearer-token.ts';
-import { lookUpOnce } from './look-up-once.ts';
+import { AUTH_HINT, authenticateServer, bearerHeaders, type ExpectedNode } from './auth.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
-import { reasonOf, toUnreachable } from './reach-error.ts';
 import type { HttpHeaders } from './rejection.ts';
-import { type ExpectedNode, requireCallee, TRUST_CURE } from './trust.ts';
 import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
 
-/** Says whom to reach, and for how long. */
+/** The target of a connection attempt, and the signal that aborts it. */
 export interface Attempt {
   readonly config: HttpNetworkConfig;
   readonly addr: string;
@@ -25,62 +23,63 @@ export interface Attempt {
   readonly signal: AbortSignal;
 }
 
-export interface HttpCall {
+interface HttpCall {
   readonly method: 'GET' | 'POST';
-  /** What follows the prefix. */
+  /** The path after the prefix. */
   readonly route: string;
   readonly headers: HttpHeaders;
-  /** The time counts from the look-up of the name until the answer is here. */
+  /** The time limit from the DNS lookup until the response is complete. */
   readonly timeoutMs: number;
-  /** Says what it means that no answer came, where that is more than the reason. */
+  /** Adds context to the reason for a failure without a response. */
   readonly explain?: (reason: string) => string;
 }
 
-/** The other side agreed to an upgrade. */
+/** The result of a successful upgrade. */
 export interface Upgraded {
   readonly socket: Duplex;
   readonly headers: IncomingHttpHeaders;
 }
 
-export interface HttpAnswer {
+interface HttpResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
 }
 
 const STATUS_REASONS: Readonly<Record<number, string>> = {
-  401: 'something that is no node asks for a credential there (401): check the address, and any proxy before the node',
-  404: 'no Raft endpoint is there (404): is raftService mounted, with this prefix?',
-  405: 'no Raft endpoint is there (405): is raftService mounted, with this prefix?',
-  503: 'the node, or what stands before it, is out of service (503)',
+  401: 'a server that is not a node requires credentials (401): check the address, and any proxy in front of the node',
+  404: 'no Raft endpoint was found (404): is raftService mounted, with this prefix?',
+  405: 'no Raft endpoint was found (405): is raftService mounted, with this prefix?',
+  503: 'the node, or a proxy in front of it, is unavailable (503)',
 };
 
-/** A node says who it is, or why not: what is longer comes from somebody else. */
-const ANSWER_BYTES_MAX = 64 * 1024;
+/** A node responds with its identity or an error. A longer response comes from some other server. */
+const RESPONSE_BYTES_MAX = 64 * 1024;
 
 /**
- * @throws UnauthenticatedError, PeerRefusedError when somebody else is there, before anything is sent
- * @throws ProtocolError for an answer beyond the limit; UnreachableError without an answer; or the signal's reason
+ * Sends one request, and resolves with the response or the upgraded socket.
+ * @throws UnauthenticatedError, PeerRefusedError if the server fails authentication. Nothing is sent in that case.
+ * @throws ProtocolError if the response is too large; UnreachableError if there is none; or the signal's reason
  */
-export async function call(attempt: Attempt, wanted: HttpCall): Promise<Upgraded | HttpAnswer> {
+export async function call(attempt: Attempt, httpCall: HttpCall): Promise<Upgraded | HttpResponse> {
   const { config, addr, signal } = attempt;
-  const { timeoutMs, explain = (reason) => reason } = wanted;
+  const { timeoutMs, explain = (reason) => reason } = httpCall;
   signal.throwIfAborted();
-  const request = startRequest(attempt, wanted);
-  const { promise: answered, resolve, reject } = Promise.withResolvers<Upgraded | HttpAnswer>();
+  const request = startRequest(attempt, httpCall);
+  const { promise: responded, resolve, reject } = Promise.withResolvers<Upgraded | HttpResponse>();
   const fail = (error: unknown): void =>
     reject(ConsensusError.is(error) ? error : new UnreachableError(addr, explain(reasonOf(error)), error));
   request.on('error', fail);
-  request.on('response', (response) => readAnswer(addr, response).then(resolve, fail));
-  request.on('upgrade', (answer, socket, head) => {
+  request.on('response', (response) => readResponse(addr, response).then(resolve, fail));
+  request.on('upgrade', (response, socket, head) => {
     socket.unshift(head);
-    resolve({ socket, headers: answer.headers });
+    resolve({ socket, headers: response.headers });
   });
-  const check = 'check the DNS server, firewalls and routes, or whether the process hangs';
-  const outOfTime = new Error(`no answer within ${timeoutMs} ms (connectTimeoutMs); ${check}`);
-  const timer = config.timers.setTimer(timeoutMs, () => fail(outOfTime));
+  const hint = 'check the DNS server, firewalls and routes, and whether the peer process hangs';
+  const timeoutError = new Error(`no response within ${timeoutMs} ms (connectTimeoutMs); ${hint}`);
+  const timer = config.timers.setTimer(timeoutMs, () => fail(timeoutError));
   try {
-    return await abortable(answered, signal);
+    return await abortable(responded, signal);
   } catch (error) {
     request.destroy();
     throw error;
@@ -89,7 +88,7 @@ export async function call(attempt: Attempt, wanted: HttpCall): Promise<Upgraded
   }
 }
 
-/** Sends the request as soon as it is sure who is there. */
+/** Starts the request. Nothing is sent until the server has passed `authenticateServer`. */
 function startRequest({ config, addr, expected }: Attempt, { method, route, headers }: HttpCall): ClientRequest {
   const { tls, authToken, prefix, connectTimeoutMs } = config;
   const address = parseAddress(addr);
@@ -97,9 +96,9 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
     throw new UnreachableError(addr, `the address ${addressProblem(addr)}`);
   }
   const options = {
-    lookup: lookUpOnce,
-    // Node.js gives each but the last address of a name 250 ms, which a peer on another continent can't meet: it would
-    // never be reached where its name also has an IPv6 address without a route.
+    lookup: sharedLookup,
+    // By default Node.js allows 250 ms for each address of a name except the last. A peer on another continent needs
+    // longer, so it would be unreachable if its name also has an IPv6 address without a route.
     autoSelectFamilyAttemptTimeout: Math.max(10, Math.ceil(connectTimeoutMs / 4)),
     ...(typeof tls === 'function' ? tls() : tls),
     ...address,
@@ -112,10 +111,10 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
   request.setNoDelay(true);
   request.setSocketKeepAlive(true, KEEP_ALIVE_DELAY_MS);
   request.once('socket', (socket) => {
-    // The request waits for the same event, and must come after this.
+    // The request is sent on the same event, so this listener must run first.
     socket.prependOnceListener(tls === undefined ? 'connect' : 'secureConnect', () => {
       try {
-        requireCallee(socket, config, expected);
+        authenticateServer(socket, config, expected);
       } catch (error) {
         request.destroy(toUnreachable(addr, error));
       }
@@ -124,44 +123,44 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
   return request.end();
 }
 
-async function readAnswer(addr: string, response: IncomingMessage): Promise<HttpAnswer> {
+async function readResponse(addr: string, response: IncomingMessage): Promise<HttpResponse> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
-    if (bytes > ANSWER_BYTES_MAX) {
-      throw new ProtocolError(`${addr} answered with more than ${ANSWER_BYTES_MAX} bytes: that is no node`);
+    if (bytes > RESPONSE_BYTES_MAX) {
+      throw new ProtocolError(`${addr} is not a node: its response exceeds ${RESPONSE_BYTES_MAX} bytes`);
     }
     chunks.push(chunk);
   }
   return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
 }
 
-/** Whether the answer comes from a node of ours at all, rather than from something in between. */
-export function isOurs({ headers }: HttpAnswer): boolean {
+/** True if the response comes from a node, and not from a proxy or another server. */
+export function isFromNode({ headers }: HttpResponse): boolean {
   return headers[HEADERS.protocol] !== undefined;
 }
 
-/** Any web server may answer 401. That of a node has none of our headers, but its body names the code. */
-export function isCredentialRefused({ status, body }: HttpAnswer): boolean {
+/** True for a 401 from a node. It omits our headers, so only the error code in the body identifies it. */
+export function isCredentialRejected({ status, body }: HttpResponse): boolean {
   return status === 401 && parseFailure(body)?.code === 'UNAUTHENTICATED';
 }
 
-/** Returns the error that an answer stands for. */
-export function errorOf(answer: HttpAnswer, { addr, config }: Attempt): ConsensusError {
-  const { status } = answer;
-  if (isCredentialRefused(answer)) {
-    const cure = config.authToken === undefined ? TRUST_CURE : 'the tokens differ; give both sides the same authToken';
-    return new UnauthenticatedError(`${addr} refused the credential (401): ${cure}`);
+/** Converts an unsuccessful response to an error. */
+export function errorOf(response: HttpResponse, { addr, config }: Attempt): ConsensusError {
+  const { status } = response;
+  if (isCredentialRejected(response)) {
+    const hint = config.authToken === undefined ? AUTH_HINT : 'the tokens differ; give both sides the same authToken';
+    return new UnauthenticatedError(`${addr} rejected the credential (401): ${hint}`);
   }
-  const failure = isOurs(answer) ? parseFailure(answer.body) : null;
+  const failure = isFromNode(response) ? parseFailure(response.body) : null;
   if (failure !== null) {
     return fromRemoteFailure(failure, { peerAddr: addr, mayHaveAppended: false });
   }
-  return new UnreachableError(addr, STATUS_REASONS[status] ?? `something else answers there (HTTP ${status})`);
+  return new UnreachableError(addr, STATUS_REASONS[status] ?? `the server is not a node (HTTP ${status})`);
 }
 
-/** Returns `null` for what no node of ours would write. */
+/** Parses an error response of a node. Returns `null` for any other body. */
 function parseFailure(body: Buffer): RemoteFailure | null {
   try {
     return validate(remoteFailure, JSON.parse(body.toString('utf8')));
@@ -169,3 +168,79 @@ function parseFailure(body: Buffer): RemoteFailure | null {
     return null;
   }
 }
+
+/** A description and a remedy for each system error code. */
+const REASONS: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'the connection was refused; is the node running, and does it listen on this port?',
+  ECONNRESET:
+    "the connection was reset; the process may have exited, a proxy may have closed it, or the peer rejected this node's certificate",
+  EPIPE: 'the connection was closed by the other side',
+  ENOTFOUND: 'the host name is unknown; check the address and the DNS server',
+  EAI_AGAIN: 'the DNS server did not respond; check it, or use an IP address',
+  ETIMEDOUT: 'the connection timed out; check firewalls and routes',
+  EHOSTUNREACH: 'there is no route to the host',
+  ENETUNREACH: 'there is no route to the network',
+  EADDRNOTAVAIL: 'no local port or address is available',
+  EMFILE: 'this process has too many open files; raise the limit',
+  HPE_INVALID_CONSTANT: 'the response is not HTTP; is it another service, or does it require TLS?',
+  EPROTO: 'the TLS handshake failed; does the other side use TLS on this port?',
+};
+
+const TLS_CODE = /^(ERR_TLS|ERR_SSL|CERT_|DEPTH_ZERO|SELF_SIGNED|UNABLE_TO_)/;
+
+/** Wraps system errors and `PROTOCOL` errors, after which a new connection may work. Other errors pass through. */
+export function toUnreachable(addr: string, error: unknown): ConsensusError {
+  return ConsensusError.is(error) && error.code !== 'PROTOCOL'
+    ? error
+    : new UnreachableError(addr, reasonOf(error), error);
+}
+
+/** Describes a connection error, with a remedy if one is known. */
+export function reasonOf(error: unknown): string {
+  const code = codeOf(error);
+  const known = REASONS[code];
+  if (known !== undefined) {
+    return `${known} (${code})`;
+  }
+  const message = error instanceof Error ? error.message : String(error);
+  if (TLS_CODE.test(code)) {
+    return `TLS verification failed: ${message}; check certificate, ca and servername (${code})`;
+  }
+  return code === '' ? message : `${message} (${code})`;
+}
+
+/** Returns the code of a system error, or of the first of several when all addresses of a host failed. */
+export function codeOf(error: unknown): string {
+  const { code, errors } = (error ?? {}) as { readonly code?: unknown; readonly errors?: readonly unknown[] };
+  if (typeof code === 'string') {
+    return code;
+  }
+  return errors?.[0] === undefined ? '' : codeOf(errors[0]);
+}
+
+type LookupCallback = Parameters<LookupFunction>[2];
+
+/** The callbacks of the DNS lookups in flight, keyed by host name and options. */
+const lookupsInFlight = new Map<string, LookupCallback[]>();
+
+/**
+ * A `lookup` function for `net.connect` that shares one DNS lookup among concurrent callers. Node.js runs only two
+ * lookups at a time per process, and an unresponsive DNS server blocks each for up to a minute. Without sharing,
+ * reconnection attempts would pile up and delay every other lookup of the application.
+ */
+const sharedLookup: LookupFunction = (hostname, options, callback) => {
+  const key = JSON.stringify([hostname, options]);
+  const others = lookupsInFlight.get(key);
+  if (others !== undefined) {
+    others.push(callback);
+    return;
+  }
+  const all = [callback];
+  lookupsInFlight.set(key, all);
+  lookup(hostname, options, (...result) => {
+    lookupsInFlight.delete(key);
+    for (const notify of all) {
+      notify(...result);
+    }
+  });
+};

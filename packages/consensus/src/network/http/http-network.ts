@@ -1,5 +1,10 @@
-/** This side of the network over HTTP calls; `raftService` answers it. */
-import { UnreachableError } from '../../base/errors.ts';
+/** The client side of the HTTP network: one reconnecting connection per peer. `raftService` is the server side. */
+import { abortable } from '../../base/abort.ts';
+import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../base/errors.ts';
+import { encodeMessage } from '../../codec/message-bytes.ts';
+import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
+import type { Message } from '../../core/message.ts';
+import type { TimerHandle } from '../../ports/clock.ts';
 import type {
   HandshakeOptions,
   HandshakeResponse,
@@ -9,16 +14,20 @@ import type {
   Peer,
   PeerConnection,
   PeerEvents,
+  PeerRequest,
+  PeerResponse,
 } from '../../ports/network.ts';
-import { greet } from './handshake.ts';
-import { HttpConnection } from './http-connection.ts';
-import { upgrade } from './open-stream.ts';
+import { ClientStream } from './client-stream.ts';
+import { queueOf } from './frame-io.ts';
+import { type ConnectionDeps, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { toUnreachable } from './http-client.ts';
 import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
 
 /**
- * Talks to peers over one upgraded HTTP connection each.
+ * A `Network` that sends to each peer over one upgraded HTTP connection. The peers must serve `raftService`.
  *
+ * @example
  * ```ts
  * const network = new HttpNetwork({ authToken: () => readFileSync(tokenFile, 'utf8').trim() });
  * const secure = new HttpNetwork({ tls: { ca, cert, key } });
@@ -31,13 +40,17 @@ export class HttpNetwork implements Network {
   readonly #closing = new AbortController();
   #inbound: InboundHandler | null = null;
 
-  /** @throws ConfigError naming every option that is wrong */
+  /** @throws ConfigError (`CONFIG`) that lists every invalid option */
   constructor(options: HttpNetworkOptions = {}) {
     this.#options = options;
     this.#config = resolveNetworkOptions(options);
   }
 
-  /** Takes over the timeouts and sizes of the node's configuration, where its own options name none. */
+  /**
+   * Called by the node when it starts.
+   * @param settings The node's timeouts and size limits. They apply where the network's own options are not set.
+   * @throws ConfigError (`CONFIG`) if `maxFrameBytes` is too small for the node's largest request
+   */
   async open(inbound: InboundHandler, settings: Partial<NetworkSettings> = {}): Promise<void> {
     this.#inbound = inbound;
     this.#config = resolveNetworkOptions(this.#options, settings);
@@ -45,8 +58,8 @@ export class HttpNetwork implements Network {
 
   connect(peer: Peer, events: PeerEvents): PeerConnection {
     const inbound = this.#opened();
-    const line = { peer, events, config: this.#config, identity: () => inbound.identity() };
-    const connection = new HttpConnection(line, () => this.#connections.delete(connection));
+    const deps = { peer, events, config: this.#config, identity: () => inbound.identity() };
+    const connection = new HttpConnection(deps, () => this.#connections.delete(connection));
     this.#connections.add(connection);
     return connection;
   }
@@ -59,11 +72,11 @@ export class HttpNetwork implements Network {
     const signal = AbortSignal.any([options.signal, this.#closing.signal]);
     const { clusterName } = this.#opened().identity();
     const attempt = { config: this.#config, addr, expected: { clusterName, nodeId: null }, signal };
-    const introduction = await greet(attempt, options.caller ?? null);
-    // Streams must get there too, and from here on it is known who must prove to be there.
-    const { socket } = await upgrade({ ...attempt, expected: { clusterName, nodeId: introduction.nodeId } }, null);
+    const handshakeResponse = await requestHandshake(attempt, options.caller ?? null);
+    // Check that upgrades get through too. The node ID is now known, so the certificate is checked against it.
+    const { socket } = await upgrade({ ...attempt, expected: { clusterName, nodeId: handshakeResponse.nodeId } }, null);
     socket.destroy();
-    return introduction;
+    return handshakeResponse;
   }
 
   async close(): Promise<void> {
@@ -79,4 +92,199 @@ export class HttpNetwork implements Network {
     }
     return this.#inbound;
   }
+}
+
+/**
+ * A connection to one peer that reconnects automatically:
+ *
+ * ```text
+ *   idle ──send──> connecting ──> open ──lost──> backoff ──(delay ends)──> idle, or connecting if messages are queued
+ *                      └──────failed──────────────^
+ * ```
+ *
+ * It connects on demand. While it is connecting, messages are queued. During the backoff, small messages are queued for
+ * the next attempt and large ones are dropped. A failed attempt drops all queued messages.
+ */
+class HttpConnection implements PeerConnection {
+  /** The message size limit that was negotiated when the peer was last connected. */
+  maxMessageBytes: number | null = null;
+  readonly #deps: ConnectionDeps;
+  readonly #onClose: () => void;
+  readonly #closing = new AbortController();
+  /** At most one of these three is set: the connection is connecting, open, or in backoff. */
+  #opening: Promise<void> | null = null;
+  #stream: ClientStream | null = null;
+  #backoffTimer: TimerHandle | null = null;
+  /** The messages that are queued until a stream is open. */
+  readonly #queued: Message[] = [];
+  #queuedBytes = 0;
+  /** The number of failed attempts since the peer last responded. */
+  #failures = 0;
+  #lastError: Error;
+  #isReportScheduled = false;
+
+  constructor(deps: ConnectionDeps, onClose: () => void) {
+    this.#deps = deps;
+    this.#onClose = onClose;
+    this.#lastError = new UnreachableError(deps.peer.addr, 'no connection was established');
+  }
+
+  send(message: Message): boolean {
+    if (this.#stream !== null) {
+      return this.#stream.send(message);
+    }
+    if (this.#isClosed) {
+      return false;
+    }
+    if (this.#backoffTimer !== null && (queueOf(message) === 'large' || isFinal(this.#lastError))) {
+      this.#reportLoss();
+      return true;
+    }
+    const bytes = frameBytes(encodeMessage(message));
+    if (this.#queuedBytes > 0 && this.#queuedBytes + bytes > this.#deps.config.maxQueueBytes) {
+      return false;
+    }
+    this.#queued.push(message);
+    this.#queuedBytes += bytes;
+    void this.#open();
+    return true;
+  }
+
+  request(request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<PeerResponse> {
+    if (signal.aborted) {
+      return Promise.reject(signal.reason);
+    }
+    return this.#stream?.request(request, signal) ?? this.#requestOnceOpen(request, signal);
+  }
+
+  close(): void {
+    if (this.#isClosed) {
+      return;
+    }
+    this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was closed locally');
+    this.#closing.abort(this.#lastError);
+    this.#backoffTimer?.cancel();
+    this.#takeQueued();
+    this.#stream?.close(this.#lastError);
+    this.#stream = null;
+    this.#onClose();
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  /** Waits for the stream, then sends the request. Fails immediately during the backoff. */
+  async #requestOnceOpen(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
+    await abortable(this.#open(), signal).catch(() => undefined);
+    if (signal.aborted) {
+      // Use an error that is safe to retry, because the request was never sent.
+      throw new UnreachableError(
+        this.#deps.peer.addr,
+        'the request was aborted before anything was sent',
+        signal.reason,
+      );
+    }
+    if (this.#stream === null) {
+      throw this.#lastError;
+    }
+    return await this.#stream.request(request, signal);
+  }
+
+  /** Starts an attempt unless closed or in backoff. Resolves when the attempt has ended, successfully or not. */
+  async #open(): Promise<void> {
+    if (!this.#isClosed && this.#backoffTimer === null) {
+      this.#opening ??= this.#connect();
+      await this.#opening;
+    }
+  }
+
+  async #connect(): Promise<void> {
+    try {
+      const opened = await openStream(this.#deps, this.#closing.signal);
+      const stream = new ClientStream(this.#deps, opened, (error) => this.#backOff(error));
+      if (this.#isClosed) {
+        stream.close(this.#lastError);
+        return;
+      }
+      this.#opening = null;
+      this.#stream = stream;
+      this.maxMessageBytes = opened.maxSendBytes - FRAME_HEADER_BYTES;
+      // Reset the last error, so that a rejection is reported again if it recurs.
+      this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was lost');
+      for (const message of this.#takeQueued()) {
+        stream.send(message);
+      }
+    } catch (cause) {
+      const error = toUnreachable(this.#deps.peer.addr, cause);
+      this.#stream?.close(error);
+      this.#backOff(error);
+    }
+  }
+
+  /** Drops the queued messages, reports the error, and delays the next attempt. */
+  #backOff(error: Error): void {
+    if (this.#isClosed) {
+      return;
+    }
+    const { config, events } = this.#deps;
+    const isRepeated = isRejection(error) && error.message === this.#lastError.message;
+    if (this.#stream?.hasResponded === true) {
+      this.#failures = 0;
+    }
+    this.#opening = null;
+    this.#stream = null;
+    this.#lastError = error;
+    this.#takeQueued();
+    this.#backoffTimer = config.timers.setTimer(isFinal(error) ? config.rejectedRetryMs : this.#nextBackoffMs(), () => {
+      this.#backoffTimer = null;
+      if (this.#queued.length > 0) {
+        void this.#open();
+      }
+    });
+    if (!isRepeated) {
+      events.onUnreachable(error);
+    }
+  }
+
+  /** Exponential backoff. Half of the delay is random, so that nodes that lost the same peer do not retry together. */
+  #nextBackoffMs(): number {
+    const { backoffMinMs, backoffMaxMs, random } = this.#deps.config;
+    const fullMs = Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#failures);
+    this.#failures += 1;
+    return fullMs * (0.5 + 0.5 * random.next());
+  }
+
+  #takeQueued(): readonly Message[] {
+    this.#queuedBytes = 0;
+    return this.#queued.splice(0);
+  }
+
+  /** Reports dropped messages once per tick. After a rejection, which was already reported, it reports nothing. */
+  #reportLoss(): void {
+    if (this.#isReportScheduled || isRejection(this.#lastError)) {
+      return;
+    }
+    this.#isReportScheduled = true;
+    queueMicrotask(() => {
+      this.#isReportScheduled = false;
+      if (!this.#isClosed) {
+        this.#deps.events.onUnreachable(this.#lastError);
+      }
+    });
+  }
+}
+
+/** True if one of the two nodes rejected the other. A repeated rejection is reported only once. */
+function isRejection(error: Error): boolean {
+  return ConsensusError.is(error) && (error.code === 'UNAUTHENTICATED' || error.code === 'PEER_REFUSED');
+}
+
+/**
+ * True for a rejection that needs an operator, so that retrying soon is pointless. Reaching the wrong node is not
+ * final: it can resolve itself, for example when a stale DNS record expires.
+ */
+function isFinal(error: Error): boolean {
+  // Only `PeerRefusedError` has a `reason`. `instanceof` would miss an error from another copy of this package.
+  return isRejection(error) && (error as PeerRefusedError).reason !== 'node';
 }

@@ -1,9 +1,9 @@
 /**
- * The network over HTTP: nodes in processes of their own.
+ * The HTTP transport, for nodes in separate processes.
  *
  * @module zlayer-consensus/network/http
  */
-export type { AuthToken } from './bearer-token.ts';
+export type { AuthToken, CertifiedNode, IdentifyCertificate } from './auth.ts';
 export { HttpNetwork } from './http-network.ts';
 export type {
   HttpNetworkOptions,
@@ -18,6 +18,5 @@ export type {
 export { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from './options.ts';
 export type { RaftService } from './raft-service.ts';
 export { raftService } from './raft-service.ts';
-export type { RefusalKind } from './rejection.ts';
-export type { RaftServiceStats } from './service-report.ts';
-export type { CertifiedNode, IdentifyCertificate } from './trust.ts';
+export type { RejectionKind } from './rejection.ts';
+export type { RaftServiceStats } from './server-stream.ts';

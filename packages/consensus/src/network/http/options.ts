@@ -1,4 +1,4 @@
-/** Says what the options of both sides mean, and has their defaults and one check of all of them. */
+/** The options of `HttpNetwork` and `raftService`, with their defaults and validation. */
 import type { ConnectionOptions } from 'node:tls';
 import { ConfigError, type ConfigProblem } from '../../base/errors.ts';
 import { type Check, flag, positiveInteger } from '../../base/field-checks.ts';
@@ -9,104 +9,114 @@ import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } fro
 import type { Logger, Observer } from '../../ports/telemetry.ts';
 import { guardLogger, guardObserver } from '../../system/logging.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
-import { type AuthToken, tokenProblems } from './bearer-token.ts';
-import { type IdentifyCertificate, identifyByAltName, type TrustConfig } from './trust.ts';
+import { type AuthConfig, type AuthToken, type IdentifyCertificate, identifyByAltName, tokenProblems } from './auth.ts';
 
-/** Settings of both sides. Sizes are in bytes. */
+/** Settings that `HttpNetwork` and `raftService` both have. Sizes are in bytes. */
 export interface SharedHttpSettings {
-  /** The path before `/handshake` and `/stream`, seen from the root of the server; the same on both sides. Default `/raft`. */
+  /**
+   * The path prefix of `/handshake` and `/stream`, from the server root. It must match on both sides. Default `/raft`.
+   */
   readonly prefix: string;
-  /** Whether nodes of other machines may take part without token or certificate. Default false. */
+  /** If true, nodes on other machines may connect without a token or certificate. Default `false`. */
   readonly allowUnauthenticated: boolean;
-  /** The largest frame. Default 32 MiB; more than `maxRequestBytes` and `maxPayloadBytes` of the node. */
+  /** The maximum frame size. It must exceed the node's `maxRequestBytes` and `maxPayloadBytes`. Default 32 MiB. */
   readonly maxFrameBytes: number;
   /**
-   * How much may wait for one peer; beyond it messages are dropped. Default 32 MiB. For the service, how much unfinished frames
-   * and unread answers of all peers may take together; beyond it the stream that takes most is closed. Default 64 MiB.
+   * For the network: the send queue limit per peer, above which messages are dropped. Default 32 MiB.
+   *
+   * For the service: the memory limit for incomplete frames and unread responses of all peers together, above which the
+   * stream that uses the most is closed. Default 64 MiB.
    */
   readonly maxQueueBytes: number;
   /**
-   * How many requests between two nodes may be unanswered; beyond it they fail with `BUSY`, and so they do when all peers
-   * together have eight times as many here. Default 4096.
+   * The maximum number of pending requests between two nodes. Further requests fail with `BUSY`. The service also
+   * limits the total from all peers to eight times this number. Default 4096.
    */
   readonly maxPendingRequests: number;
 }
 
-/** Times are in ms. */
+/** The settings of `HttpNetwork`. Times are in milliseconds. */
 export interface HttpNetworkSettings extends SharedHttpSettings {
-  /** From the look-up of the name until the peer answers, and from then until the stream is open. Default 2000. */
+  /** The timeout for the handshake, including the DNS lookup, and again for the upgrade. Default 2000. */
   readonly connectTimeoutMs: number;
-  /** How long a peer may be silent although it was asked something. Default: that of the node's configuration. */
+  /** How long a peer may send nothing while a response is expected. Default: the node's `rpcTimeoutMs`. */
   readonly rpcTimeoutMs: number;
-  /** The pause after the first failure; it doubles up to `backoffMaxMs`, and half of it is random. Default 50. */
+  /** The delay after the first failure. It doubles up to `backoffMaxMs`, and half of it is random. Default 50. */
   readonly backoffMinMs: number;
-  /** Default 1000; more than an election timeout makes a peer that comes back cause elections. */
+  /** The maximum delay. If it exceeds the election timeout, a peer that restarts will start elections. Default 1000. */
   readonly backoffMaxMs: number;
-  /** The pause after a refusal (401, 409, 426), which only a person can end. Default 30 000. */
-  readonly refusedRetryMs: number;
+  /** The delay after a rejection (401, 409 or 426) that needs an operator to resolve it. Default 30,000. */
+  readonly rejectedRetryMs: number;
 }
 
-/** What the side that is called can be told. */
+/** The settings of `raftService`. */
 export interface RaftServiceSettings extends SharedHttpSettings {
-  /** How many streams may be open; beyond it upgrades are refused. Default 1024. */
+  /** The maximum number of open streams. Further upgrades are rejected. Default 1024. */
   readonly maxStreams: number;
-  /** How many of them may be of one peer; beyond it the oldest is closed. Default 2: one may be lost without a word. */
+  /**
+   * The maximum number of streams per peer, above which the oldest is closed. Default 2, since one may be half-open.
+   */
   readonly maxStreamsPerPeer: number;
-  /** How long, in ms, a peer may stall within a frame (under 4 KiB/s), or take to read an answer. Default 30 000. */
+  /** How long a peer may stall within a frame (below 4 KiB/s) or leave responses unread, in ms. Default 30,000. */
   readonly frameTimeoutMs: number;
 }
 
-/** The machine, as a network sees it. Simulators bring their own. */
+/** The clock, timers and randomness that the network uses. Simulators provide their own. */
 export interface SystemPorts {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly timers: Timers;
   readonly random: Pick<Random, 'next'>;
 }
 
-/** Options of both sides, besides the settings. */
+/** Options other than settings that `HttpNetwork` and `raftService` both have. */
 export interface SharedHttpOptions extends Partial<Pick<SystemPorts, 'clock' | 'timers'>> {
-  /** What proves that a node is one of the cluster; see `AuthToken` for rotation. */
+  /** The secret that authenticates a node as a member of the cluster. See `AuthToken` for rotation. */
   readonly authToken?: AuthToken;
-  /** Reads from a peer's certificate which node it was made for. Default: from `URI:zlayer-consensus:/CLUSTER/NODE`. */
+  /**
+   * Extracts the node from a peer's certificate. Default: reads the alternative name
+   * `URI:zlayer-consensus:/CLUSTER/NODE`.
+   */
   readonly identifyCertificate?: IdentifyCertificate;
 }
 
-/** All are optional; given ones are checked together. */
+/** Options for `HttpNetwork`. All are optional. */
 export interface HttpNetworkOptions extends Partial<HttpNetworkSettings>, SharedHttpOptions {
   /**
-   * Turns TLS on, even when it is empty. It is passed to `tls.connect` as it is: `ca`, `cert` and `key` (mutual TLS), `servername`, ...
-   * A function is called for each new connection, so that certificates can change while the node runs.
+   * Enables TLS, even if the object is empty. It is passed to `tls.connect` unchanged: `ca`, `servername`, `cert` and
+   * `key` for mutual TLS, and so on. A function is called for each new connection, so that certificates can be rotated.
    */
   readonly tls?: ConnectionOptions | (() => ConnectionOptions);
+  /** The source of backoff jitter. Default: the system's. */
   readonly random?: SystemPorts['random'];
 }
 
-/** All are optional; given ones are checked together. */
+/** Options for `raftService`. All are optional. */
 export interface RaftServiceOptions extends Partial<RaftServiceSettings>, SharedHttpOptions {
-  /** Hears of what was refused, at a limited rate. */
+  /** Receives a rate-limited warning for rejected requests and streams. */
   readonly logger?: Logger;
+  /** Receives the service's metrics. Default: the target's observer. */
   readonly observer?: Observer;
 }
 
-/** What answers: a `Raft`, or anything else with an inbound side. */
+/** The node that a service passes requests to: a `Raft`, or any other object with an `InboundHandler`. */
 export interface RaftServiceTarget {
-  /** `null` while it is not ready: peers are told to come back. */
+  /** `null` while the node is not ready. Peers then get a 503 and retry. */
   readonly inbound: InboundHandler | null;
-  /** Aborted when the target is shut down: the service then closes too, and with it the streams of peers. */
+  /** Aborted when the node shuts down. The service then closes, along with all streams. */
   readonly shutdownSignal?: AbortSignal;
-  /** Hears what the service measures, unless that has an observer of its own. */
+  /** Receives the service's metrics, unless the service has its own observer. */
   readonly observer?: Observer;
-  /** What its configuration asks of the network; `maxFrameBytes` must fit it. */
+  /** The node's size limits, which `maxFrameBytes` must accommodate. */
   readonly settings?: NetworkSettings;
 }
 
-/** What the parts of the network work with. */
-export interface HttpNetworkConfig extends HttpNetworkSettings, SystemPorts, TrustConfig {
+/** The resolved options of `HttpNetwork`. */
+export interface HttpNetworkConfig extends HttpNetworkSettings, SystemPorts, AuthConfig {
   readonly tls: HttpNetworkOptions['tls'];
 }
 
-/** What the parts of the service work with. */
-export interface RaftServiceConfig extends RaftServiceSettings, Omit<SystemPorts, 'random'>, TrustConfig {
+/** The resolved options of `raftService`. */
+export interface RaftServiceConfig extends RaftServiceSettings, Omit<SystemPorts, 'random'>, AuthConfig {
   readonly logger: Logger;
   readonly observer: Observer;
 }
@@ -121,17 +131,17 @@ const SHARED: SharedHttpSettings = {
   maxPendingRequests: 4096,
 };
 
-/** What applies where neither `HttpNetworkOptions` nor the configuration of the node says otherwise. */
+/** The defaults for settings that neither `HttpNetworkOptions` nor the node's configuration provides. */
 export const DEFAULT_HTTP_NETWORK: HttpNetworkSettings = Object.freeze({
   ...SHARED,
   connectTimeoutMs: 2000,
   rpcTimeoutMs: 5000,
   backoffMinMs: 50,
   backoffMaxMs: 1000,
-  refusedRetryMs: 30_000,
+  rejectedRetryMs: 30_000,
 });
 
-/** What applies where `RaftServiceOptions` don't say otherwise. */
+/** The defaults of `RaftServiceOptions`. */
 export const DEFAULT_RAFT_SERVICE: RaftServiceSettings = Object.freeze({
   ...SHARED,
   maxQueueBytes: 64 * MIB,
@@ -141,7 +151,7 @@ export const DEFAULT_RAFT_SERVICE: RaftServiceSettings = Object.freeze({
 });
 
 /** The defaults of `SharedHttpOptions`. */
-const PARTS = {
+const SHARED_DEPS = {
   clock: systemClock,
   timers: backgroundTimers,
   authToken: undefined,
@@ -149,26 +159,26 @@ const PARTS = {
 };
 
 /**
- * `node` is what the node's configuration says: it goes before the defaults, and behind the options.
- * @throws ConfigError naming every field that is wrong
+ * Resolves the options. They take precedence over the settings in `node`, which take precedence over the defaults.
+ * @throws ConfigError that lists every invalid option
  */
 export function resolveNetworkOptions(
   options: HttpNetworkOptions,
   node: Partial<NetworkSettings> = {},
 ): HttpNetworkConfig {
   const { rpcTimeoutMs = DEFAULT_HTTP_NETWORK.rpcTimeoutMs } = node;
-  const defaults = { ...DEFAULT_HTTP_NETWORK, rpcTimeoutMs, ...PARTS, random: systemRandom, tls: undefined };
+  const defaults = { ...DEFAULT_HTTP_NETWORK, rpcTimeoutMs, ...SHARED_DEPS, random: systemRandom, tls: undefined };
   return resolve('HttpNetwork', defaults, options, node);
 }
 
-/** @throws ConfigError naming every field that is wrong */
+/** @throws ConfigError that lists every invalid option */
 export function resolveServiceOptions(options: RaftServiceOptions, target: RaftServiceTarget): RaftServiceConfig {
-  const defaults = { ...DEFAULT_RAFT_SERVICE, ...PARTS, logger: undefined, observer: target.observer };
+  const defaults = { ...DEFAULT_RAFT_SERVICE, ...SHARED_DEPS, logger: undefined, observer: target.observer };
   const config = resolve('raftService', defaults, options, target.settings ?? {});
   return { ...config, logger: guardLogger(config.logger), observer: guardObserver(config.observer) };
 }
 
-/** `defaults` has a field for every option that there is. An option that is `undefined` counts as left out. */
+/** `defaults` must have a field for every valid option. An option that is `undefined` gets its default. */
 function resolve<Config extends SharedHttpSettings>(
   owner: string,
   defaults: Config,
@@ -196,7 +206,7 @@ const size: Check = (value) =>
   Number.isSafeInteger(value) && Number(value) >= 1024 ? null : 'must be an integer of at least 1024';
 const PATH = /^(\/[\w.~-]+)+$/;
 const path: Check = (value) =>
-  typeof value === 'string' && PATH.test(value) ? null : 'must be a path such as /raft, without a / at its end';
+  typeof value === 'string' && PATH.test(value) ? null : 'must be a path such as /raft, without a trailing slash';
 
 const CHECKS: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSettings)]: Check } = {
   prefix: path,
@@ -208,13 +218,13 @@ const CHECKS: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSetti
   rpcTimeoutMs: time,
   backoffMinMs: time,
   backoffMaxMs: time,
-  refusedRetryMs: time,
+  rejectedRetryMs: time,
   maxStreams: positiveInteger,
   maxStreamsPerPeer: positiveInteger,
   frameTimeoutMs: time,
 };
 
-/** Finds what does not fit together. What the node may append must get to its peers: nothing else would after it. */
+/** Finds contradictory settings. An entry that does not fit in a frame would block replication permanently. */
 function conflicts(
   { maxFrameBytes, ...settings }: SharedHttpSettings & Partial<HttpNetworkSettings>,
   node: Partial<NetworkSettings>,

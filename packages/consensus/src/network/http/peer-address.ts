@@ -1,4 +1,4 @@
-/** Where peers reach a node: `host:port`, an IPv6 address in brackets. */
+/** Parses and validates peer addresses: `host:port`, with an IPv6 address in brackets. */
 import { isIPv6 } from 'node:net';
 
 export interface HostAndPort {
@@ -6,38 +6,38 @@ export interface HostAndPort {
   readonly port: number;
 }
 
-/** `null` when it is not of that form. */
+/** Returns `null` if the address is not of the form `host:port`. */
 export function parseAddress(address: string): HostAndPort | null {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:/?#@\s[\]]+)):(\d{1,5})$/.exec(address) ?? [];
   const host = bracketed ?? plain;
-  const isWhole = host !== undefined && (bracketed === undefined || isIPv6(bracketed));
-  return isWhole && Number(port) <= 65_535 ? { host, port: Number(port) } : null;
+  const isValid = host !== undefined && (bracketed === undefined || isIPv6(bracketed));
+  return isValid && Number(port) <= 65_535 ? { host, port: Number(port) } : null;
 }
 
-/** Hosts that mean "all addresses of this machine" to a server, and nothing to those who want to reach it. */
+/** Wildcard hosts. A server can listen on them, but a peer cannot connect to them. */
 const WILDCARD = /^(\*|0+(\.0+){0,3}|[0:]+|::ffff:0\.0\.0\.0)$/i;
 
-/** What the address must be instead; `null` when a peer could be there. */
+/** Describes why peers could not connect to the address, or returns `null` if it is valid. */
 export function addressProblem(address: string): string | null {
   const parsed = parseAddress(address);
   if (parsed === null) {
-    return `must be host:port, ${shapeOf(address)}`;
+    return `must be host:port, ${suggestAddress(address)}`;
   }
   const { host, port } = parsed;
   if (WILDCARD.test(host)) {
-    return `must name a host that the peers can reach, such as node-1.example:${port || 9000}: a server listens on ${host}, nobody is there`;
+    return `must name a host that the peers can reach, such as node-1.example:${port || 9000}: a server listens on ${host}, but peers cannot connect to it`;
   }
-  return port === 0 ? `must have the port under which the peers reach the node, such as ${address}9000` : null;
+  return port === 0 ? `must have the port at which the peers reach the node, such as ${address}9000` : null;
 }
 
-/** The right form, from what was given where that is possible. */
-function shapeOf(address: string): string {
+/** Suggests a valid address, derived from the invalid one where possible. */
+function suggestAddress(address: string): string {
   const [, scheme, rest = ''] = /^([a-z][a-z\d+.-]*:\/\/)([^/?#]*)/i.exec(address) ?? [];
   if (scheme !== undefined) {
     return `such as ${parseAddress(rest) === null ? 'node-1.example:9000' : rest}, without ${scheme}`;
   }
   if (isIPv6(address)) {
-    return 'and an IPv6 address stands in brackets, such as [fd00::1]:9000';
+    return 'with an IPv6 address in brackets, such as [fd00::1]:9000';
   }
   const host = /^(\[[^\]]+\]|[^:/?#@\s[\]]+):?$/.exec(address)?.[1];
   return host === undefined ? 'such as node-1.example:9000 or [fd00::1]:9000' : `such as ${host}:9000`;

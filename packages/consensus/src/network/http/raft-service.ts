@@ -1,46 +1,51 @@
-/** This side of the network over HTTP is called. It is a plain request handler that mounts in any Node.js server. */
+/** The server side of the HTTP network: a plain request handler that can be mounted in any Node.js server. */
+import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { ConsensusError, ProtocolError } from '../../base/errors.ts';
+import type { SecureContextOptions } from 'node:tls';
+import { ConfigError, ConsensusError, ProtocolError } from '../../base/errors.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import { isClientId } from '../../ports/network.ts';
-import { http } from '../../system/node-http.ts';
-import { answerGreeting } from './handshake.ts';
-import { acceptStream } from './open-stream.ts';
+import { http, https } from '../../system/node-http.ts';
+import { authenticateCaller, type NodeFor, requireMatch } from './auth.ts';
+import { acceptStream, handleHandshake } from './handshake.ts';
+import { codeOf } from './http-client.ts';
 import {
   type RaftServiceConfig,
   type RaftServiceOptions,
   type RaftServiceTarget,
   resolveServiceOptions,
 } from './options.ts';
-import { PeerStreams } from './peer-streams.ts';
-import { type HttpHeaders, HttpRefusal } from './rejection.ts';
-import type { RaftServiceStats } from './service-report.ts';
-import { type NodeFor, requireCaller, requireMatch } from './trust.ts';
+import { parseAddress } from './peer-address.ts';
+import { type HttpHeaders, HttpRejection } from './rejection.ts';
+import { PeerStreams, type RaftServiceStats } from './server-stream.ts';
 import { listenForUpgrades, serverOf, type UpgradeService } from './upgrade-listener.ts';
 import { NO_STREAM, nodeHeaders, ROUTES } from './wire.ts';
 
-/** A request handler for `node:http`, with what else a server may need. */
+/** A request handler for `node:http`, with methods for mounting and closing it. */
 export interface RaftService {
   /**
-   * Serves a request. With `next` (Express, Connect) requests that are not for this service are passed on; without it
-   * they get a 404.
+   * Serves a request. Requests for other paths are passed to `next` (Express, Connect), or get a 404 without it.
    */
   (request: IncomingMessage, response: ServerResponse, next?: (error?: unknown) => void): void;
-  /** Whether a request is for this service, by its path. */
+  /** True if the request's path belongs to this service. */
   handles(request: IncomingMessage): boolean;
-  /** Listens for streams on a server. It is not needed where requests come through `node:http`: see `raftService`. */
+  /** Listens for upgrades on a server. Usually unnecessary, because the first handshake does it: see `raftService`. */
   attach(server: Server): void;
-  /** What came in so far. */
+  /** Returns the service's counters. */
   stats(): RaftServiceStats;
-  /** Ends the streams of peers and serves no more. Call it before `server.close()`, which waits for them otherwise. */
+  /** Closes all streams and stops serving. Call it before `server.close()`, which would otherwise wait for them. */
   close(): Promise<void>;
 }
 
 /**
- * Serves what the `HttpNetwork` of other nodes calls:
+ * Creates the request handler that serves the `HttpNetwork` of other nodes.
  *
+ * Upgrades need no extra setup. On the first handshake, the service finds the server that it is mounted in, and
+ * intercepts its own upgrades before any other listener sees them. Other upgrades are handled as they were before.
+ *
+ * @example
  * ```ts
  * createServer(raftService(node.raft, { authToken })).listen(9000);                      // node:http
  * app.use(raftService(node.raft));                                                       // Express
@@ -51,11 +56,10 @@ export interface RaftService {
  * });
  * app.all('/raft/*', (c) => { raft(c.env.incoming, c.env.outgoing); return RESPONSE_ALREADY_SENT; });   // Hono
  * ```
- *
- * The binary stream needs no further line: with the first request the service finds the server it is mounted in and
- * takes its upgrades there, whoever else listens. Upgrades that are for nobody are served as plain requests, as before.
- *
- * @throws ConfigError naming every option that is wrong
+ * @param target The node that handles the requests, usually `node.raft`.
+ * @param options Authentication, path prefix and limits.
+ * @returns A handler for `node:http` and compatible frameworks.
+ * @throws ConfigError (`CONFIG`) that lists every invalid option
  */
 export function raftService(target: RaftServiceTarget, options: RaftServiceOptions = {}): RaftService {
   const { handle, handles, attach, stats, close } = new HttpService(target, resolveServiceOptions(options, target));
@@ -82,7 +86,7 @@ class HttpService {
 
   readonly handles = (request: IncomingMessage): boolean => this.#routeOf(request) !== null;
   readonly attach = (server: Server): void => listenForUpgrades(server, this.#upgrades);
-  readonly stats = (): RaftServiceStats => this.#streams.report.stats(this.#streams.size);
+  readonly stats = (): RaftServiceStats => this.#streams.counters.stats(this.#streams.size);
 
   readonly handle = (request: IncomingMessage, response: ServerResponse, next?: () => void): void => {
     if (typeof next === 'function' && !this.handles(request)) {
@@ -91,8 +95,8 @@ class HttpService {
     }
     const headers = { ...nodeHeaders(this.#config), 'content-type': 'application/octet-stream' };
     this.#onRequest(request).then(
-      (introduction) => send(response, 200, headers, introduction),
-      (error: unknown) => this.#refuse(request, response, error),
+      (handshakeResponse) => send(response, 200, headers, handshakeResponse),
+      (error: unknown) => this.#reject(request, response, error),
     );
   };
 
@@ -101,70 +105,70 @@ class HttpService {
     this.#streams.close();
   };
 
-  /** Of plain requests, only a handshake is served. */
+  /** Serves a plain request. Only the handshake is valid; everything else is rejected. */
   async #onRequest(request: IncomingMessage): Promise<Uint8Array> {
     const route = this.#routeOf(request);
     if (route === null) {
-      throw new HttpRefusal('no-such-endpoint', new ProtocolError('there is no such endpoint'));
+      throw new HttpRejection('no-such-endpoint', new ProtocolError('no such endpoint'));
     }
     const nodeFor = this.#authenticate(request);
     const allow = route === ROUTES.stream ? 'GET' : 'POST';
     if (request.method !== allow) {
-      const error = new ProtocolError(`only ${allow} is possible here, not ${request.method}`);
-      throw new HttpRefusal('no-such-endpoint', error, 405, { allow });
+      const error = new ProtocolError(`method ${request.method} is not allowed; use ${allow}`);
+      throw new HttpRejection('no-such-endpoint', error, 405, { allow });
     }
     if (route === ROUTES.stream) {
       if (this.#closing.signal.aborted) {
         throw notServing();
       }
-      const where = request.headers.upgrade === undefined ? 'something on the way took it out' : 'call attach(server)';
-      throw new HttpRefusal('no-such-endpoint', new ProtocolError(`no upgrade arrived here: ${where}`), NO_STREAM);
+      const hint = request.headers.upgrade === undefined ? 'a proxy may have removed it' : 'call attach(server)';
+      throw new HttpRejection('no-such-endpoint', new ProtocolError(`no upgrade was received: ${hint}`), NO_STREAM);
     }
     listenForUpgrades(serverOf(request), this.#upgrades);
-    return await answerGreeting(request.headers, nodeFor, this.#closing.signal);
+    return await handleHandshake(request.headers, nodeFor, this.#closing.signal);
   }
 
   #onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    // From here on nobody else listens; an error must not end the process.
+    // The server no longer listens for errors on an upgraded socket, and an unhandled error would end the process.
     socket.on('error', () => socket.destroy());
     try {
       socket.unshift(head);
       acceptStream(request, socket, this.#authenticate(request), this.#streams);
     } catch (error) {
       const response = new http.ServerResponse(request);
-      // A cast: a server upgrades the sockets that it accepted.
+      // Safe: a server upgrades only sockets that it accepted.
       response.assignSocket(socket as Socket);
       response.on('finish', () => socket.end(() => socket.destroy()));
-      this.#refuse(request, response, error);
+      this.#reject(request, response, error);
     }
   }
 
-  /** Checks the credential at once, and whom it may speak for as soon as the request has said that. */
+  /** Checks the credential now. The returned function checks it against the node ID that the request claims. */
   #authenticate(request: IncomingMessage): NodeFor {
-    const certified = requireCaller(request, this.#config);
+    const certified = authenticateCaller(request, this.#config);
     return (from) => {
       const { inbound = null } = this.#target;
       if (inbound === null || this.#closing.signal.aborted) {
         throw notServing();
       }
-      // A client is no node: any certificate of the cluster is good for it.
+      // A client has no node ID, so any certificate of the cluster is valid for it.
       const nodeId = from !== null && isClientId(from) ? null : from;
       requireMatch(certified, { clusterName: inbound.identity().clusterName, nodeId });
       return inbound;
     };
   }
 
-  #refuse(request: IncomingMessage, response: ServerResponse, error: unknown): void {
-    const refusal = this.#streams.report.onRefused(error, request);
-    // Strangers learn nothing about this node.
-    const known = refusal.kind === 'unauthenticated' ? { 'www-authenticate': 'Bearer' } : nodeHeaders(this.#config);
-    const headers = { ...known, ...refusal.headers, 'content-type': 'application/json' };
-    send(response, refusal.status, headers, Buffer.from(JSON.stringify(toRemoteFailure(refusal.error))));
+  #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {
+    const rejection = this.#streams.counters.onRejected(error, request);
+    // Reveal nothing about this node to an unauthenticated caller.
+    const known = rejection.kind === 'unauthenticated' ? { 'www-authenticate': 'Bearer' } : nodeHeaders(this.#config);
+    const headers = { ...known, ...rejection.headers, 'content-type': 'application/json' };
+    send(response, rejection.status, headers, Buffer.from(JSON.stringify(toRemoteFailure(rejection.error))));
   }
 
-  /** Returns what follows the prefix, if it is an endpoint. */
+  /** Returns the endpoint that the request's path names, or `null`. */
   #routeOf(request: IncomingMessage): string | null {
-    // Express shortens `url` below the path of a mount.
+    // Express strips the mount path from `url`.
     const { originalUrl } = request as { readonly originalUrl?: unknown };
     const url = typeof originalUrl === 'string' ? originalUrl : (request.url ?? '');
     const [path] = url.split('?', 1);
@@ -177,12 +181,65 @@ function notServing(): ConsensusError {
 }
 
 function send(response: ServerResponse, status: number, headers: HttpHeaders, body: Uint8Array): void {
-  // Middleware that watches the time may have answered already.
+  // Timeout middleware may have responded already.
   if (response.headersSent || response.writableEnded) {
     return;
   }
-  // Requests come one to a connection, and what they carry besides is not read.
+  // Close the connection: each carries one request, and request bodies are never read.
   const always = { 'cache-control': 'no-store', 'content-length': String(body.byteLength), connection: 'close' };
   response.writeHead(status, { ...headers, ...always });
   response.end(body);
+}
+
+interface PeerServerOptions {
+  /** The `host:port` at which peers reach the node. */
+  readonly address: string;
+  /** Enables mutual TLS: peers must present a valid certificate. */
+  readonly tls?: SecureContextOptions | undefined;
+  /** Closes the server. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Starts a server that serves only `service`, and resolves once it is listening.
+ * @throws ConfigError if it cannot listen on the address
+ */
+export async function startPeerServer(service: RaftService, options: PeerServerOptions): Promise<void> {
+  const { tls } = options;
+  const server =
+    tls === undefined
+      ? http.createServer(service)
+      : https().createServer({ ...tls, requestCert: true, rejectUnauthorized: true }, service);
+  service.attach(server);
+  await listenAt(server, options);
+}
+
+/**
+ * Listens on `address`. For a host name it listens on all interfaces, because on this machine the name may resolve to
+ * another address, or not yet at all.
+ * @throws ConfigError if it cannot listen on the address
+ */
+export async function listenAt(
+  server: Server,
+  { address, signal }: { readonly address: string; readonly signal?: AbortSignal },
+): Promise<void> {
+  const parsed = parseAddress(address);
+  if (parsed === null) {
+    throw new ConfigError([{ field: 'address', value: address, rule: 'must be host:port, such as 0.0.0.0:9100' }]);
+  }
+  const { host, port } = parsed;
+  const isOwn = isIP(host) !== 0 || host === 'localhost';
+  try {
+    // Without `exclusive`, `node:cluster` workers share the port, and each would get some of the peers' connections.
+    await once(
+      server.listen({ port, exclusive: true, ...(signal && { signal }), ...(isOwn && { host }) }),
+      'listening',
+    );
+  } catch (error) {
+    const rule =
+      codeOf(error) === 'EADDRNOTAVAIL'
+        ? 'is not an address of this machine; behind NAT or a load balancer, use a host name or set `listen`'
+        : `must be available to listen on: ${error instanceof Error ? error.message : String(error)}`;
+    throw new ConfigError([{ field: 'address', value: address, rule }]);
+  }
 }

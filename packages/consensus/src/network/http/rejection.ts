@@ -1,4 +1,7 @@
-/** What a service does not serve: the kind it is counted as, its status, and what whoever asked is told. */
+/**
+ * Classifies the requests that a service rejects: the metric label, the HTTP status, and the error that is returned.
+ */
+
 import type { ErrorCode } from '../../base/error-codes.ts';
 import {
   ConsensusError,
@@ -9,8 +12,8 @@ import {
 
 export type HttpHeaders = Readonly<Record<string, string>>;
 
-/** Why something was refused. */
-export type RefusalKind =
+/** The reason why a service rejected a request or closed a stream. */
+export type RejectionKind =
   | PeerRefusedReason
   | 'unauthenticated'
   | 'not-ready'
@@ -18,8 +21,8 @@ export type RefusalKind =
   | 'no-such-endpoint'
   | 'failed';
 
-/** The status of each kind, unless a refusal has one of its own. */
-export const STATUSES: Readonly<Record<RefusalKind, number>> = {
+/** The default HTTP status of each kind. */
+export const STATUSES: Readonly<Record<RejectionKind, number>> = {
   unauthenticated: 401,
   version: 426,
   cluster: 409,
@@ -33,8 +36,8 @@ export const STATUSES: Readonly<Record<RefusalKind, number>> = {
   failed: 500,
 };
 
-/** The kind that an error stands for. `PEER_REFUSED` names its kind itself, and any other code is a failure. */
-const KINDS: { readonly [code in ErrorCode]?: RefusalKind } = {
+/** The kind for each error code. `PEER_REFUSED` carries its own kind, and all other codes map to `failed`. */
+const KINDS: { readonly [code in ErrorCode]?: RejectionKind } = {
   UNAUTHENTICATED: 'unauthenticated',
   PROTOCOL: 'malformed',
   SERIALIZATION: 'malformed',
@@ -44,37 +47,37 @@ const KINDS: { readonly [code in ErrorCode]?: RefusalKind } = {
   FATAL: 'not-ready',
 };
 
-/** Strangers learn nothing, and nobody learns what went wrong inside: the log has it. */
-const TOLD: { readonly [kind in RefusalKind]?: Error } = {
+/** Generic errors that replace the real one in the response, so that details appear only in the node's log. */
+const GENERIC_ERRORS: { readonly [kind in RejectionKind]?: Error } = {
   unauthenticated: new UnauthenticatedError('a valid credential is required'),
-  failed: new Error('the node could not serve this; its log says why'),
+  failed: new Error('the node could not serve the request; see its log'),
 };
 
-export class HttpRefusal extends Error {
-  readonly kind: RefusalKind;
+export class HttpRejection extends Error {
+  readonly kind: RejectionKind;
   readonly status: number;
   readonly headers: HttpHeaders;
-  /** What the sender is told. */
+  /** The error that is sent to the caller. */
   readonly error: Error;
 
-  constructor(kind: RefusalKind, error: Error, status: number = STATUSES[kind], headers: HttpHeaders = {}) {
+  constructor(kind: RejectionKind, error: Error, status: number = STATUSES[kind], headers: HttpHeaders = {}) {
     super(error.message);
     this.kind = kind;
     this.status = status;
     this.headers = headers;
-    this.error = TOLD[kind] ?? error;
+    this.error = GENERIC_ERRORS[kind] ?? error;
   }
 }
 
-/** Takes anything that was thrown while something was served. */
-export function toRefusal(error: unknown): HttpRefusal {
-  if (error instanceof HttpRefusal) {
+/** Classifies any error that was thrown while serving a request. */
+export function toRejection(error: unknown): HttpRejection {
+  if (error instanceof HttpRejection) {
     return error;
   }
   if (!ConsensusError.is(error)) {
-    return new HttpRefusal('failed', error instanceof Error ? error : new Error(String(error)));
+    return new HttpRejection('failed', error instanceof Error ? error : new Error(String(error)));
   }
-  // A cast: the code tells, and not the class, since the error may come from another copy of this package.
+  // Check the code and not the class, because the error may come from another copy of this package.
   const kind = error.code === 'PEER_REFUSED' ? (error as PeerRefusedError).reason : KINDS[error.code];
-  return new HttpRefusal(kind ?? 'failed', error);
+  return new HttpRejection(kind ?? 'failed', error);
 }

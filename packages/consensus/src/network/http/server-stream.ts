@@ -1,4 +1,4 @@
-/** The answering end of a stream that a peer opened. `client-stream.ts` draws the frames that travel on it. */
+/** The server end of inbound streams, and the limits that they share. `client-stream.ts` describes the frames. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
@@ -14,55 +14,62 @@ import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.t
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
-import type { Envelope, InboundHandler, PeerRequest, PeerResponse } from '../../ports/network.ts';
-import { isRevoked } from './bearer-token.ts';
-import { FrameIntake } from './frame-receiver.ts';
-import { FrameWriter } from './frame-writer.ts';
-import { LOOK_INTERVAL_MS, type PeerStream, type PeerStreams } from './peer-streams.ts';
+import {
+  type Envelope,
+  type InboundHandler,
+  isClientId,
+  type PeerRequest,
+  type PeerResponse,
+} from '../../ports/network.ts';
+import { isRevoked } from './auth.ts';
+import { FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
+import type { RaftServiceConfig } from './options.ts';
+import { type HttpRejection, type RejectionKind, STATUSES, toRejection } from './rejection.ts';
 import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
 
-/** How long the reason of a refusal may take to reach the peer. */
+/** How long a rejected stream stays open, so that the error can reach the peer. */
 const LINGER_MS = 1000;
 
-/** While a frame is arriving, its sender hears of that so often: what it asks meanwhile waits behind the frame. */
+/** While a frame arrives slowly, its sender gets an ack this often, because its probes are stuck behind that frame. */
 const ARRIVING_INTERVAL_MS = 100;
 
-/** A second in which so much of a frame arrives does not count against its time limit: the line is thin, not stuck. */
+/** A second in which this much data arrives does not count towards the frame timeout: the link is slow, not stalled. */
 const PROGRESS_BYTES = 4096;
 
-/** Answers above this size wait for the socket, and need room. */
-const LARGE_ANSWER_BYTES = 64 * 1024;
+/** Responses above this size use the large queue, and are subject to the memory limit. */
+const LARGE_RESPONSE_BYTES = 64 * 1024;
 
-/** Ids go round: one that is further back than this is new again. */
+/** Request IDs wrap around, so only this many recent IDs count as already used. */
 const PAST_IDS = 65_536;
 
-export interface ServerStreamOptions {
+interface ServerStreamOptions {
   readonly streams: PeerStreams;
   readonly inbound: InboundHandler;
   readonly from: NodeId;
-  /** The upgrade that opened the stream. */
+  /** The upgrade request that opened the stream. */
   readonly request: IncomingMessage;
   readonly socket: Duplex;
 }
 
+/** The server end of one stream: passes its messages and requests to the node, and sends the replies back. */
 export class ServerStream implements PeerStream {
   readonly from: NodeId;
   readonly #options: ServerStreamOptions;
-  /** The largest frame that the peer takes. */
+  /** The largest frame that the peer accepts. */
   readonly #maxSendBytes: number;
-  readonly #intake: FrameIntake;
+  readonly #receiver: FrameReceiver;
   readonly #writer: FrameWriter;
-  /** The requests that the peer still waits for, by id. */
-  readonly #answering = new Map<number, AbortController>();
+  /** The requests that are being handled, by ID. */
+  readonly #handling = new Map<number, AbortController>();
   readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
-  /** Requests of one lane come in order, so a write that the line repeats is known by its id. */
+  /** The IDs of large requests increase, so a write that the network duplicates is detected by its ID. */
   #lastLargeId = NO_REQUEST;
   #isOpen = true;
-  /** For how long no frame was taken although the peer has something to finish. */
-  #stuckMs = 0;
-  #hasTakenFrame = false;
-  #bytesSinceLook = 0;
-  /** Since when the peer waits to hear that its frame is arriving; `null` between frames. */
+  /** How long the peer has had an incomplete frame or unread responses without making progress. */
+  #stalledMs = 0;
+  #hasReceivedFrame = false;
+  #bytesSinceCheck = 0;
+  /** When the incomplete frame started or was last acknowledged. `null` between frames. */
   #arrivingSinceMs: number | null = null;
 
   constructor(options: ServerStreamOptions) {
@@ -71,67 +78,67 @@ export class ServerStream implements PeerStream {
     this.#options = options;
     this.#maxSendBytes = maxFrameBytesOf(request.headers);
     this.#writer = new FrameWriter(socket, streams.config);
-    this.#intake = new FrameIntake(socket, {
+    this.#receiver = new FrameReceiver(socket, {
       ...streams.config,
-      shareBytes: () => streams.shareBytes,
-      isAnswering: true,
+      budgetBytes: () => streams.budgetBytes,
+      isServer: true,
       onFrame: (frame) => this.#onFrame(frame),
-      onError: (error) => this.refuse(error),
+      onError: (error) => this.reject(error),
     });
     socket.on('data', (chunk: Uint8Array) => {
-      this.#bytesSinceLook += chunk.byteLength;
-      this.#intake.add(chunk);
-      this.#tellOfArrival();
-      this.#limitKept();
+      this.#bytesSinceCheck += chunk.byteLength;
+      this.#receiver.add(chunk);
+      this.#ackProgress();
+      this.#enforceMemoryLimit();
     });
-    // What broke the stream matters to nobody here: the peer opens another.
+    // The cause does not matter here: the peer will reconnect.
     for (const event of ['error', 'close', 'end']) {
       socket.on(event, () => this.close());
     }
-    this.#greet();
+    this.#sendHelloAck();
   }
 
-  get keptBytes(): number {
-    return this.#intake.keptBytes + this.#writer.waitingBytes;
+  get bufferedBytes(): number {
+    return this.#receiver.bufferedBytes + this.#writer.waitingBytes;
   }
 
-  /** A token that is revoked takes the streams with it that it opened. A peer has to finish what it begins. */
-  look(): void {
+  /** Closes the stream if its token was revoked, or if the peer has stalled for `frameTimeoutMs`. */
+  check(): void {
     const { request, streams } = this.#options;
     const { authToken, frameTimeoutMs } = streams.config;
     if (typeof authToken === 'function' && isRevoked(request.headers.authorization, authToken)) {
-      this.refuse(new ConsensusError('UNREACHABLE', 'the token that opened this stream is not accepted any more'));
+      this.reject(new ConsensusError('UNREACHABLE', 'the token that opened this stream is no longer accepted'));
     }
-    const { keptBytes, isHeldUp } = this.#intake;
-    const isStuck = !this.#hasTakenFrame && (keptBytes > 0 || isHeldUp);
-    const lostMs = this.#bytesSinceLook < PROGRESS_BYTES ? LOOK_INTERVAL_MS : 0;
-    this.#hasTakenFrame = false;
-    this.#bytesSinceLook = 0;
-    this.#stuckMs = isStuck ? this.#stuckMs + lostMs : 0;
-    if (this.#stuckMs >= frameTimeoutMs) {
-      const what = isHeldUp ? 'answers were not read' : 'a frame was not finished';
-      this.refuse(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms (frameTimeoutMs)`));
+    const { bufferedBytes, isBlocked } = this.#receiver;
+    const isStalled = !this.#hasReceivedFrame && (bufferedBytes > 0 || isBlocked);
+    const lostMs = this.#bytesSinceCheck < PROGRESS_BYTES ? CHECK_INTERVAL_MS : 0;
+    this.#hasReceivedFrame = false;
+    this.#bytesSinceCheck = 0;
+    this.#stalledMs = isStalled ? this.#stalledMs + lostMs : 0;
+    if (this.#stalledMs >= frameTimeoutMs) {
+      const what = isBlocked ? 'responses were not read' : 'a frame was not finished';
+      this.reject(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms (frameTimeoutMs)`));
     }
   }
 
-  /** The peer does what it must not, or takes too much: it is told why, and the stream ends. */
-  refuse(error: unknown): void {
+  /** Sends the error to the peer and closes the stream, after a protocol violation or an exceeded limit. */
+  reject(error: unknown): void {
     if (!this.#isOpen) {
       return;
     }
     const { streams, request, socket } = this.#options;
-    streams.report.onRefused(error, request);
+    streams.counters.onRejected(error, request);
     const body = [encodeRemoteFailure(toRemoteFailure(error))];
     this.#writer.write('small', { type: 'error', id: NO_REQUEST, body });
     this.#writer.flush();
-    // A peer that reads nothing is not waited for.
+    // Do not wait indefinitely for a peer that does not read.
     const timer = streams.config.timers.setTimer(LINGER_MS, () => socket.destroy());
     socket.once('close', () => timer.cancel());
     this.#release();
     socket.end(() => socket.destroy());
   }
 
-  /** Ends at once, since a server that is being closed waits for its sockets. */
+  /** Closes the socket immediately, because a closing server waits for its sockets. */
   close(): void {
     this.#writer.flush();
     this.#release();
@@ -140,34 +147,34 @@ export class ServerStream implements PeerStream {
 
   #onFrame({ type, id, body }: Frame): void {
     const { streams, inbound, from } = this.#options;
-    this.#hasTakenFrame = true;
+    this.#hasReceivedFrame = true;
     if (type === 'message') {
       const message = decodeMessage(body);
-      streams.report.messages += 1;
+      streams.counters.messages += 1;
       inbound.receive(from, message, this.#reply);
     } else if (type === 'request') {
-      streams.report.requests += 1;
-      this.#answer(id, decodePeerRequest(body)).catch((error: unknown) => this.refuse(error));
+      streams.counters.requests += 1;
+      this.#handleRequest(id, decodePeerRequest(body)).catch((error: unknown) => this.reject(error));
     } else if (type === 'error') {
       this.#abandon(id);
     } else if (type === 'hello') {
       this.#onHello(decodeEnvelope(body));
     } else {
-      throw new ProtocolError(`a ${type} frame asks nothing`);
+      throw new ProtocolError(`unexpected ${type} frame from the client`);
     }
   }
 
-  /** The peer wants a sign of life, or says anew who it is. */
+  /** Handles a liveness probe. It repeats the peer's identity, which is checked again. */
   #onHello(envelope: Envelope): void {
     if (envelope.from !== this.from) {
-      throw new ProtocolError(`the stream of node ${this.from} says hello as node ${envelope.from}`);
+      throw new ProtocolError(`the stream of node ${this.from} sent a hello from node ${envelope.from}`);
     }
     this.#options.inbound.admit(envelope);
-    this.#greet();
+    this.#sendHelloAck();
   }
 
-  #tellOfArrival(): void {
-    if (this.#intake.keptBytes === 0) {
+  #ackProgress(): void {
+    if (this.#receiver.bufferedBytes === 0) {
       this.#arrivingSinceMs = null;
       return;
     }
@@ -175,74 +182,79 @@ export class ServerStream implements PeerStream {
     this.#arrivingSinceMs ??= nowMs;
     if (nowMs - this.#arrivingSinceMs >= ARRIVING_INTERVAL_MS) {
       this.#arrivingSinceMs = nowMs;
-      this.#greet();
+      this.#sendHelloAck();
     }
   }
 
-  /** Says who answers. */
-  #greet(): void {
+  /** Sends a `hello-ack` with this node's identity. */
+  #sendHelloAck(): void {
     this.#write('hello-ack', [encodeLocalIdentity(this.#options.inbound.identity())]);
   }
 
-  /** What the node throws is the answer. Rejects for any other failure, which ends the stream. */
-  async #answer(id: number, request: PeerRequest): Promise<void> {
+  /**
+   * Handles a request. An error from the node becomes the response; any other failure rejects and closes the stream.
+   */
+  async #handleRequest(id: number, request: PeerRequest): Promise<void> {
     const isLarge = !request.isUrgent;
     const isPast = isLarge && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
-    if (this.#answering.has(id) || id === NO_REQUEST || isPast) {
-      this.refuse(new ProtocolError(`the request id ${id} is in use, or out of order`));
+    if (this.#handling.has(id) || id === NO_REQUEST || isPast) {
+      this.reject(new ProtocolError(`the request id ${id} is in use, or out of order`));
       return;
     }
     this.#lastLargeId = isLarge ? id : this.#lastLargeId;
     const { inbound, from, streams } = this.#options;
     const abort = new AbortController();
-    this.#answering.set(id, abort);
-    streams.unansweredRequests += 1;
+    this.#handling.set(id, abort);
+    streams.pendingRequests += 1;
     let response: PeerResponse;
     try {
-      streams.limitRequests(from, this.#answering.size);
+      streams.limitRequests(from, this.#handling.size);
       response = { type: 'ok', body: await inbound.request(from, request, { signal: abort.signal }) };
     } catch (error) {
       response = { type: 'failed', error: toRemoteFailure(error) };
     } finally {
-      streams.unansweredRequests -= 1;
+      streams.pendingRequests -= 1;
     }
-    if (this.#answering.delete(id)) {
+    if (this.#handling.delete(id)) {
       this.#write('response', this.#encode(request, response), id);
     }
   }
 
-  /** Encodes the answer, or why it can't travel. That must not look as if the request had changed nothing. */
+  /** Encodes the response. If it is too large, the node chooses the error, since the request may have taken effect. */
   #encode(request: PeerRequest, response: PeerResponse): readonly Uint8Array[] {
     const body = encodePeerResponse(response);
     const bytes = frameBytes(body);
     const isTooLarge = bytes > this.#maxSendBytes;
-    if (!isTooLarge && (bytes <= LARGE_ANSWER_BYTES || bytes <= this.#options.streams.roomBytes(this))) {
+    if (!isTooLarge && (bytes <= LARGE_RESPONSE_BYTES || bytes <= this.#options.streams.responseBytesMax(this))) {
       return body;
     }
-    const refusal = isTooLarge
-      ? new PayloadTooLargeError(bytes, this.#maxSendBytes, 'the maxFrameBytes of whoever asked', true)
-      : new BusyError('maxQueueBytes', `no room for an answer of ${bytes} bytes: ask for fewer large ones at a time`);
+    const rejection = isTooLarge
+      ? new PayloadTooLargeError(bytes, this.#maxSendBytes, "the caller's maxFrameBytes", true)
+      : new BusyError(
+          'maxQueueBytes',
+          `cannot buffer a response of ${bytes} bytes: send fewer large requests at a time`,
+        );
     const { inbound } = this.#options;
-    const error = response.type === 'ok' ? inbound.undeliverable(request, response.body, refusal) : refusal;
+    const error = response.type === 'ok' ? inbound.undeliverable(request, response.body, rejection) : rejection;
     return encodePeerResponse({ type: 'failed', error: toRemoteFailure(error) });
   }
 
-  /** The caller does not wait any more. It may have been answered meanwhile. */
+  /** Aborts a request that the caller has abandoned. Does nothing if the response was already sent. */
   #abandon(id: number): void {
-    const abort = this.#answering.get(id);
-    this.#answering.delete(id);
+    const abort = this.#handling.get(id);
+    this.#handling.delete(id);
     abort?.abort();
   }
 
-  /** An answer that the writer does not take is lost: a peer that reads nothing is not waited for. */
+  /** Queues a frame. It is dropped if the queue is full, which happens only if the peer is not reading. */
   #write(type: FrameType, body: readonly Uint8Array[], id: number = NO_REQUEST): void {
-    this.#writer.write(frameBytes(body) > LARGE_ANSWER_BYTES ? 'large' : 'small', { type, id, body });
-    this.#limitKept();
+    this.#writer.write(frameBytes(body) > LARGE_RESPONSE_BYTES ? 'large' : 'small', { type, id, body });
+    this.#enforceMemoryLimit();
   }
 
-  #limitKept(): void {
-    if (this.#isOpen && this.keptBytes > LARGE_ANSWER_BYTES) {
-      this.#options.streams.limitKept();
+  #enforceMemoryLimit(): void {
+    if (this.#isOpen && this.bufferedBytes > LARGE_RESPONSE_BYTES) {
+      this.#options.streams.enforceMemoryLimit();
     }
   }
 
@@ -251,11 +263,202 @@ export class ServerStream implements PeerStream {
       return;
     }
     this.#isOpen = false;
-    this.#intake.close();
+    this.#receiver.close();
     this.#writer.close();
-    for (const id of this.#answering.keys()) {
+    for (const id of this.#handling.keys()) {
       this.#abandon(id);
     }
     this.#options.streams.delete(this);
+  }
+}
+
+/** The part of a `ServerStream` that `PeerStreams` needs. */
+interface PeerStream {
+  readonly from: NodeId;
+  /** The bytes of an incomplete inbound frame, plus those of responses that the peer has not read. */
+  readonly bufferedBytes: number;
+  /** Checks the token and the frame timeout. Called once per second. */
+  check(): void;
+  /** Sends the error to the peer and closes the stream. */
+  reject(error: Error): void;
+  close(): void;
+}
+
+export const CHECK_INTERVAL_MS = 1000;
+
+/** The limit on all pending requests is this many times the limit per peer. */
+const BUSY_PEERS_MAX = 8;
+
+/** Clients may use this fraction of the stream and request limits, so that nodes can always get through. */
+const CLIENTS_SHARE = 0.875;
+
+const RESPONSES_SHARE = 0.75;
+
+/** All inbound streams of a service, and the limits that they share: read budget, memory and pending requests. */
+export class PeerStreams {
+  /** The number of requests from all streams that the node is handling. */
+  pendingRequests = 0;
+  readonly config: RaftServiceConfig;
+  readonly counters: ServiceCounters;
+  /** Oldest first. */
+  readonly #streams = new Set<PeerStream>();
+  #isCheckScheduled = false;
+
+  constructor(config: RaftServiceConfig) {
+    this.config = config;
+    this.counters = new ServiceCounters(config);
+  }
+
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  /** The read budget of each stream for one tick. */
+  get budgetBytes(): number {
+    return TICK_BYTES / Math.max(1, this.#streams.size);
+  }
+
+  /**
+   * Closes the peer's oldest streams if it is at its limit. A peer that reconnects may have left a half-open stream.
+   * @throws BusyError if the service has too many streams
+   */
+  reserveSlot(from: NodeId): void {
+    const { maxStreams, maxStreamsPerPeer } = this.config;
+    const own = [...this.#streams].filter((stream) => stream.from === from);
+    for (const stream of own.slice(0, Math.max(0, own.length + 1 - maxStreamsPerPeer))) {
+      stream.reject(new ConsensusError('UNREACHABLE', `node ${from} has opened a newer stream`));
+    }
+    if (this.#streams.size >= maxStreams * shareOf(from)) {
+      throw new BusyError('maxStreams', `${this.#streams.size} streams are already open; retry later`);
+    }
+  }
+
+  add(stream: PeerStream): void {
+    this.#streams.add(stream);
+    this.config.observer.count('http.stream.opened', 1);
+    this.#scheduleCheck();
+  }
+
+  delete(stream: PeerStream): void {
+    this.#streams.delete(stream);
+    this.config.observer.count('http.stream.closed', 1);
+  }
+
+  /** If all streams together buffer more than `maxQueueBytes`, closes the stream that buffers the most. */
+  enforceMemoryLimit(): void {
+    const bufferedBytes = this.#bufferedBytes;
+    if (bufferedBytes > this.config.maxQueueBytes) {
+      const largest = [...this.#streams].reduce((most, each) =>
+        each.bufferedBytes > most.bufferedBytes ? each : most,
+      );
+      const what = `incomplete frames and unread responses use ${bufferedBytes} bytes`;
+      largest.reject(new BusyError('maxQueueBytes', `${what}, most of them for node ${largest.from}`));
+    }
+  }
+
+  /**
+   * The maximum size of the next response on a stream. A stream with empty buffers can always send one response,
+   * whatever the others use. Further responses must leave memory for inbound frames, which would otherwise push the
+   * total over the limit and close this stream.
+   */
+  responseBytesMax(stream: PeerStream): number {
+    const { maxQueueBytes } = this.config;
+    return stream.bufferedBytes === 0 ? maxQueueBytes : RESPONSES_SHARE * maxQueueBytes - this.#bufferedBytes;
+  }
+
+  /** @throws BusyError if this peer's `pendingCount`, or the total of all peers, exceeds its limit */
+  limitRequests(from: NodeId, pendingCount: number): void {
+    const { maxPendingRequests } = this.config;
+    const totalMax = BUSY_PEERS_MAX * maxPendingRequests * shareOf(from);
+    if (pendingCount > maxPendingRequests || this.pendingRequests > totalMax) {
+      throw new BusyError('maxPendingRequests', `${this.pendingRequests} requests are pending; retry later`);
+    }
+  }
+
+  close(): void {
+    for (const stream of this.#streams) {
+      stream.close();
+    }
+  }
+
+  get #bufferedBytes(): number {
+    let bufferedBytes = 0;
+    for (const stream of this.#streams) {
+      bufferedBytes += stream.bufferedBytes;
+    }
+    return bufferedBytes;
+  }
+
+  #scheduleCheck(): void {
+    if (this.#isCheckScheduled || this.#streams.size === 0) {
+      return;
+    }
+    this.#isCheckScheduled = true;
+    this.config.timers.setTimer(CHECK_INTERVAL_MS, () => {
+      this.#isCheckScheduled = false;
+      for (const stream of this.#streams) {
+        stream.check();
+      }
+      this.#scheduleCheck();
+    });
+  }
+}
+
+function shareOf(from: NodeId): number {
+  return isClientId(from) ? CLIENTS_SHARE : 1;
+}
+
+/** The counters of a `raftService`, since it was created. */
+export interface RaftServiceStats {
+  /** The number of Raft messages that were passed to the node. */
+  readonly messages: number;
+  /** The number of requests received from nodes and clients. */
+  readonly requests: number;
+  /** The number of streams that are currently open. */
+  readonly openStreams: number;
+  /** The number of rejections of each kind, including kinds with a count of 0. */
+  readonly rejected: Readonly<Record<RejectionKind, number>>;
+}
+
+/** Each kind is logged at most once in this interval. The next line reports how many were suppressed. */
+const LOG_INTERVAL_MS = 10_000;
+
+/** Counts a service's traffic and rejections, and logs the rejections at a limited rate. */
+class ServiceCounters {
+  messages = 0;
+  requests = 0;
+  readonly #config: RaftServiceConfig;
+  /** When each kind was last logged, and its count at that time. */
+  readonly #logged = new Map<RejectionKind, { readonly atMs: number; readonly count: number }>();
+  // Safe: the object has the keys of `STATUSES`.
+  readonly #rejected = Object.fromEntries(Object.keys(STATUSES).map((kind) => [kind, 0])) as Record<
+    RejectionKind,
+    number
+  >;
+
+  constructor(config: RaftServiceConfig) {
+    this.#config = config;
+  }
+
+  stats(openStreams: number): RaftServiceStats {
+    const { messages, requests } = this;
+    return { messages, requests, openStreams, rejected: { ...this.#rejected } };
+  }
+
+  /** Classifies, counts and logs an error, and returns the rejection. */
+  onRejected(error: unknown, { socket }: IncomingMessage): HttpRejection {
+    const { clock, logger, observer } = this.#config;
+    const rejection = toRejection(error);
+    const { kind, message: reason } = rejection;
+    this.#rejected[kind] += 1;
+    observer.count(`http.rejected.${kind}`, 1);
+    const now = { atMs: clock.nowMs(), count: this.#rejected[kind] };
+    const last = this.#logged.get(kind) ?? { atMs: Number.NEGATIVE_INFINITY, count: 0 };
+    if (now.atMs >= last.atMs + LOG_INTERVAL_MS) {
+      this.#logged.set(kind, now);
+      const suppressed = now.count - last.count - 1;
+      logger.warn({ kind, remote: socket.remoteAddress ?? 'unknown', suppressed, reason }, 'rejected a peer request');
+    }
+    return rejection;
   }
 }

@@ -1,13 +1,13 @@
 /**
- * Takes a service's upgrades out of all that a server gets. Applications only hand requests over, so the service finds
- * the server through the first request that it gets, and takes its upgrades there from then on.
+ * Intercepts a service's upgrade requests on a shared HTTP server. Applications pass only plain requests to the
+ * service, so it finds the server through the first request, and intercepts upgrades from then on.
  *
- * Node.js calls every listener of `upgrade` for every upgrade, and each thinks that it is alone: a WebSocket server
- * answers 400 to what is not for it, into the stream of a peer. So the upgrades of a service never get to listeners.
+ * Node.js calls every `upgrade` listener for every upgrade, and most listeners assume that they are the only one: a
+ * WebSocket server would write a 400 into a peer's stream. The service's upgrades are therefore never emitted.
  *
- * A server that listens for upgrades gets all of them, also those that it served as plain requests before. Where
- * Node.js asks whether a request shall be upgraded (from 24.9 on), only those for a service are, unless somebody else
- * listens too. Where it does not ask, the others are handed back as plain requests.
+ * Once a server has an `upgrade` listener, it also emits the upgrades that it used to serve as plain requests. If no
+ * other listener exists, they must remain plain requests. From Node.js 24.9 on, `shouldUpgradeCallback` prevents their
+ * upgrade; on earlier versions they are fed back to the server without the upgrade headers.
  */
 import type { IncomingMessage, Server } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -15,23 +15,23 @@ import type { Duplex } from 'node:stream';
 export type OnUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 
 export interface UpgradeService {
-  /** Whether an upgrade is for this service. */
+  /** True if an upgrade request is for this service. */
   readonly handles: (request: IncomingMessage) => boolean;
   readonly onUpgrade: OnUpgrade;
-  /** Once it is aborted, the service gets no more upgrades. */
+  /** Once this is aborted, the service receives no more upgrades. */
   readonly signal: AbortSignal;
 }
 
-/** Where a server keeps what tells its upgrades apart, so that several services can share it. */
+/** The property in which a server stores its `UpgradeSwitch`, so that several services can share it. */
 const SWITCH: unique symbol = Symbol.for('zlayer-consensus.upgrade') as never;
 
 interface SwitchedServer extends Server {
   [SWITCH]?: UpgradeSwitch;
-  /** Only a Node.js that asks has it. */
+  /** Available from Node.js 24.9 on. */
   shouldUpgradeCallback?: (request: IncomingMessage) => boolean;
 }
 
-/** Gives a service its upgrades of a server from now on. A second call changes nothing. */
+/** Routes the server's upgrades for this service to it. Idempotent. */
 export function listenForUpgrades(server: SwitchedServer | null, service: UpgradeService): void {
   if (server !== null && !service.signal.aborted) {
     server[SWITCH] ??= new UpgradeSwitch(server);
@@ -39,19 +39,19 @@ export function listenForUpgrades(server: SwitchedServer | null, service: Upgrad
   }
 }
 
-/** The server that a request came through: Node.js sets it on every socket that an HTTP server accepts. */
+/** The server that received a request. Node.js sets it on every socket that an HTTP server accepts. */
 export function serverOf({ socket }: IncomingMessage): Server | null {
   const { server } = socket as { readonly server?: Partial<Server> };
   return typeof server?.on === 'function' && typeof server.listeners === 'function' ? (server as Server) : null;
 }
 
-/** Stands before the listeners of one server. Without services it does nothing. */
+/** Routes one server's upgrades to services before its listeners see them. Without services it has no effect. */
 class UpgradeSwitch {
   readonly #server: SwitchedServer;
   readonly #services = new Set<UpgradeService>();
-  /** Node.js upgrades nothing where nobody listens. What is for no service and no other listener is a plain request. */
+  /** Node.js upgrades only if there is a listener. This one serves unclaimed upgrades as plain requests. */
   readonly #listener: OnUpgrade = (request, socket, head) => {
-    if (this.#isAlone) {
+    if (this.#isOnlyListener) {
       this.#serveAsRequest(request, socket, head);
     }
   };
@@ -60,13 +60,13 @@ class UpgradeSwitch {
     this.#server = server;
     const { emit, shouldUpgradeCallback } = server;
     const emitOthers = (event: string, ...args: unknown[]): boolean =>
-      // The arguments of this event are those of its listeners.
+      // Safe: these are the arguments of the `upgrade` event.
       (event === 'upgrade' && this.#take(...(args as Parameters<OnUpgrade>))) ||
       Reflect.apply(emit, server, [event, ...args]);
     server.emit = emitOthers as typeof emit;
     if (shouldUpgradeCallback !== undefined) {
       server.shouldUpgradeCallback = (request) =>
-        this.#serviceOf(request) !== null || (!this.#isAlone && shouldUpgradeCallback.call(server, request));
+        this.#serviceOf(request) !== null || (!this.#isOnlyListener && shouldUpgradeCallback.call(server, request));
     }
   }
 
@@ -86,8 +86,8 @@ class UpgradeSwitch {
     });
   }
 
-  /** Does nobody listen but this? */
-  get #isAlone(): boolean {
+  /** True if the switch's own listener is the only `upgrade` listener. */
+  get #isOnlyListener(): boolean {
     return this.#services.size > 0 && this.#server.listenerCount('upgrade') === 1;
   }
 
@@ -101,7 +101,7 @@ class UpgradeSwitch {
     return service !== null;
   }
 
-  /** Lets the server read the request again, this time without the wish for an upgrade. */
+  /** Makes the server parse the request again, without its upgrade headers. */
   #serveAsRequest(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     const lines = [`${request.method} ${request.url} HTTP/${request.httpVersion}`, ...headerLines(request.rawHeaders)];
     socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]));

@@ -1,4 +1,4 @@
-/** What both sides of the HTTP network agree on: paths, headers, and how these say who talks to whom. */
+/** The HTTP paths and headers that the client and the service share. */
 import type { IncomingHttpHeaders } from 'node:http';
 import { PeerRefusedError, ProtocolError } from '../../base/errors.ts';
 import { isNodeId, type NodeId } from '../../core/ids.ts';
@@ -6,19 +6,19 @@ import { type Envelope, PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.t
 import { DEFAULT_HTTP_NETWORK } from './options.ts';
 import type { HttpHeaders } from './rejection.ts';
 
-/** What the `upgrade` header names for the binary stream. */
+/** The value of the `upgrade` header for the binary stream. */
 export const STREAM_PROTOCOL = 'zlayer-consensus';
 
-/** What follows the prefix in the path. */
+/** The paths of the endpoints, after the prefix. */
 export const ROUTES = { handshake: '/handshake', stream: '/stream' } as const;
 
-/** The status of an upgrade that arrived as a plain request. */
+/** The status for an upgrade that arrived as a plain request. */
 export const NO_STREAM = 501;
 
-/** The id of frames that belong to no request. */
+/** The ID of frames that do not belong to a request. */
 export const NO_REQUEST = 0;
 
-/** Keep-alive finds connections that the network lost without a word. */
+/** TCP keep-alive detects connections that the network dropped silently. */
 export const KEEP_ALIVE_DELAY_MS = 30_000;
 
 export const HEADERS = {
@@ -29,76 +29,76 @@ export const HEADERS = {
   fromInstanceId: 'x-zlayer-from-instance',
   to: 'x-zlayer-to',
   toInstanceId: 'x-zlayer-to-instance',
-  /** Where the sender wants to be called back before it gets an answer. */
+  /** The address at which the sender must be reachable before it gets a response. */
   callBack: 'x-zlayer-call-back',
-  /** The largest frame that the sender of this header takes. */
+  /** The largest frame that the sender of this header accepts. */
   maxFrameBytes: 'x-zlayer-max-frame-bytes',
 } as const;
 
-/** Longer ids than this are not ours. */
-const TEXT_LENGTH_MAX = 512;
+/** The maximum length of a header value that contains an ID or an address. */
+const VALUE_LENGTH_MAX = 512;
 
 const OWN_PROTOCOL = `${PROTOCOL_MIN}-${PROTOCOL_MAX}`;
 
 type Field = keyof typeof HEADERS;
 
-/** Makes a header of each field that has a value. */
+/** Creates a header for each field that has a value. */
 export function toHeaders(fields: { readonly [field in Field]?: string | number | null | undefined }): HttpHeaders {
   const headers = Object.entries(HEADERS).flatMap(([field, name]) => {
-    // A cast: these are the keys of `HEADERS`.
+    // Safe: these are the keys of `HEADERS`.
     const value = fields[field as Field] ?? null;
     return value === null ? [] : [[name, encodeURIComponent(value)]];
   });
   return Object.fromEntries(headers);
 }
 
-/** What each node says of itself, in requests and answers. */
+/** The headers that a node includes in every request and response. */
 export function nodeHeaders({ maxFrameBytes }: { readonly maxFrameBytes: number }): HttpHeaders {
   return toHeaders({ protocol: OWN_PROTOCOL, maxFrameBytes });
 }
 
-/** The largest frame that the sender of these headers takes. */
+/** The largest frame that the sender of these headers accepts. */
 export function maxFrameBytesOf(headers: IncomingHttpHeaders): number {
   const value = headers[HEADERS.maxFrameBytes];
   return typeof value === 'string' && /^\d{1,15}$/.test(value) ? Number(value) : DEFAULT_HTTP_NETWORK.maxFrameBytes;
 }
 
 /**
- * The protocol range that the other side speaks.
- * @throws PeerRefusedError when none is named, or none that this release speaks (BUG-13)
+ * Returns the range of protocol versions that the other side supports.
+ * @throws PeerRefusedError if the range is missing, or does not overlap with that of this release
  */
 export function requireProtocol(headers: IncomingHttpHeaders): Pick<Envelope, 'protocolMin' | 'protocolMax'> {
-  const spoken = headers[HEADERS.protocol];
-  const [, min, max] = /^(\d{1,9})-(\d{1,9})$/.exec(String(spoken)) ?? [];
+  const header = headers[HEADERS.protocol];
+  const [, min, max] = /^(\d{1,9})-(\d{1,9})$/.exec(String(header)) ?? [];
   const range = { protocolMin: Number(min), protocolMax: Number(max) };
-  // Neither holds for what is no number.
+  // Both comparisons are false for NaN, which a malformed header produces.
   if (range.protocolMin <= PROTOCOL_MAX && range.protocolMax >= PROTOCOL_MIN) {
     return range;
   }
-  const what = spoken === undefined ? 'names no version' : `speaks ${spoken}`;
-  const message = `protocol version mismatch: the other side ${what}, supported are ${OWN_PROTOCOL}; update the older one`;
+  const what = header === undefined ? 'sent no version' : `supports ${header}`;
+  const message = `protocol version mismatch: the other side ${what}, this side supports ${OWN_PROTOCOL}; update the older one`;
   throw new PeerRefusedError('version', message);
 }
 
-/** @throws ProtocolError when the header is missing or holds no node id */
+/** @throws ProtocolError if the header is missing or is not a node ID */
 export function nodeIdIn(headers: IncomingHttpHeaders, field: Field): NodeId {
-  const value = textIn(headers, field);
+  const value = stringIn(headers, field);
   const id = /^\d{1,16}$/.test(value) ? Number(value) : null;
   if (isNodeId(id)) {
     return id;
   }
-  throw new ProtocolError(`the header ${HEADERS[field]} holds no node id`);
+  throw new ProtocolError(`the header ${HEADERS[field]} is not a node ID`);
 }
 
-/** @throws ProtocolError when the header is missing or malformed */
-export function textIn(headers: IncomingHttpHeaders, field: Field): string {
+/** @throws ProtocolError if the header is missing or malformed */
+export function stringIn(headers: IncomingHttpHeaders, field: Field): string {
   const value = headers[HEADERS[field]];
   try {
-    if (typeof value === 'string' && value.length <= TEXT_LENGTH_MAX) {
+    if (typeof value === 'string' && value.length <= VALUE_LENGTH_MAX) {
       return decodeURIComponent(value);
     }
   } catch {
-    // It holds half an escape.
+    // The value has an invalid percent escape, which is reported below.
   }
   throw new ProtocolError(`the header ${HEADERS[field]} is ${value === undefined ? 'missing' : 'malformed'}`);
 }

@@ -1,4 +1,4 @@
-/** A line from one node of a hub to another. */
+/** A connection from one node of a `MemHub` to another. */
 
 import { IndeterminateError, PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
@@ -15,46 +15,44 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
-import { cross, cutOff, nobodyAt } from './mem-crossing.ts';
-import type { MemEndpoint } from './mem-endpoint.ts';
-import type { MemFabric } from './mem-fabric.ts';
-import { OpenCalls } from './open-calls.ts';
+import type { MemEndpoint, MemRouter } from './mem-router.ts';
+import { linkCutError, noNodeError, PendingCalls, transmit } from './mem-router.ts';
 
 export interface MemConnectionOptions {
-  readonly fabric: MemFabric;
+  readonly router: MemRouter;
   readonly own: MemEndpoint;
   readonly peer: Peer;
   readonly events: PeerEvents;
   readonly onClose: () => void;
 }
 
-/** Who refused whom, so that a peer is not asked again before one of the two changed. */
-interface Refusal {
+/** A cached rejection. The peer is not contacted again until it restarts or this node's identity changes. */
+interface Rejection {
   readonly target: MemEndpoint;
   readonly own: LocalIdentity;
   readonly error: PeerRefusedError;
 }
 
-/** What a message counts for besides its entries. */
+/** The assumed size of a message, excluding its entries. */
 const MESSAGE_BYTES = 64;
 
 export class MemConnection implements PeerConnection {
-  readonly #fabric: MemFabric;
+  readonly #router: MemRouter;
   readonly #own: MemEndpoint;
   readonly #peer: Peer;
   readonly #events: PeerEvents;
   readonly #onClose: () => void;
-  readonly #calls = new OpenCalls();
+  readonly #calls = new PendingCalls();
   readonly #reply = (message: Message): void => this.#onReply(message);
-  /** The target that admitted this connection; a restarted node is a new target. */
+  /** The endpoint that accepted this connection. A restarted node has a new endpoint. */
   #admittedBy: MemEndpoint | null = null;
   #fromId: NodeId = 0;
-  #refusal: Refusal | null = null;
-  #reportedRefusal: Error | null = null;
+  #rejection: Rejection | null = null;
+  #reportedRejection: Error | null = null;
   #isClosed = false;
 
   constructor(options: MemConnectionOptions) {
-    this.#fabric = options.fabric;
+    this.#router = options.router;
     this.#own = options.own;
     this.#peer = options.peer;
     this.#events = options.events;
@@ -65,7 +63,7 @@ export class MemConnection implements PeerConnection {
     if (this.#isClosed) {
       return false;
     }
-    if (this.#fabric.isCalm) {
+    if (this.#router.isFaultFree) {
       this.#deliver(message);
       return true;
     }
@@ -83,8 +81,10 @@ export class MemConnection implements PeerConnection {
     try {
       return await this.#calls.run(this.#request(request, signal, onSent), signal);
     } catch (error) {
-      const isLeftEarly = signal.aborted && !isSent;
-      throw isLeftEarly ? new UnreachableError(this.#peer.addr, 'the caller left before it was sent', error) : error;
+      const isAbortedEarly = signal.aborted && !isSent;
+      throw isAbortedEarly
+        ? new UnreachableError(this.#peer.addr, 'the request was aborted before it was sent', error)
+        : error;
     }
   }
 
@@ -103,18 +103,18 @@ export class MemConnection implements PeerConnection {
   }
 
   #sendThroughFaults(message: Message): boolean {
-    const verdict = this.#fabric.filter?.(envelopeTo(this.#peer, this.#own.inbound.identity()), message) ?? 'deliver';
-    if (verdict === 'drop') {
+    const decision = this.#router.filter?.(envelopeTo(this.#peer, this.#own.inbound.identity()), message) ?? 'deliver';
+    if (decision === 'drop') {
       return true;
     }
-    const carried =
-      verdict === 'unreachable'
-        ? verdict
-        : this.#fabric.carry(this.#own.addr, this.#peer.addr, messageBytes(message), () => this.#deliver(message));
-    if (carried === 'unreachable') {
-      this.#report(cutOff(this.#own.addr, this.#peer.addr));
+    const result =
+      decision === 'unreachable'
+        ? decision
+        : this.#router.route(this.#own.addr, this.#peer.addr, messageBytes(message), () => this.#deliver(message));
+    if (result === 'unreachable') {
+      this.#report(linkCutError(this.#own.addr, this.#peer.addr));
     }
-    return carried !== 'full';
+    return result !== 'full';
   }
 
   #deliver(message: Message): void {
@@ -135,15 +135,15 @@ export class MemConnection implements PeerConnection {
     if (this.#isClosed) {
       return;
     }
-    if (this.#fabric.isCalm) {
+    if (this.#router.isFaultFree) {
       this.#events.onMessage(message);
       return;
     }
-    if (this.#fabric.filter !== null && this.#fabric.filter(this.#replyEnvelope(), message) !== 'deliver') {
+    if (this.#router.filter !== null && this.#router.filter(this.#replyEnvelope(), message) !== 'deliver') {
       return;
     }
-    // Nobody reports a lost answer: the sender can't tell it from a slow one.
-    this.#fabric.carry(this.#peer.addr, this.#own.addr, messageBytes(message), () => {
+    // A lost reply is not reported, because the sender cannot distinguish it from a slow one.
+    this.#router.route(this.#peer.addr, this.#own.addr, messageBytes(message), () => {
       if (!this.#isClosed) {
         this.#events.onMessage(message);
       }
@@ -151,57 +151,57 @@ export class MemConnection implements PeerConnection {
   }
 
   async #request(request: PeerRequest, signal: AbortSignal, onSent: () => void): Promise<PeerResponse> {
-    if (!this.#fabric.isCalm) {
+    if (!this.#router.isFaultFree) {
       onSent();
     }
-    await this.#cross(request.body.byteLength, signal);
+    await this.#transmit(request.body.byteLength, signal);
     const target = this.#admitted();
     signal.throwIfAborted();
     onSent();
-    const answer = target.inbound
+    const handled = target.inbound
       .request(this.#fromId, request, { signal })
       .then((body): PeerResponse => ({ type: 'ok', body }))
       .catch((error: unknown): PeerResponse => ({ type: 'failed', error: toRemoteFailure(error) }));
-    const response = await target.serving.run(answer, signal);
+    const response = await target.serving.run(handled, signal);
     try {
-      await this.#crossBack(signal);
+      await this.#transmitBack(signal);
     } catch (error) {
       signal.throwIfAborted();
-      throw new IndeterminateError(`the answer of ${this.#peer.addr} was lost`, { cause: error });
+      throw new IndeterminateError(`the response from ${this.#peer.addr} was lost`, { cause: error });
     }
     return response;
   }
 
-  async #cross(bytes: number, signal: AbortSignal): Promise<void> {
-    await cross({ fabric: this.#fabric, from: this.#own.addr, to: this.#peer.addr, bytes, signal });
+  async #transmit(bytes: number, signal: AbortSignal): Promise<void> {
+    await transmit({ router: this.#router, from: this.#own.addr, to: this.#peer.addr, bytes, signal });
   }
 
-  async #crossBack(signal: AbortSignal): Promise<void> {
-    await cross({ fabric: this.#fabric, from: this.#peer.addr, to: this.#own.addr, bytes: 0, signal });
+  async #transmitBack(signal: AbortSignal): Promise<void> {
+    await transmit({ router: this.#router, from: this.#peer.addr, to: this.#own.addr, bytes: 0, signal });
   }
 
-  /** The node at the peer's address, after it agreed to talk to us. */
+  /** Returns the endpoint at the peer's address. Throws if there is none, or it rejects this node. */
   #admitted(): MemEndpoint {
     if (this.#admittedBy?.isOpen === true) {
       return this.#admittedBy;
     }
-    const target = this.#fabric.find(this.#peer.addr);
+    const target = this.#router.find(this.#peer.addr);
     if (target === null) {
-      throw nobodyAt(this.#peer.addr);
+      throw noNodeError(this.#peer.addr);
     }
     const own = this.#own.inbound.identity();
-    if (this.#refusal !== null && this.#refusal.target === target && isSameIdentity(this.#refusal.own, own)) {
-      throw this.#refusal.error;
+    if (this.#rejection !== null && this.#rejection.target === target && isSameIdentity(this.#rejection.own, own)) {
+      throw this.#rejection.error;
     }
     try {
       target.inbound.admit(envelopeTo(this.#peer, own));
     } catch (error) {
       if (error instanceof PeerRefusedError) {
-        this.#refusal = { target, own, error };
+        this.#rejection = { target, own, error };
       }
       throw error;
     }
-    this.#refusal = null;
+    this.#rejection = null;
     this.#admittedBy = target;
     this.#fromId = own.nodeId;
     return target;
@@ -209,10 +209,10 @@ export class MemConnection implements PeerConnection {
 
   #report(error: Error): void {
     if (error instanceof PeerRefusedError) {
-      if (error === this.#reportedRefusal) {
+      if (error === this.#reportedRejection) {
         return;
       }
-      this.#reportedRefusal = error;
+      this.#reportedRejection = error;
     }
     this.#events.onUnreachable(error);
   }

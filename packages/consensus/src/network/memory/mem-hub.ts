@@ -1,29 +1,46 @@
-/** Connects the nodes of one process: for tests, demos and simulations. Has every fault a network can have. */
-
+/** The in-process network for tests, demos and simulations: a hub, and the `Network` that it gives each node. */
+import { UnreachableError } from '../../base/errors.ts';
 import { checkOptionNames } from '../../base/option-names.ts';
 import type { Random, Timers } from '../../ports/clock.ts';
-import type { MemMessageFilter } from './mem-endpoint.ts';
-import { type MemDelay, MemFabric } from './mem-fabric.ts';
-import { MemNetwork } from './mem-network.ts';
+import type {
+  HandshakeOptions,
+  HandshakeResponse,
+  InboundHandler,
+  Network,
+  Peer,
+  PeerConnection,
+  PeerEvents,
+} from '../../ports/network.ts';
+import { MemConnection } from './mem-connection.ts';
+import {
+  type MemDelay,
+  MemEndpoint,
+  type MemMessageFilter,
+  MemRouter,
+  noNodeError,
+  PendingCalls,
+  transmit,
+} from './mem-router.ts';
 
-/** Only faults need them. */
+/** Options for `MemHub`. They matter only for fault injection. */
 export interface MemHubOptions {
-  /** Needed for `delay` only. */
+  /** Required for `delay`. */
   readonly timers?: Timers;
-  /** Needed for `delay`, `drop` and `duplicate` only. */
+  /** Required for `delay`, `drop` and `duplicate`. */
   readonly random?: Random;
-  /** How much may wait for one hanging or delayed peer. 16 MiB by default. */
+  /** The queue limit for one hanging or delayed peer, in bytes. Default 16 MiB. */
   readonly maxQueueBytes?: number;
 }
 
 const DEFAULT_MAX_QUEUE_BYTES = 16 * 1024 * 1024;
 
 /**
- * One per cluster; `network(addr)` gives each node its line.
+ * Connects the nodes of one cluster within a process. `network(addr)` creates the `Network` of each node.
  *
- * Without a fault a message reaches the other node's handler while `send` is still running, by reference: neither bytes
- * nor timers are involved. With the same seed for `random` and simulated `timers` every fault is reproducible.
+ * Without faults, a message is passed by reference to the other node's handler before `send` returns, with no encoding
+ * and no timers. With a seeded `random` and simulated `timers`, every fault is reproducible.
  *
+ * @example
  * ```ts
  * const hub = new MemHub();
  * const node1 = hub.network('n1:1');
@@ -33,66 +50,164 @@ const DEFAULT_MAX_QUEUE_BYTES = 16 * 1024 * 1024;
  * ```
  */
 export class MemHub {
-  readonly #fabric: MemFabric;
+  readonly #router: MemRouter;
 
   constructor(options: MemHubOptions = {}) {
     checkOptionNames('MemHub', options, { timers: true, random: true, maxQueueBytes: true });
-    this.#fabric = new MemFabric({
+    this.#router = new MemRouter({
       timers: options.timers ?? null,
       random: options.random ?? null,
       maxQueueBytes: options.maxQueueBytes ?? DEFAULT_MAX_QUEUE_BYTES,
     });
   }
 
-  /** The network of the node at `addr`, any text. A restarted node takes a new one after the old one is closed. */
+  /**
+   * Creates the network of one node. A restarted node needs a new network, after its old one was closed.
+   * @param addr Any string that is unique within the hub.
+   */
   network(addr: string): MemNetwork {
-    return new MemNetwork(this.#fabric, addr);
+    return new MemNetwork(this.#router, addr);
   }
 
-  /** Nothing goes to or from this address; senders notice at once. */
+  /** Cuts all links to and from an address. Senders get an `UNREACHABLE` error immediately. */
   isolate(addr: string): void {
-    this.#fabric.isolate(addr);
+    this.#router.isolate(addr);
   }
 
-  /** Nothing goes between two addresses, or with `oneWay` from the first to the second; senders notice at once. */
+  /**
+   * Cuts the link between two addresses, or only from `from` to `to` with `oneWay`. Senders get an error immediately.
+   */
   cut(from: string, to: string, options: { readonly oneWay?: boolean } = {}): void {
-    this.#fabric.cut(from, to);
+    this.#router.cut(from, to);
     if (options.oneWay !== true) {
-      this.#fabric.cut(to, from);
+      this.#router.cut(to, from);
     }
   }
 
-  /** The address takes everything and answers nothing, as a stopped process does; `heal` hands over what waited. */
+  /** Makes an address accept packets but never respond, like a stopped process. `heal` delivers the queued packets. */
   hang(addr: string): void {
-    this.#fabric.hang(addr);
+    this.#router.hang(addr);
   }
 
-  /** Everything takes this long; `null` ends it. */
+  /**
+   * Delays all packets. `null` ends the delay.
+   * @throws TypeError if the hub has no `timers` or no `random`
+   */
   delay(delay: MemDelay | null): void {
-    this.#fabric.delay(delay);
+    this.#router.delay(delay);
   }
 
-  /** Loses this share (0 to 1) of everything; nobody notices. */
+  /**
+   * Drops packets silently.
+   * @param rate The probability, from 0 to 1.
+   * @throws TypeError if the hub has no `random`
+   */
   drop(rate: number): void {
-    this.#fabric.drop(rate);
+    this.#router.drop(rate);
   }
 
-  /** Delivers this share (0 to 1) of the messages twice. */
+  /**
+   * Delivers messages twice.
+   * @param rate The probability, from 0 to 1.
+   * @throws TypeError if the hub has no `random`
+   */
   duplicate(rate: number): void {
-    this.#fabric.duplicate(rate);
+    this.#router.duplicate(rate);
   }
 
-  /** Asks about every message and answer; `null` ends it. Requests and snapshots are not messages. */
+  /** Passes every Raft message and reply to `filter`; `null` removes it. Requests and snapshots are not filtered. */
   filter(filter: MemMessageFilter | null): void {
-    this.#fabric.setFilter(filter);
+    this.#router.setFilter(filter);
   }
 
-  /** Ends all faults, or those that `isolate`, `cut` and `hang` made for one address. */
+  /** Ends all faults or, with `addr`, only the `isolate`, `cut` and `hang` faults that involve that address. */
   heal(addr?: string): void {
     if (addr === undefined) {
-      this.#fabric.healAll();
+      this.#router.healAll();
     } else {
-      this.#fabric.healAddr(addr);
+      this.#router.healAddr(addr);
     }
+  }
+}
+
+/** The `Network` of one node on a `MemHub`. Create it with `MemHub.network`. */
+export class MemNetwork implements Network {
+  /** The address at which the other nodes of the hub reach this node. */
+  readonly addr: string;
+  readonly #router: MemRouter;
+  readonly #connections = new Set<MemConnection>();
+  readonly #calls = new PendingCalls();
+  #endpoint: MemEndpoint | null = null;
+
+  /** @internal Use `MemHub.network`. */
+  constructor(router: MemRouter, addr: string) {
+    this.#router = router;
+    this.addr = addr;
+  }
+
+  /** @throws ConfigError (`CONFIG`) if another open network of the hub has this address */
+  async open(inbound: InboundHandler): Promise<void> {
+    const endpoint = new MemEndpoint(this.addr, inbound);
+    this.#router.register(endpoint);
+    this.#endpoint = endpoint;
+  }
+
+  connect(peer: Peer, events: PeerEvents): PeerConnection {
+    const connection = new MemConnection({
+      router: this.#router,
+      own: this.#opened(),
+      peer,
+      events,
+      onClose: () => this.#connections.delete(connection),
+    });
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  /** Every string is a valid address. */
+  addressProblem(): null {
+    return null;
+  }
+
+  async handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse> {
+    const own = this.#opened();
+    return await this.#calls.run(this.#requestHandshake(own, addr, options), options.signal);
+  }
+
+  async close(): Promise<void> {
+    if (this.#endpoint === null) {
+      return;
+    }
+    this.#router.unregister(this.#endpoint);
+    this.#endpoint.close();
+    this.#calls.failAll(new UnreachableError(this.addr, 'its network was closed'));
+    for (const connection of [...this.#connections]) {
+      connection.close();
+    }
+  }
+
+  async #requestHandshake(
+    own: MemEndpoint,
+    addr: string,
+    { signal, caller }: HandshakeOptions,
+  ): Promise<HandshakeResponse> {
+    await transmit({ router: this.#router, from: own.addr, to: addr, bytes: 0, signal });
+    const target = this.#router.find(addr);
+    if (target === null) {
+      throw noNodeError(addr);
+    }
+    if (caller !== undefined) {
+      await target.inbound.callBack(caller, { signal });
+    }
+    const response = target.inbound.handshakeResponse();
+    await transmit({ router: this.#router, from: addr, to: own.addr, bytes: 0, signal });
+    return response;
+  }
+
+  #opened(): MemEndpoint {
+    if (this.#endpoint === null) {
+      throw new TypeError('the network is used before open()');
+    }
+    return this.#endpoint;
   }
 }

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, heartbeatAnswer, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import { reserveAddr, serve } from './http-world.ts';
+import { reserveAddr, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 
-test('the pause after failures doubles up to its cap, is random in its upper half, and ends with a success', async (t) => {
+test('doubles the backoff up to its limit, randomizes its upper half, and resets it after a success', async (t) => {
   const time = new ManualTime();
   const setTimer = t.mock.method(time, 'setTimer');
   let drawn = 1;
@@ -38,5 +38,5 @@ test('the pause after failures doubles up to its cap, is random in its upper hal
   await events.messages.first();
   await served.close();
   await waitOutFailure();
-  assert.equal(pauses.at(-1), 100, 'the first success clears it');
+  assert.equal(pauses.at(-1), 100, 'the first success resets the backoff');
 });

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { describe, test } from 'node:test';
 import { type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
-import { FrameWriter } from '../../../src/network/http/frame-writer.ts';
+import { FrameWriter } from '../../../src/network/http/frame-io.ts';
 
-/** A socket that takes bytes when the test lets it. */
+/** A socket that accepts bytes only while `isOpen` is set. */
 class SlowSocket extends Duplex {
   readonly #reader = new FrameReader({ maxFrameBytes: 1_000_000 });
   readonly frames: Frame[] = [];
@@ -29,7 +29,7 @@ class SlowSocket extends Duplex {
     );
   }
 
-  /** Takes what was written, and whatever follows until `block`. */
+  /** Accepts the pending write and all later ones. */
   unblock(): void {
     this.isOpen = true;
     this.#blocked?.();
@@ -63,19 +63,19 @@ function frame(
   return { type: 'message', id, body: [new Uint8Array(bytes)] };
 }
 
-async function turn(): Promise<void> {
+async function tick(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-describe('FrameWriter bounds the memory of a slow peer, and the delay of a heartbeat (users, items 6 and 10)', () => {
-  test('all small frames of a turn leave in one write, in order', async () => {
+describe('FrameWriter', () => {
+  test('sends all small frames of a tick in one write, in order', async () => {
     const socket = new SlowSocket();
     const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });
     for (let id = 1; id <= 50; id += 1) {
       assert.equal(writer.write('small', frame(id, 40)), true);
     }
     assert.equal(socket.writes, 0);
-    await turn();
+    await tick();
     assert.equal(socket.writes, 1);
     assert.deepEqual(
       socket.ids,
@@ -83,22 +83,22 @@ describe('FrameWriter bounds the memory of a slow peer, and the delay of a heart
     );
   });
 
-  test('a small frame waits behind no more than one large one', async () => {
+  test('lets a small frame wait behind at most one large frame', async () => {
     const socket = new SlowSocket();
     socket.isOpen = false;
     const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });
     for (const id of [1, 2, 3]) {
       writer.write('large', frame(id, 5000));
     }
-    await turn();
+    await tick();
     writer.write('small', frame(9, 40));
-    await turn();
+    await tick();
     socket.unblock();
-    await turn();
+    await tick();
     assert.deepEqual(socket.ids, [1, 9, 2, 3]);
   });
 
-  test('large frames keep their order and wait while the socket is full', async () => {
+  test('keeps large frames in order and holds them while the socket is full', async () => {
     const socket = new SlowSocket();
     socket.isOpen = false;
     const writer = new FrameWriter(socket, { maxQueueBytes: 1_000_000 });
@@ -106,11 +106,11 @@ describe('FrameWriter bounds the memory of a slow peer, and the delay of a heart
     for (let id = 1; id <= 20; id += 1) {
       writer.write('large', frame(id, 2000), () => written.push(id));
     }
-    await turn();
+    await tick();
     assert.deepEqual(written, [1], 'nothing is handed to a full socket');
     for (let id = 1; id <= 20; id += 1) {
       socket.unblock();
-      await turn();
+      await tick();
     }
     assert.deepEqual(
       socket.ids,
@@ -119,12 +119,12 @@ describe('FrameWriter bounds the memory of a slow peer, and the delay of a heart
     assert.deepEqual(written, socket.ids);
   });
 
-  test('the queue is bounded in bytes; one frame fits always, and small ones have room of their own', async () => {
+  test('bounds the queue in bytes, always accepts one frame, and reserves space for small frames', async () => {
     const socket = new SlowSocket();
     socket.isOpen = false;
     const writer = new FrameWriter(socket, { maxQueueBytes: 10_000 });
     assert.equal(writer.write('large', frame(1, 50_000)), true, 'larger than the queue, but alone');
-    await turn();
+    await tick();
     assert.equal(writer.write('large', frame(2, 10)), false);
     assert.equal(writer.write('small', frame(3, 10)), true, 'a full queue of appends drops no heartbeat');
     let id = 4;
@@ -133,18 +133,18 @@ describe('FrameWriter bounds the memory of a slow peer, and the delay of a heart
       assert.ok(id < 200, 'small frames are bounded too');
     }
     socket.unblock();
-    await turn();
+    await tick();
     assert.equal(writer.waitingBytes, 0);
     assert.equal(writer.write('large', frame(500, 10)), true);
   });
 
-  test('a closed writer takes nothing and forgets what waits', async () => {
+  test('rejects writes and drops queued frames after close', async () => {
     const socket = new SlowSocket();
     const writer = new FrameWriter(socket, { maxQueueBytes: 10_000 });
     writer.write('small', frame(1, 10));
     writer.close();
     assert.equal(writer.write('small', frame(2, 10)), false);
-    await turn();
+    await tick();
     assert.deepEqual(socket.ids, []);
   });
 });

@@ -1,4 +1,4 @@
-/** Peers that take more than they should. What one of them loses, the others keep. */
+/** Peers that exceed their limits must not affect other peers. */
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -13,7 +13,7 @@ import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-fr
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
-import { type Served, serve } from './http-world.ts';
+import { type Served, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import { framesUntilClosed, openStream } from './raw-http.ts';
 
@@ -38,26 +38,26 @@ function frameOf(message: Message): Buffer {
 
 const FRAME = frameOf(heartbeat(1));
 
-/** Why the service ended the stream. */
+/** The error message with which the service closed the stream. */
 async function reasonOf(closed: Promise<readonly Frame[]>): Promise<string> {
   const failure = (await closed).find(({ type }) => type === 'error');
   return failure === undefined ? 'none was given' : decodeRemoteFailure(failure.body).message;
 }
 
-/** Resolves when the node has a message of the peer: the service has read all that was sent before. */
-async function talk(socket: Socket, { handler }: Started): Promise<void> {
+/** Sends a message and waits for it, which proves that the service has read all earlier data. */
+async function sendHeartbeat(socket: Socket, { handler }: Started): Promise<void> {
   const count = handler.messages.items.length;
   socket.write(FRAME);
   await handler.messages.reach(count + 1);
 }
 
-test('a frame that was begun has to be finished in time', async (t) => {
+test('closes a stream whose frame is not finished in time', async (t) => {
   const time = new ManualTime();
   const started = await start(t, { frameTimeoutMs: 5000, clock: time, timers: time });
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];
   const closed = framesUntilClosed(bad);
   const [begun, rest] = [FRAME.subarray(0, -1), FRAME.subarray(-1)];
-  // A whole frame before it tells when it has arrived.
+  // The complete frame in front shows when the data has arrived.
   bad.write(Buffer.concat([FRAME, begun]));
   good.write(Buffer.concat([FRAME, begun]));
   await started.handler.messages.reach(2);
@@ -73,7 +73,7 @@ test('a frame that was begun has to be finished in time', async (t) => {
   await started.handler.messages.reach(8);
 });
 
-test('a large frame on a thin line may take longer, and its sender hears meanwhile that it is arriving', async (t) => {
+test('allows a large frame more time on a slow link, and acknowledges its progress', async (t) => {
   const time = new ManualTime();
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   const socket = await openStream(started.addr, 1);
@@ -91,43 +91,43 @@ test('a large frame on a thin line may take longer, and its sender hears meanwhi
   await started.handler.messages.reach(2);
 });
 
-test('answers have to be read in time', async (t) => {
+test('closes a stream whose responses are not read in time', async (t) => {
   const time = new ManualTime();
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   started.handler.onMessage = ({ from, reply }) => reply(append(1, 1, from === 3 ? 24 * MIB : 10));
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];
   bad.pause();
-  await talk(bad, started);
-  await talk(good, started);
+  await sendHeartbeat(bad, started);
+  await sendHeartbeat(good, started);
   time.advance(4000);
   assert.equal(started.service.stats().openStreams, 1);
-  await talk(good, started);
-  // The reason, which it does not read either, is not waited for.
+  await sendHeartbeat(good, started);
+  // The peer does not read the error either, and the service does not wait for it.
   time.advance(1000);
   bad.resume();
   await once(bad, 'close');
 });
 
-test('when unfinished frames take too much memory, the stream that takes most ends', async (t) => {
+test('closes the stream that buffers the most when incomplete frames use too much memory', async (t) => {
   const started = await start(t, { maxQueueBytes: MIB });
   const sockets = await Promise.all([1, 3, 4].map((from) => openStream(started.addr, from)));
   const closed = sockets.map((socket) => framesUntilClosed(socket));
   for (const [position, kib] of [100, 900, 100].entries()) {
     sockets[position]?.write(frameOf(append(1, 1, kib * KIB)).subarray(0, -1));
   }
-  assert.match(await reasonOf(closed[1] ?? Promise.resolve([])), /not complete.* most of them for node 3/);
+  assert.match(await reasonOf(closed[1] ?? Promise.resolve([])), /incomplete frames.* most of them for node 3/);
   assert.equal(started.service.stats().openStreams, 2);
 });
 
-test('a frame counts with all that it announces, before that is here', async (t) => {
+test('counts the full announced size of a frame before it has arrived', async (t) => {
   const started = await start(t, { maxQueueBytes: MIB });
   const socket = await openStream(started.addr, 3);
   const closed = framesUntilClosed(socket);
   socket.write(frameOf(append(1, 1, 2 * MIB)).subarray(0, KIB));
-  assert.match(await reasonOf(closed), /not complete/);
+  assert.match(await reasonOf(closed), /incomplete frames/);
 });
 
-test('a large answer that finds no room is refused, and not lost', async (t) => {
+test('replaces a large response that exceeds the memory limit with an error', async (t) => {
   const { addr, handler } = await start(t, { maxQueueBytes: MIB });
   const socket = await openStream(addr, 3);
   const body = encodePeerRequest({ ...bulkRequest(new Uint8Array()), method: 'read' });
@@ -137,17 +137,17 @@ test('a large answer that finds no room is refused, and not lost', async (t) => 
     respond(new Uint8Array(600 * KIB));
   }
   const reader = new FrameReader({ maxFrameBytes: MIB });
-  const answers: string[] = [];
+  const outcomes: string[] = [];
   for await (const chunk of socket) {
     const responses = reader.push(chunk).map((frame) => decodePeerResponse(frame.body));
-    if (answers.push(...responses.map((each) => (each.type === 'failed' ? each.error.code : each.type))) === 2) {
+    if (outcomes.push(...responses.map((each) => (each.type === 'failed' ? each.error.code : each.type))) === 2) {
       break;
     }
   }
-  assert.deepEqual(answers.sort(), ['BUSY', 'ok']);
+  assert.deepEqual(outcomes.sort(), ['BUSY', 'ok']);
 });
 
-test('what other streams keep takes the room for further large answers: they are refused, and no stream ends', async (t) => {
+test('rejects further large responses while other streams use the memory, and closes no stream', async (t) => {
   const started = await start(t, { maxQueueBytes: MIB });
   const { addr, handler, service } = started;
   const [asking, other] = [await openStream(addr, 3), await openStream(addr, 4)];
@@ -161,8 +161,8 @@ test('what other streams keep takes the room for further large answers: they are
   const payload = new Uint8Array();
   const read: PeerRequest = { ...bulkRequest(payload), method: 'read' };
   const write: PeerRequest = bulkRequest(payload);
-  /** All three get their 200 KiB in one turn, so that none has left before the next needs room. */
-  const askThree = async (): Promise<readonly unknown[]> => {
+  /** All three 200 KiB responses are produced in one tick, so that none is sent before the next needs memory. */
+  const requestThree = async (): Promise<readonly unknown[]> => {
     const before = responses.items.length;
     for (const [position, request] of [read, read, write].entries()) {
       const id = before + position + 1;
@@ -178,10 +178,10 @@ test('what other streams keep takes the room for further large answers: they are
   };
 
   const large = frameOf(append(1, 1, 600 * KIB));
-  // A whole frame before it tells when its beginning has arrived.
+  // The complete frame in front shows when the start of the large frame has arrived.
   other.write(Buffer.concat([FRAME, large.subarray(0, KIB)]));
   await handler.messages.reach(1);
-  assert.deepEqual(await askThree(), [
+  assert.deepEqual(await requestThree(), [
     'ok',
     ['BUSY', { limit: 'maxQueueBytes', retryAfterMs: null }],
     ['INDETERMINATE', { logId: null, isApplied: false, leaderId: null, leaderNode: null }],
@@ -190,23 +190,23 @@ test('what other streams keep takes the room for further large answers: they are
 
   other.write(large.subarray(KIB));
   await handler.messages.reach(2);
-  assert.deepEqual(await askThree(), ['ok', 'ok', 'ok'], 'the room is back');
+  assert.deepEqual(await requestThree(), ['ok', 'ok', 'ok'], 'the memory is available again');
 });
 
-test('a peer that opens ever new streams loses its own, and takes no room from others', async (t) => {
+test('closes the oldest streams of a peer that keeps opening new ones, and still admits others', async (t) => {
   const started = await start(t, { maxStreams: 3, maxStreamsPerPeer: 2 });
   const first = await openStream(started.addr, 3);
   const closed = framesUntilClosed(first);
   const second = await openStream(started.addr, 3);
   const third = await openStream(started.addr, 3);
-  assert.match(await reasonOf(closed), /node 3 has opened another stream since/);
+  assert.match(await reasonOf(closed), /node 3 has opened a newer stream/);
   const other = await openStream(started.addr, 1);
   for (const socket of [second, third, other]) {
-    await talk(socket, started);
+    await sendHeartbeat(socket, started);
   }
 });
 
-test('unanswered requests are limited for a peer and for all together', async (t) => {
+test('limits pending requests per peer and in total', async (t) => {
   const started = await start(t, { maxPendingRequests: 2 });
   const ask = async (from: number, count: number): Promise<Socket> => {
     const socket = await openStream(started.addr, from);
@@ -216,18 +216,18 @@ test('unanswered requests are limited for a peer and for all together', async (t
     }
     return socket;
   };
-  const refusalOf = async (socket: Socket): Promise<string> => {
-    const [answer] = (await once(socket, 'data')) as [Buffer];
-    const response = decodePeerResponse(answer.subarray(20));
+  const outcomeOf = async (socket: Socket): Promise<string> => {
+    const [bytes] = (await once(socket, 'data')) as [Buffer];
+    const response = decodePeerResponse(bytes.subarray(20));
     return response.type === 'failed' ? response.error.code : response.type;
   };
-  assert.equal(await refusalOf(await ask(3, 3)), 'BUSY');
+  assert.equal(await outcomeOf(await ask(3, 3)), 'BUSY');
   assert.equal(started.handler.requests.items.length, 2);
   for (let from = 4; from <= 10; from += 1) {
     await ask(from, 2);
   }
   await started.handler.requests.reach(16);
-  assert.equal(await refusalOf(await ask(11, 1)), 'BUSY', 'its first');
+  assert.equal(await outcomeOf(await ask(11, 1)), 'BUSY', 'its first');
   for (const { respond } of started.handler.requests.items) {
     respond(Uint8Array.of(7));
   }

@@ -6,13 +6,13 @@ import { describe, type TestContext, test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
+import { upgrade } from '../../../src/network/http/handshake.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import { upgrade } from '../../../src/network/http/open-stream.ts';
 import { type RaftServiceOptions, resolveNetworkOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 import type { InboundHandler } from '../../../src/ports/network.ts';
-import { closeServer, listen, type Served, serve } from './http-world.ts';
-import { askStream, call, GOOD_HEADERS, headerLines, sendBytes, without } from './raw-http.ts';
+import { closeServer, listen, type Served, serve } from './http-fixture.ts';
+import { call, GOOD_HEADERS, headerLines, requestStream, sendBytes, without } from './raw-http.ts';
 
 async function start(
   t: TestContext,
@@ -32,7 +32,7 @@ function bearer(token: string): Record<string, string> {
 const UPGRADE_LINE = 'GET /raft/stream HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
 
 describe('admission of peers', () => {
-  test('N-02 all is checked that a request says of its sender before it reaches the node', async (t) => {
+  test("N-02 validates all of a request's claims about its sender before it reaches the node", async (t) => {
     const { addr, handler, service, server } = await start(t, { authToken: 'secret' });
     service.attach(server);
     const good = bearer('secret');
@@ -43,12 +43,12 @@ describe('admission of peers', () => {
       ['an empty token', bearer(''), 401, 401],
       ['another scheme', { ...GOOD_HEADERS, authorization: 'Basic secret' }, 401, 401],
       ['the token', good, 200, 101],
-      ['no version (BUG-13)', without(good, 'x-zlayer-protocol'), 426, 426],
-      ['the version before', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
+      ['no version', without(good, 'x-zlayer-protocol'), 426, 426],
+      ['the same version', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
       ['an overlapping range', { ...good, 'x-zlayer-protocol': '1-9' }, 200, 101],
       ['a later version', { ...good, 'x-zlayer-protocol': '6-7' }, 426, 426],
       ['no range', { ...good, 'x-zlayer-protocol': '1' }, 426, 426],
-      // A handshake asks whoever is there.
+      // A handshake does not check the intended receiver.
       ['another cluster', { ...good, 'x-zlayer-cluster': 'cluster-b' }, 200, 409],
       ['another node', { ...good, 'x-zlayer-to': '3' }, 200, 409],
       ['another instance', { ...good, 'x-zlayer-to-instance': 'wiped' }, 200, 409],
@@ -57,15 +57,15 @@ describe('admission of peers', () => {
     let admitted = 0;
     for (const [what, headers, handshake, stream] of cases) {
       assert.equal((await call(addr, { headers })).status, handshake, what);
-      assert.equal(await askStream(addr, headers), stream, what);
+      assert.equal(await requestStream(addr, headers), stream, what);
       admitted += stream === 101 ? 1 : 0;
-      assert.equal(handler.admitted.items.length, admitted, `${what}: what is refused does not reach the node`);
+      assert.equal(handler.admitted.items.length, admitted, `${what}: a rejected request must not reach the node`);
     }
-    const { refused } = service.stats();
-    assert.deepEqual([refused.unauthenticated, refused.version, refused.cluster, refused.node], [10, 6, 1, 1]);
+    const { rejected } = service.stats();
+    assert.deepEqual([rejected.unauthenticated, rejected.version, rejected.cluster, rejected.node], [10, 6, 1, 1]);
   });
 
-  test('N-02 nothing but a GET of HTTP/1.1 opens a stream', async (t) => {
+  test('N-02 opens a stream only for an HTTP/1.1 GET', async (t) => {
     const { addr, handler, service, server } = await start(t);
     service.attach(server);
     for (const line of [UPGRADE_LINE.replace('GET', 'POST'), UPGRADE_LINE.replace('HTTP/1.1', 'HTTP/1.0')]) {
@@ -75,16 +75,16 @@ describe('admission of peers', () => {
     assert.equal(service.stats().openStreams, 0);
   });
 
-  test('N-02 a version mismatch is named as such on both sides, with the supported range', async (t) => {
+  test('N-02 reports a version mismatch on both sides, with the supported range', async (t) => {
     const { addr } = await start(t);
-    const answer = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
-    const { code, message } = JSON.parse(answer.body.toString());
+    const { body } = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
+    const { code, message } = JSON.parse(body.toString());
     assert.equal(code, 'PEER_REFUSED');
-    assert.match(message, /protocol version mismatch.*7-9.*supported are 1-1/);
-    // A peer of another release answers the client like this.
+    assert.match(message, /protocol version mismatch.*7-9.*this side supports 1-1/);
+    // A peer with another release would respond like this.
     const other = createServer((_request, response) => {
       response.writeHead(426, { 'x-zlayer-protocol': '7-9' });
-      response.end(answer.body);
+      response.end(body);
     });
     const otherAddr = await listen(other);
     t.after(async () => await closeServer(other));
@@ -100,7 +100,7 @@ describe('admission of peers', () => {
     assert.match((await events.unreachable.first()).message, /protocol version mismatch/);
   });
 
-  test('a client checks the version of good answers too', async (t) => {
+  test('checks the protocol version of successful responses too', async (t) => {
     const other = createServer((_request, response) => {
       response.writeHead(200, { 'x-zlayer-protocol': '7-9' });
       response.end();
@@ -113,7 +113,7 @@ describe('admission of peers', () => {
     await assert.rejects(network.handshake(addr, { signal: neverAborted() }), { code: 'PEER_REFUSED' });
   });
 
-  test('BUG-14 a client talks to no node but the one it means, even if that node would talk to it', async (t) => {
+  test('sends only to the intended node, even if another node would accept the stream', async (t) => {
     const cases = [
       { own: new RecordingHandler(3), reason: 'node' },
       { own: new RecordingHandler(2, { instanceId: 'wiped' }), reason: 'instance' },
@@ -138,7 +138,7 @@ describe('admission of peers', () => {
     }
   });
 
-  test('strangers learn nothing about a node from a 401', async (t) => {
+  test('reveals nothing about the node in a 401', async (t) => {
     const { addr } = await start(t, { authToken: 'secret' });
     for (const path of ['/raft/handshake', '/raft/stream']) {
       const method = path === '/raft/stream' ? 'GET' : 'POST';
@@ -152,7 +152,7 @@ describe('admission of peers', () => {
     }
   });
 
-  test('a 401 of something that is no node is no refusal: a node may be there again soon', async (t) => {
+  test('treats a 401 from a server that is not a node as retryable', async (t) => {
     const network = new HttpNetwork({ authToken: 'secret' });
     t.after(async () => await network.close());
     await network.open(new RecordingHandler(1));
@@ -160,12 +160,12 @@ describe('admission of peers', () => {
       const other = createServer((_request, response) => response.writeHead(401).end(body));
       const addr = await listen(other);
       t.after(async () => await closeServer(other));
-      const expected = { code: 'UNREACHABLE', retry: 'safe', message: /no node.*\(401\)/ };
+      const expected = { code: 'UNREACHABLE', retry: 'safe', message: /not a node.*\(401\)/ };
       await assert.rejects(network.handshake(addr, { signal: neverAborted() }), expected);
     }
   });
 
-  test('a 401 of a proxy to an upgrade is no refusal either', async (t) => {
+  test('treats a 401 from a proxy to an upgrade as retryable', async (t) => {
     const proxy = createServer((_request, response) => response.writeHead(401).end());
     const addr = await listen(proxy);
     t.after(async () => await closeServer(proxy));
@@ -173,11 +173,11 @@ describe('admission of peers', () => {
     const attempt = { config, addr, expected: { clusterName: 'test', nodeId: null }, signal: neverAborted() };
     await assert.rejects(upgrade(attempt, null), {
       code: 'UNREACHABLE',
-      message: /no stream to it opens \(HTTP 401\)/,
+      message: /the upgrade to a stream failed \(HTTP 401\)/,
     });
   });
 
-  test('tokens rotate without a stop: both are accepted in between, and a function is asked each time', async (t) => {
+  test('rotates tokens without downtime by accepting both and calling the function on each use', async (t) => {
     const accepted = ['old', 'new'];
     const { addr } = await start(t, { authToken: () => accepted });
     let sent = 'old';
@@ -197,7 +197,7 @@ describe('admission of peers', () => {
     });
   });
 
-  test('a wrong token is reported once and not tried again and again', async (t) => {
+  test('reports a wrong token once and does not retry immediately', async (t) => {
     const { addr, service } = await start(t, { authToken: 'right' });
     const network = new HttpNetwork({ authToken: 'wrong', backoffMinMs: 1, backoffMaxMs: 1 });
     t.after(async () => await network.close());
@@ -210,11 +210,11 @@ describe('admission of peers', () => {
       await assert.rejects(network.handshake(addr, { signal: neverAborted() }), { code: 'UNAUTHENTICATED' });
     }
     assert.equal(events.unreachable.items.length, 1);
-    assert.equal(service.stats().refused.unauthenticated, 21);
+    assert.equal(service.stats().rejected.unauthenticated, 21);
   });
 
-  test('BUG-12 tokens are compared as digests in constant time, against each accepted one', async (t) => {
-    const { isAuthorized } = await import('../../../src/network/http/bearer-token.ts');
+  test('compares token digests in constant time, against every accepted token', async (t) => {
+    const { isAuthorized } = await import('../../../src/network/http/auth.ts');
     const compare = t.mock.method(crypto, 'timingSafeEqual');
     syncBuiltinESMExports();
     t.after(() => {
@@ -235,13 +235,13 @@ describe('admission of peers', () => {
         assert.deepEqual(
           operands.map((operand) => operand.byteLength),
           [32, 32],
-          'lengths tell nothing',
+          'the lengths reveal nothing',
         );
       }
     }
   });
 
-  test('a node that is not ready answers 503, and the peer comes back', async (t) => {
+  test('responds with 503 until the node is ready, and the peer retries', async (t) => {
     const handler = new RecordingHandler(2);
     const target: { inbound: InboundHandler | null } = { inbound: null };
     const service = raftService(target);
@@ -254,8 +254,8 @@ describe('admission of peers', () => {
       await closeServer(server);
     });
     await network.open(new RecordingHandler(1));
-    const answer = await call(addr);
-    assert.equal(answer.status, 503);
+    const response = await call(addr);
+    assert.equal(response.status, 503);
     const events = new RecordingEvents();
     const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
     connection.send(heartbeat(1));
@@ -269,7 +269,7 @@ describe('admission of peers', () => {
 });
 
 describe('options', () => {
-  test('BUG-26 every wrong option of the client is named at once, and no token is shown', () => {
+  test('lists all invalid network options at once, without showing the token', () => {
     assert.throws(
       () =>
         new HttpNetwork({
@@ -295,11 +295,11 @@ describe('options', () => {
     );
   });
 
-  test('options that do not fit together are refused', () => {
+  test('rejects contradictory options', () => {
     assert.throws(() => new HttpNetwork({ backoffMinMs: 10, backoffMaxMs: 5 }), /backoffMaxMs/);
   });
 
-  test('every wrong option of the service is named at once', () => {
+  test('lists all invalid service options at once', () => {
     const options = { authToken: [], prefix: '', maxFrameBytes: -1, maxStreams: 0 };
     assert.throws(
       () => raftService({ inbound: null }, options),

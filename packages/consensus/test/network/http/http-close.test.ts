@@ -9,15 +9,15 @@ import { bulkRequest, RecordingEvents } from '../../../../testing/src/conformanc
 import { IndeterminateError } from '../../../src/base/errors.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
-import { listen } from './http-world.ts';
+import { listen } from './http-fixture.ts';
 
-test('after closing, no timer and no socket keeps a process alive', async () => {
+test('leaves no timer or socket that keeps the process alive after close', async () => {
   const script = fileURLToPath(new URL('fixtures/exits-by-itself.ts', import.meta.url));
   const { stdout } = await promisify(execFile)(process.execPath, [...process.execArgv, script], { timeout: 20_000 });
   assert.equal(stdout, 'closed\n');
 });
 
-test('service and server close although an installation never ends', async (t) => {
+test('closes the service and the server while a snapshot installation hangs', async (t) => {
   const inbound = new RecordingHandler(2);
   const installing = Promise.withResolvers<void>();
   inbound.onRequest = () => installing.resolve();

@@ -23,18 +23,18 @@ import { FRAME_HEADER_BYTES } from '../../../src/codec/peer-frame.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
-import { closeServer, listen, reserveAddr, serve } from './http-world.ts';
+import { closeServer, listen, reserveAddr, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import { startTcpProxy } from './proxies.ts';
 
-interface Line {
+interface Link {
   readonly time: ManualTime;
   readonly connection: PeerConnection;
   readonly events: RecordingEvents;
   readonly network: HttpNetwork;
 }
 
-async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptions = {}): Promise<Line> {
+async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptions = {}): Promise<Link> {
   const time = new ManualTime();
   const random = { next: () => 1 };
   const network = new HttpNetwork({ clock: time, timers: time, random, ...options });
@@ -44,7 +44,7 @@ async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptio
   return { time, events, network, connection: network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events) };
 }
 
-function answering(): RecordingHandler {
+function replyingHandler(): RecordingHandler {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => {
     if ('round' in message) {
@@ -54,14 +54,14 @@ function answering(): RecordingHandler {
   return handler;
 }
 
-/** Lets what is under way on sockets arrive. */
-async function turns(count = 5): Promise<void> {
-  for (let turn = 0; turn < count; turn += 1) {
+/** Waits a few ticks, so that data in flight on loopback sockets arrives. */
+async function ticks(count = 5): Promise<void> {
+  for (let tick = 0; tick < count; tick += 1) {
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
 
-test('a caller that leaves before the line is open hears that nothing was sent', async (t) => {
+test('reports that nothing was sent when a request is aborted before the connection is open', async (t) => {
   const silent = createNetServer();
   const addr = await listen(silent);
   const accepted = once(silent, 'connection');
@@ -72,31 +72,31 @@ test('a caller that leaves before the line is open hears that nothing was sent',
   });
   const { connection } = await connectTo(t, addr);
   const abort = new AbortController();
-  const asked = connection.request(URGENT_REQUEST, { signal: abort.signal });
+  const pending = connection.request(URGENT_REQUEST, { signal: abort.signal });
   await accepted;
-  abort.abort(new Error('not needed any more'));
-  await assert.rejects(asked, { code: 'UNREACHABLE', message: /left before anything was sent/ });
+  abort.abort(new Error('no longer needed'));
+  await assert.rejects(pending, { code: 'UNREACHABLE', message: /aborted before anything was sent/ });
 });
 
 describe('a connection that failed', () => {
-  test('keeps votes and heartbeats for the next try, which comes as soon as the backoff is over', async (t) => {
+  test('queues votes and heartbeats for the next attempt, which starts when the backoff ends', async (t) => {
     const addr = await reserveAddr();
     const { time, connection, events } = await connectTo(t, addr, { backoffMinMs: 100 });
     connection.send(heartbeat(1));
     await events.unreachable.first();
     connection.send({ type: 'pre-vote-request', term: 2, lastLogId: { term: 1, index: 1 } });
-    const handler = answering();
+    const handler = replyingHandler();
     const served = await serve(handler, { port: Number(addr.split(':')[1]) });
     t.after(async () => await served.close());
     time.advance(99);
-    await turns();
+    await ticks();
     assert.equal(handler.messages.items.length, 0);
     time.advance(1);
     assert.equal((await handler.messages.first()).message.type, 'pre-vote-request');
     assert.equal(events.unreachable.items.length, 1);
   });
 
-  test('drops appends meanwhile and says so once a turn', async (t) => {
+  test('drops appends during the backoff and reports that once per tick', async (t) => {
     const { connection, events } = await connectTo(t, await reserveAddr());
     connection.send(heartbeat(1));
     await events.unreachable.first();
@@ -104,12 +104,12 @@ describe('a connection that failed', () => {
       assert.equal(connection.send(append(round, 1, 10)), true);
     }
     const errors = await events.unreachable.reach(2);
-    await turns();
+    await ticks();
     assert.equal(errors.length, 2);
     assert.equal(errors[1], errors[0]);
   });
 
-  test('a peer that ends every connection is asked once per backoff, not once per message', async (t) => {
+  test('reconnects once per backoff, not once per message', async (t) => {
     let connections = 0;
     const server = createNetServer((socket) => {
       connections += 1;
@@ -130,20 +130,20 @@ describe('a connection that failed', () => {
     assert.ok(connections <= 12, `${connections} connections for 200 messages`);
   });
 
-  test('a refusal is tried again after a long pause, and heals when the peer was put right', async (t) => {
-    const served = await serve(answering(), { authToken: 'new' });
+  test('retries a rejection after a long delay, and recovers once the token is correct', async (t) => {
+    const served = await serve(replyingHandler(), { authToken: 'new' });
     t.after(async () => await served.close());
     let authToken = 'old';
-    const options = { authToken: () => authToken, refusedRetryMs: 30_000 };
+    const options = { authToken: () => authToken, rejectedRetryMs: 30_000 };
     const { time, connection, events } = await connectTo(t, served.addr, options);
     connection.send(heartbeat(1));
-    const refusal = await events.unreachable.first();
-    assert.ok(refusal instanceof UnauthenticatedError);
-    assert.match(refusal.message, /the tokens differ/);
+    const rejection = await events.unreachable.first();
+    assert.ok(rejection instanceof UnauthenticatedError);
+    assert.match(rejection.message, /the tokens differ/);
     authToken = 'new';
     time.advance(29_999);
     connection.send(heartbeat(2));
-    await turns();
+    await ticks();
     assert.equal(events.messages.items.length, 0);
     time.advance(1);
     connection.send(heartbeat(3));
@@ -151,28 +151,28 @@ describe('a connection that failed', () => {
     assert.equal(events.unreachable.items.length, 1);
   });
 
-  test('an address that leads to another node is tried again soon, and reported once', async (t) => {
+  test('retries soon when the address leads to another node, and reports that once', async (t) => {
     const addr = await reserveAddr();
     const port = Number(addr.split(':')[1]);
     const other = new RecordingHandler(7);
     const wrong = await serve(other, { port });
-    const { time, connection, events } = await connectTo(t, addr, { backoffMaxMs: 1000, refusedRetryMs: 30_000 });
+    const { time, connection, events } = await connectTo(t, addr, { backoffMaxMs: 1000, rejectedRetryMs: 30_000 });
     for (let tries = 1; tries <= 3; tries += 1) {
       connection.send(heartbeat(tries));
       await other.refused.reach(tries);
-      await turns();
+      await ticks();
       time.advance(1000);
     }
     assert.ok((await events.unreachable.first()) instanceof PeerRefusedError);
     await wrong.close();
-    const right = await serve(answering(), { port });
+    const right = await serve(replyingHandler(), { port });
     t.after(async () => await right.close());
     connection.send(heartbeat(4));
     await events.messages.first();
     assert.equal(events.unreachable.items.length, 1);
   });
 
-  test('a request fails at once while the connection rests, and with the reason', async (t) => {
+  test('fails a request immediately during the backoff, with the last error', async (t) => {
     const { connection, events } = await connectTo(t, await reserveAddr());
     connection.send(heartbeat(1));
     const error = await events.unreachable.first();
@@ -181,8 +181,8 @@ describe('a connection that failed', () => {
   });
 });
 
-describe('a peer that is silent', () => {
-  test('is no failure while it gives signs of life', async (t) => {
+describe('a peer that does not reply', () => {
+  test('stays connected while it responds to probes', async (t) => {
     const handler = new RecordingHandler(2);
     const served = await serve(handler);
     t.after(async () => await served.close());
@@ -190,15 +190,15 @@ describe('a peer that is silent', () => {
     for (let round = 1; round <= 50; round += 1) {
       connection.send(heartbeat(round));
       await handler.messages.reach(round);
-      await turns(2);
+      await ticks(2);
       time.advance(200);
     }
     assert.equal(events.unreachable.items.length, 0);
-    assert.equal(handler.admitted.items.length > 2, true, 'it was asked for signs of life');
+    assert.equal(handler.admitted.items.length > 2, true, 'the peer was probed');
   });
 
-  test('is given up after rpcTimeoutMs when it is stopped, and found again when it goes on', async (t) => {
-    const handler = answering();
+  test('times out after rpcTimeoutMs while it is stopped, and is reconnected when it resumes', async (t) => {
+    const handler = replyingHandler();
     const served = await serve(handler);
     const proxy = await startTcpProxy(served.addr);
     t.after(async () => {
@@ -212,10 +212,10 @@ describe('a peer that is silent', () => {
     const startedAtMs = time.nowMs();
     while (events.unreachable.items.length === 0) {
       connection.send(heartbeat(2));
-      await turns(2);
+      await ticks(2);
       time.advance(100);
     }
-    assert.match((await events.unreachable.first()).message, /no answer for 1000 ms/);
+    assert.match((await events.unreachable.first()).message, /no response for 1000 ms/);
     const tookMs = time.nowMs() - startedAtMs;
     assert.ok(tookMs >= 1000 && tookMs <= 1500, `${tookMs} ms`);
     proxy.thaw();
@@ -224,8 +224,8 @@ describe('a peer that is silent', () => {
     await events.messages.reach(2);
   });
 
-  test('is given up after rpcTimeoutMs also when it was asked only once', async (t) => {
-    const served = await serve(answering());
+  test('times out after rpcTimeoutMs even after a single request', async (t) => {
+    const served = await serve(replyingHandler());
     const proxy = await startTcpProxy(served.addr);
     t.after(async () => {
       await proxy.close();
@@ -235,13 +235,13 @@ describe('a peer that is silent', () => {
     connection.send(heartbeat(1));
     await events.messages.first();
     proxy.freeze();
-    const asked = connection.request(URGENT_REQUEST, { signal: neverAborted() });
-    await turns();
+    const pending = connection.request(URGENT_REQUEST, { signal: neverAborted() });
+    await ticks();
     time.advance(1000);
-    await assert.rejects(asked, { code: 'INDETERMINATE', message: /no answer for 1000 ms/ });
+    await assert.rejects(pending, { code: 'INDETERMINATE', message: /no response for 1000 ms/ });
   });
 
-  test('a peer that never finishes connecting is given up after connectTimeoutMs', async (t) => {
+  test('times out after connectTimeoutMs if the handshake never completes', async (t) => {
     const server = createNetServer();
     const addr = await listen(server);
     t.after(() => server.close());
@@ -250,12 +250,12 @@ describe('a peer that is silent', () => {
     connection.send(heartbeat(1));
     const [socket] = await connected;
     time.advance(700);
-    assert.match((await events.unreachable.first()).message, /no answer within 700 ms/);
+    assert.match((await events.unreachable.first()).message, /no response within 700 ms/);
     socket.destroy();
   });
 
-  test('a peer far away has connectTimeoutMs to answer, and again for the stream', async (t) => {
-    const handler = answering();
+  test('gets connectTimeoutMs for the handshake, and again for the upgrade', async (t) => {
+    const handler = replyingHandler();
     const served = await serve(handler);
     t.after(async () => await served.close());
     const { time, connection, events } = await connectTo(t, served.addr, { connectTimeoutMs: 700 });
@@ -279,7 +279,7 @@ describe('a peer that is silent', () => {
   });
 });
 
-describe('errors name cause and cure', () => {
+describe('connection errors', () => {
   async function failureOf(t: TestContext, addr: string): Promise<ConsensusError> {
     const { network } = await connectTo(t, addr);
     const error = await network.handshake(addr, { signal: neverAborted() }).then(
@@ -291,12 +291,12 @@ describe('errors name cause and cure', () => {
     return error;
   }
 
-  test('BUG-15 each way to fail is told apart', async (t) => {
+  test('distinguish each kind of failure', async (t) => {
     const refused = await failureOf(t, await reserveAddr());
     assert.match(refused.message, /refused; is the node running.*ECONNREFUSED/);
 
     const unknown = await failureOf(t, 'no-such-host.invalid:9000');
-    assert.match(unknown.message, /(host name is unknown|DNS server did not answer).*(ENOTFOUND|EAI_AGAIN)/);
+    assert.match(unknown.message, /(host name is unknown|DNS server did not respond).*(ENOTFOUND|EAI_AGAIN)/);
 
     assert.match((await failureOf(t, 'nowhere')).message, /must be host:port, such as nowhere:9000/);
     assert.match((await failureOf(t, '127.0.0.1:70000')).message, /must be host:port/);
@@ -304,29 +304,29 @@ describe('errors name cause and cure', () => {
     const other = createServer((_request, response) => response.end('hello'));
     const otherAddr = await listen(other);
     t.after(async () => await closeServer(other));
-    assert.match((await failureOf(t, otherAddr)).message, /something else answers there \(HTTP 200/);
+    assert.match((await failureOf(t, otherAddr)).message, /the server is not a node \(HTTP 200/);
 
     const unmounted = createServer((_request, response) => response.writeHead(404).end());
     const unmountedAddr = await listen(unmounted);
     t.after(async () => await closeServer(unmounted));
     assert.match(
       (await failureOf(t, unmountedAddr)).message,
-      /no Raft endpoint is there \(404\): is raftService mounted/,
+      /no Raft endpoint was found \(404\): is raftService mounted/,
     );
 
     const chatty = createNetServer((socket) => socket.end('SSH-2.0-x\r\n'));
     const chattyAddr = await listen(chatty);
     t.after(() => chatty.close());
-    assert.match((await failureOf(t, chattyAddr)).message, /the answer is not HTTP/);
+    assert.match((await failureOf(t, chattyAddr)).message, /the response is not HTTP/);
 
     const resetting = createNetServer((socket) => socket.resetAndDestroy());
     const resettingAddr = await listen(resetting);
     t.after(() => resetting.close());
-    assert.match((await failureOf(t, resettingAddr)).message, /reset; the process may have ended/);
+    assert.match((await failureOf(t, resettingAddr)).message, /reset; the process may have exited/);
   });
 
-  test('a message larger than the peer takes is refused here, with the limits to change; others pass', async (t) => {
-    const handler = answering();
+  test("reject a message above the peer's frame limit locally, name the limits, and let other messages pass", async (t) => {
+    const handler = replyingHandler();
     const served = await serve(handler, { maxFrameBytes: 10_000 });
     t.after(async () => await served.close());
     const { connection, events } = await connectTo(t, served.addr);
@@ -345,8 +345,8 @@ describe('errors name cause and cure', () => {
     await events.messages.reach(3);
   });
 
-  test('a response larger than this node takes leaves the outcome open, and the connection as it is', async (t) => {
-    const handler = answering();
+  test("replace a response above this node's frame limit, and leave the connection open", async (t) => {
+    const handler = replyingHandler();
     handler.onRequest = ({ respond }) => respond(new Uint8Array(20_000));
     const served = await serve(handler);
     t.after(async () => await served.close());
@@ -355,13 +355,13 @@ describe('errors name cause and cure', () => {
     const { connection, events } = await connectTo(t, served.addr, limits);
     const response = await connection.request(request, { signal: neverAborted() });
     assert.ok(response.type === 'failed' && response.error.code === 'INDETERMINATE');
-    assert.match(response.error.message, /20\d{3} bytes, more than the maxFrameBytes of whoever asked \(10000\)/);
+    assert.match(response.error.message, /20\d{3} bytes, more than the caller's maxFrameBytes \(10000\)/);
     connection.send(heartbeat(1));
     await events.messages.first();
     assert.equal(events.unreachable.items.length, 0);
   });
 
-  test('a refusal that comes again after a good time is reported again', async (t) => {
+  test('report a rejection again if it recurs after a successful connection', async (t) => {
     const addr = await reserveAddr();
     const port = Number(addr.split(':')[1]);
     const { time, connection, events } = await connectTo(t, addr);
@@ -372,7 +372,7 @@ describe('errors name cause and cure', () => {
       assert.ok(reports.at(-1) instanceof PeerRefusedError, String(reports.at(-1)));
       await wrong.close();
       time.advance(30_000);
-      const right = await serve(answering(), { port });
+      const right = await serve(replyingHandler(), { port });
       connection.send(heartbeat(round));
       await events.messages.reach(round);
       await right.close();
@@ -382,13 +382,13 @@ describe('errors name cause and cure', () => {
   });
 });
 
-test('of requests on a line that ends, those that were handed to the socket may be applied', async (t) => {
-  const served = await serve(answering());
+test('on close, fails written requests as indeterminate and unwritten ones as unreachable', async (t) => {
+  const served = await serve(replyingHandler());
   t.after(async () => await served.close());
   const { connection, events } = await connectTo(t, served.addr);
   connection.send(heartbeat(1));
   await events.messages.first();
-  // More than the system takes at once, so that the second request waits here for the first.
+  // More than the socket accepts at once, so that the second request stays queued behind the first.
   const request = bulkRequest(new Uint8Array(12 * 1024 * 1024));
   const calls = [1, 2].map((_) => connection.request(request, { signal: neverAborted() }));
   const codes = Promise.all(calls.map((call) => call.catch((error: ConsensusError) => error.code)));

@@ -8,16 +8,16 @@ import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
-import { type Served, serve } from './http-world.ts';
+import { type Served, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import {
-  askStream,
   call,
   framesUntilClosed,
   GOOD_HEADERS,
   headerLines,
   openStream,
   type RawCall,
+  requestStream,
   sendBytes,
   without,
 } from './raw-http.ts';
@@ -28,7 +28,7 @@ const GOOD_APPEND = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: en
 
 interface Started extends Served {
   readonly handler: RecordingHandler;
-  /** Nothing of what was sent reached the node, and the service still works. */
+  /** Asserts that nothing reached the node, and that the service still works. */
   expectUntouched(): Promise<void>;
 }
 
@@ -47,8 +47,8 @@ async function start(t: TestContext, options: RaftServiceOptions = {}): Promise<
   };
 }
 
-/** Good bytes with a bit flipped, a part cut off, or something added. */
-function damaged(good: Uint8Array): fc.Arbitrary<Uint8Array> {
+/** Valid bytes with a changed byte, truncated, or with trailing bytes. */
+function corrupted(good: Uint8Array): fc.Arbitrary<Uint8Array> {
   return fc.oneof(
     fc.tuple(fc.nat(good.byteLength - 1), fc.integer({ min: 1, max: 255 })).map(([at, mask]) => {
       const bytes = Uint8Array.from(good);
@@ -64,7 +64,7 @@ function damaged(good: Uint8Array): fc.Arbitrary<Uint8Array> {
 }
 
 describe('malformed requests', () => {
-  test('each kind of bad request has its status', async (t) => {
+  test('get the matching status', async (t) => {
     const { addr, server, service, expectUntouched } = await start(t);
     service.attach(server);
     const cases: readonly [string, RawCall, number][] = [
@@ -72,7 +72,11 @@ describe('malformed requests', () => {
       ['a path elsewhere', { path: '/other' }, 404],
       ['a wrong method', { method: 'PUT' }, 405],
       ['a GET of the handshake', { method: 'GET' }, 405],
-      ['nobody to call back', { headers: { ...GOOD_HEADERS, 'x-zlayer-from': 'x', 'x-zlayer-call-back': 'a:1' } }, 400],
+      [
+        'an invalid caller to call back',
+        { headers: { ...GOOD_HEADERS, 'x-zlayer-from': 'x', 'x-zlayer-call-back': 'a:1' } },
+        400,
+      ],
       ['headers beyond the limit', { headers: { ...GOOD_HEADERS, 'x-much': 'c'.repeat(20_000) } }, 431],
       ['a stream without an upgrade', { path: '/raft/stream', method: 'GET' }, 501],
     ];
@@ -83,39 +87,39 @@ describe('malformed requests', () => {
       ['no sender', without(GOOD_HEADERS, 'x-zlayer-from')],
       ['no instance of the sender', without(GOOD_HEADERS, 'x-zlayer-from-instance')],
       ['no instance of the receiver', without(GOOD_HEADERS, 'x-zlayer-to-instance')],
-      ['a sender that is no id', { ...GOOD_HEADERS, 'x-zlayer-from': '0' }],
+      ['an invalid sender ID', { ...GOOD_HEADERS, 'x-zlayer-from': '0' }],
       ['a sender beyond 2^53', { ...GOOD_HEADERS, 'x-zlayer-from': '9007199254740993' }],
-      ['a receiver that is no number', { ...GOOD_HEADERS, 'x-zlayer-to': '2e0' }],
-      ['half an escape', { ...GOOD_HEADERS, 'x-zlayer-cluster': '%e' }],
+      ['a receiver that is not an integer', { ...GOOD_HEADERS, 'x-zlayer-to': '2e0' }],
+      ['an invalid percent escape', { ...GOOD_HEADERS, 'x-zlayer-cluster': '%e' }],
       ['a very long id', { ...GOOD_HEADERS, 'x-zlayer-cluster': 'c'.repeat(1000) }],
     ];
     for (const [what, headers] of senders) {
-      assert.equal(await askStream(addr, headers), 400, what);
+      assert.equal(await requestStream(addr, headers), 400, what);
     }
     await expectUntouched();
   });
 
-  test('a body is not waited for: nobody asked for one', async (t) => {
+  test('get a response without waiting for their body', async (t) => {
     const { addr, expectUntouched } = await start(t);
     const headers = headerLines({ ...GOOD_HEADERS, host: 'x', 'content-length': String(10 * 1024 * 1024) });
-    const answer = await sendBytes(addr, `POST /raft/handshake HTTP/1.1\r\n${headers}\r\nhalf`);
-    assert.match(answer, /^HTTP\/1\.1 200 .*connection: close/is);
+    const response = await sendBytes(addr, `POST /raft/handshake HTTP/1.1\r\n${headers}\r\nhalf`);
+    assert.match(response, /^HTTP\/1\.1 200 .*connection: close/is);
     await expectUntouched();
   });
 
-  test('what is no HTTP is answered by the server and reaches nobody', async (t) => {
+  test('that are not HTTP are rejected by the server and do not reach the node', async (t) => {
     const { addr, expectUntouched } = await start(t);
     await fc.assert(
       fc.asyncProperty(fc.uint8Array({ minLength: 4, maxLength: 100 }), async (bytes) => {
-        const answer = await sendBytes(addr, Buffer.concat([bytes, Buffer.from('\r\n\r\n\r\n\r\n')]));
-        assert.match(answer, /^HTTP\/1\.1 400 /);
+        const response = await sendBytes(addr, Buffer.concat([bytes, Buffer.from('\r\n\r\n\r\n\r\n')]));
+        assert.match(response, /^HTTP\/1\.1 400 /);
       }),
       { numRuns: 50 },
     );
     await expectUntouched();
   });
 
-  test('refusals are counted, and logged once per kind and time with the number left out', async (t) => {
+  test('are counted, and logged once per kind and interval with the number suppressed', async (t) => {
     const time = new ManualTime();
     const lines: object[] = [];
     const ignore = (): void => undefined;
@@ -136,26 +140,26 @@ describe('malformed requests', () => {
       ['no-such-endpoint', 0],
       ['malformed', 4],
     ]);
-    assert.equal(service.stats().refused.malformed, 6);
-    assert.equal(counted.filter((name) => name === 'http.refused.malformed').length, 6);
+    assert.equal(service.stats().rejected.malformed, 6);
+    assert.equal(counted.filter((name) => name === 'http.rejected.malformed').length, 6);
   });
 });
 
 describe('malformed streams', () => {
-  test('random and damaged frames end the stream with the reason, and never reach the node', async (t) => {
+  test('are closed with an error on random or corrupt frames, which never reach the node', async (t) => {
     const { addr, server, service, expectUntouched } = await start(t);
     service.attach(server);
     const bytes = fc.oneof(
       fc.uint8Array({ minLength: 20, maxLength: 200 }),
-      damaged(GOOD_FRAME).filter(({ byteLength }) => byteLength === GOOD_FRAME.byteLength),
-      damaged(GOOD_APPEND).filter(({ byteLength }) => byteLength === GOOD_APPEND.byteLength),
+      corrupted(GOOD_FRAME).filter(({ byteLength }) => byteLength === GOOD_FRAME.byteLength),
+      corrupted(GOOD_APPEND).filter(({ byteLength }) => byteLength === GOOD_APPEND.byteLength),
       fc.constant(Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [GOOD_FRAME] }))),
     );
     await fc.assert(
       fc.asyncProperty(bytes, async (sent) => {
         const socket = await openStream(addr);
         const closed = framesUntilClosed(socket, LIMIT);
-        // The flipped length of a frame leaves the reader waiting for more.
+        // A corrupt frame length could leave the reader waiting for more data.
         socket.end(sent);
         const failures = (await closed).filter(({ type }) => type === 'error');
         for (const { body } of failures) {
@@ -168,7 +172,7 @@ describe('malformed streams', () => {
     await expectUntouched();
   });
 
-  test('each rule of the stream is kept', async (t) => {
+  test('are closed for each protocol violation', async (t) => {
     const { addr, server, service, handler } = await start(t);
     service.attach(server);
     const nothing = new Uint8Array(0);
@@ -178,11 +182,11 @@ describe('malformed streams', () => {
         encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(LIMIT)] }),
         /at most 65536/,
       ],
-      ['a message that is none', encodeFrame({ type: 'message', id: 0, body: [nothing] }), /invalid message/],
+      ['an invalid message', encodeFrame({ type: 'message', id: 0, body: [nothing] }), /invalid message/],
       ['a request with the id 0', requestFrame(0), /request id 0/],
       ['a request id that is in use', [...requestFrame(7), ...requestFrame(7)], /request id 7 is in use/],
-      ['an answer to nothing', encodeFrame({ type: 'response', id: 0, body: [nothing] }), /response frame/],
-      ['a hello that is none', encodeFrame({ type: 'hello', id: 0, body: [nothing] }), /invalid envelope/],
+      ['an unexpected response', encodeFrame({ type: 'response', id: 0, body: [nothing] }), /response frame/],
+      ['an invalid hello', encodeFrame({ type: 'hello', id: 0, body: [nothing] }), /invalid envelope/],
     ];
     for (const [what, chunks, reason] of cases) {
       const socket = await openStream(addr);
@@ -193,10 +197,10 @@ describe('malformed streams', () => {
       assert.match(decodeRemoteFailure(failure.body).message, reason, what);
     }
     assert.equal(handler.messages.items.length, 0);
-    assert.equal(service.stats().refused.malformed, cases.length);
+    assert.equal(service.stats().rejected.malformed, cases.length);
     assert.ok(
       handler.requests.items.every(({ signal }) => signal.aborted),
-      'requests end with their stream',
+      'requests are aborted when their stream closes',
     );
   });
 });

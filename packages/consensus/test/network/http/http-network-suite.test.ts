@@ -1,14 +1,14 @@
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
 import { networkSuite } from '../../../../testing/src/conformance/network-suite.ts';
-import { createHttpWorld } from './http-world.ts';
+import { createHttpFixture } from './http-fixture.ts';
 
-describe('the HTTP network keeps the contract of the port', () => {
-  runSuite(networkSuite({ create: () => createHttpWorld() }), test);
+describe('HttpNetwork conforms to the network port', () => {
+  runSuite(networkSuite({ create: () => createHttpFixture() }), test);
 });
 
-describe('the HTTP network keeps the contract of the port with a token', () => {
+describe('HttpNetwork conforms to the network port with a token', () => {
   const network = { authToken: 'secret' };
   const service = { authToken: ['other', 'secret'] };
-  runSuite(networkSuite({ create: () => createHttpWorld({ network, service }) }), test);
+  runSuite(networkSuite({ create: () => createHttpFixture({ network, service }) }), test);
 });

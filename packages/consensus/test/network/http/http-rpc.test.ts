@@ -7,12 +7,12 @@ import { COUNTER_MAX, logId } from '../../../src/core/ids.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
-import { serve } from './http-world.ts';
+import { serve } from './http-fixture.ts';
 
 const MAX = COUNTER_MAX;
 
-/** What the node of these tests answers: grants, refusals, higher terms, conflicts. */
-function answerTo(message: Message): Message {
+/** The replies of the test node: grants, rejections, higher terms and conflicts. */
+function replyTo(message: Message): Message {
   switch (message.type) {
     case 'vote-request':
       return message.term === 1
@@ -93,7 +93,7 @@ interface Started {
 
 async function start(t: TestContext): Promise<Started> {
   const handler = new RecordingHandler(2);
-  handler.onMessage = ({ message, reply }) => reply(answerTo(message));
+  handler.onMessage = ({ message, reply }) => reply(replyTo(message));
   const served = await serve(handler);
   const network = new HttpNetwork();
   await network.open(new RecordingHandler(1));
@@ -111,8 +111,8 @@ describe('remote calls', () => {
     const { connection, events } = await start(t);
     for (const [index, request] of REQUESTS.entries()) {
       connection.send(request);
-      const answers = await events.messages.reach(index + 1);
-      assert.deepEqual(answers[index], answerTo(request));
+      const responses = await events.messages.reach(index + 1);
+      assert.deepEqual(responses[index], replyTo(request));
     }
   });
 });

@@ -11,14 +11,14 @@ import { decodeRequest, encodeReply } from '../../../src/rpc/methods.ts';
 import { SnapshotInbox } from '../../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotSender } from '../../../src/snapshot/snapshot-sender.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
-import { serve } from './http-world.ts';
+import { serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import { startTcpProxy } from './proxies.ts';
 
 const KIB = 1024;
 const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
 
-test('users, item 7: one transfer survives broken links, and goes on where it was', async (t) => {
+test('a snapshot transfer resumes at its offset after each broken connection', async (t) => {
   const time = new ManualTime();
   const bytes = Uint8Array.from({ length: 1500 * KIB }, (_, offset) => offset * 31 + (offset >> 8));
   const snapshots = new FakeSnapshotStore();
@@ -37,8 +37,8 @@ test('users, item 7: one transfer survives broken links, and goes on where it wa
       accept: true,
       sink: {
         offsetBytes: receivedBytes(),
-        async write(piece): Promise<void> {
-          received.push(piece);
+        async write(chunk): Promise<void> {
+          received.push(chunk);
           if (cuts === 3 || receivedBytes() < (cuts + 1) * 300 * KIB) {
             return;
           }

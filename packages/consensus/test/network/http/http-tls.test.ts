@@ -6,7 +6,7 @@ import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../te
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
-import { closeServer, listen, serve } from './http-world.ts';
+import { closeServer, listen, serve } from './http-fixture.ts';
 import { makeCertificate } from './self-signed.ts';
 
 const server = makeCertificate('server');
@@ -33,7 +33,7 @@ async function openNetwork(t: TestContext, options: HttpNetworkOptions): Promise
 }
 
 describe('TLS', () => {
-  test('messages of any size pass encrypted', async (t) => {
+  test('carries small and large messages', async (t) => {
     const { addr, handler } = await serveTls(t, server);
     const network = await openNetwork(t, { tls: { ca: server.cert } });
     const events = new RecordingEvents();
@@ -45,10 +45,10 @@ describe('TLS', () => {
     assert.equal((await network.handshake(addr, { signal: neverAborted() })).nodeId, 2);
   });
 
-  test('a server asks for the certificate of its client, which may change between connections', async (t) => {
+  test('presents a client certificate, which may change between connections', async (t) => {
     const { addr } = await serveTls(t, { ...server, ca: client.cert, requestCert: true, rejectUnauthorized: true });
-    const stranger = await openNetwork(t, { tls: { ca: server.cert } });
-    await assert.rejects(stranger.handshake(addr, { signal: neverAborted() }), { code: 'UNREACHABLE' });
+    const untrusted = await openNetwork(t, { tls: { ca: server.cert } });
+    await assert.rejects(untrusted.handshake(addr, { signal: neverAborted() }), { code: 'UNREACHABLE' });
     let uses = 0;
     const network = await openNetwork(t, {
       tls: () => {
@@ -60,16 +60,16 @@ describe('TLS', () => {
     assert.equal((await network.handshake(addr, { signal: neverAborted() })).nodeId, 2);
   });
 
-  test('an unknown certificate is named as the cause, with the cure', async (t) => {
+  test('reports an unknown certificate with a remedy', async (t) => {
     const { addr } = await serveTls(t, server);
     const network = await openNetwork(t, { tls: {} });
     await assert.rejects(network.handshake(addr, { signal: neverAborted() }), {
       code: 'UNREACHABLE',
-      message: /TLS refused the peer.*check certificate, ca and servername/,
+      message: /TLS verification failed.*check certificate, ca and servername/,
     });
   });
 
-  test('plain and encrypted nodes do not reach each other, and hear why', async (t) => {
+  test('fails with an explanation when only one side uses it', async (t) => {
     const { addr } = await serveTls(t, server);
     const plain = await openNetwork(t, {});
     await assert.rejects(plain.handshake(addr, { signal: neverAborted() }), { code: 'UNREACHABLE' });
@@ -78,7 +78,7 @@ describe('TLS', () => {
     const encrypted = await openNetwork(t, { tls: { ca: server.cert } });
     await assert.rejects(encrypted.handshake(served.addr, { signal: neverAborted() }), {
       code: 'UNREACHABLE',
-      message: /does the other side speak TLS/,
+      message: /does the other side use TLS/,
     });
   });
 });

@@ -9,7 +9,7 @@ import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { ROUTES } from '../../../src/network/http/wire.ts';
-import { closeServer, listen, serve } from './http-world.ts';
+import { closeServer, listen, serve } from './http-fixture.ts';
 import { sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 
@@ -20,7 +20,7 @@ interface Started {
   readonly handler: RecordingHandler;
 }
 
-/** A server with the service and an application that echoes bodies. */
+/** Starts a server with the service and an application that echoes request bodies. */
 async function startApp(t: TestContext): Promise<Started> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
@@ -45,7 +45,7 @@ async function echo(request: IncomingMessage): Promise<string> {
   return `${request.method} ${request.url} ${request.headers.connection ?? '-'} ${Buffer.concat(chunks).toString()}`;
 }
 
-async function talk(t: TestContext, addr: string): Promise<RecordingEvents> {
+async function sendHeartbeat(t: TestContext, addr: string): Promise<RecordingEvents> {
   const network = new HttpNetwork();
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
@@ -58,41 +58,41 @@ async function talk(t: TestContext, addr: string): Promise<RecordingEvents> {
 const H2C = 'host: x\r\nconnection: Upgrade, HTTP2-Settings, close\r\nupgrade: h2c\r\n';
 
 describe('upgrades', () => {
-  test('the first request finds a server that did not listen for upgrades, and the stream follows', async (t) => {
+  test('are intercepted after the first request, on a server without an upgrade listener', async (t) => {
     const { addr, server, raft } = await startApp(t);
     assert.equal(server.listenerCount('upgrade'), 0);
-    await talk(t, addr);
+    await sendHeartbeat(t, addr);
     assert.equal(server.listenerCount('upgrade'), 1);
     assert.equal(raft.stats().openStreams, 1);
     await raft.close();
     assert.equal(server.listenerCount('upgrade'), 0);
   });
 
-  test('a stream that comes while the service stops is told so, not that the server is set up wrongly', async (t) => {
+  test('get a 503, not a configuration error, while the service is stopping', async (t) => {
     const { addr, raft } = await startApp(t);
-    await talk(t, addr);
+    await sendHeartbeat(t, addr);
     await raft.close();
-    const answer = await sendBytes(addr, `GET /raft${ROUTES.stream} HTTP/1.1\r\n${H2C}\r\n`);
-    assert.match(answer, /^HTTP\/1\.1 503 .*the node is starting or stopping/s);
+    const response = await sendBytes(addr, `GET /raft${ROUTES.stream} HTTP/1.1\r\n${H2C}\r\n`);
+    assert.match(response, /^HTTP\/1\.1 503 .*the node is starting or stopping/s);
   });
 
-  test('upgrades for nobody are served as plain requests, before and after the service listens', async (t) => {
+  test('that no listener claims are served as plain requests, before and after the service listens', async (t) => {
     const { addr, server } = await startApp(t);
     const bare = `GET /a HTTP/1.1\r\n${H2C}\r\n`;
     const withBody = `POST /b HTTP/1.1\r\n${H2C}content-length: 5\r\n\r\nhello`;
     const before = [await sendBytes(addr, bare), await sendBytes(addr, withBody)];
-    await talk(t, addr);
+    await sendHeartbeat(t, addr);
     const after = [await sendBytes(addr, bare), await sendBytes(addr, withBody)];
-    for (const [answers, connection] of [
+    for (const [responses, connection] of [
       [before, 'Upgrade, HTTP2-Settings, close'],
       [after, 'shouldUpgradeCallback' in server ? 'Upgrade, HTTP2-Settings, close' : 'HTTP2-Settings, close'],
     ] as const) {
-      assert.ok(answers[0]?.endsWith(`GET /a ${connection} `), answers[0]);
-      assert.ok(answers[1]?.endsWith(`POST /b ${connection} hello`), answers[1]);
+      assert.ok(responses[0]?.endsWith(`GET /a ${connection} `), responses[0]);
+      assert.ok(responses[1]?.endsWith(`POST /b ${connection} hello`), responses[1]);
     }
   });
 
-  test('the same on a TLS server', async (t) => {
+  test('that no listener claims are served as plain requests on a TLS server', async (t) => {
     const certificate = makeCertificate('x');
     const raft = raftService({ inbound: new RecordingHandler(2) });
     const server = createTlsServer(certificate, (request, response) => {
@@ -106,27 +106,27 @@ describe('upgrades', () => {
     });
     const socket = connectTls({ host: '127.0.0.1', port: Number(addr.split(':')[1]), ca: certificate.cert });
     socket.write(`GET /a HTTP/1.1\r\n${H2C}\r\n`);
-    const answer = Buffer.concat(await socket.toArray()).toString();
-    assert.match(answer, /GET \/a (Upgrade, )?HTTP2-Settings, close $/);
+    const response = Buffer.concat(await socket.toArray()).toString();
+    assert.match(response, /GET \/a (Upgrade, )?HTTP2-Settings, close $/);
   });
 
-  test('another listener hears of all upgrades but those of peers', async (t) => {
+  test('reach other listeners unless they are for the service', async (t) => {
     const { addr, server } = await startApp(t);
-    const heard: unknown[] = [];
+    const seen: unknown[] = [];
     server.on('upgrade', (request, socket) => {
-      heard.push(request.url);
+      seen.push(request.url);
       socket.end('HTTP/1.1 101 Other\r\n\r\n');
     });
-    await talk(t, addr);
-    const answer = await sendBytes(
+    await sendHeartbeat(t, addr);
+    const response = await sendBytes(
       addr,
       'GET /ws HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: other\r\n\r\n',
     );
-    assert.match(answer, /^HTTP\/1\.1 101 Other/);
-    assert.deepEqual(heard, ['/ws']);
+    assert.match(response, /^HTTP\/1\.1 101 Other/);
+    assert.deepEqual(seen, ['/ws']);
   });
 
-  test('two services share a server', async (t) => {
+  test('are routed to the right service when two share a server', async (t) => {
     const [two, three] = [new RecordingHandler(2), new RecordingHandler(3)];
     const services = [
       raftService({ inbound: two }, { prefix: '/a' }),
@@ -167,7 +167,7 @@ describe('upgrades', () => {
     assert.ok((await sendBytes(addr, `GET /c HTTP/1.1\r\n${H2C}\r\n`)).includes('GET /c'));
   });
 
-  test('no more streams than allowed are open at a time', async (t) => {
+  test('are rejected above maxStreams', async (t) => {
     const handler = new RecordingHandler(2);
     const served = await serve(handler, { maxStreams: 1 });
     t.after(async () => await served.close());
@@ -180,13 +180,13 @@ describe('upgrades', () => {
       await Promise.race([handler.messages.reach(nodeId - 3), events.unreachable.first()]);
     }
     assert.equal(served.service.stats().openStreams, 1);
-    assert.equal(served.service.stats().refused['not-ready'], 1);
-    assert.match((await events.unreachable.first()).message, /streams are open already/);
+    assert.equal(served.service.stats().rejected['not-ready'], 1);
+    assert.match((await events.unreachable.first()).message, /streams are already open/);
   });
 
-  test('closing the service ends its streams, so that the server can close', async (t) => {
+  test('are closed with the service, so that the server can close', async (t) => {
     const { addr, server, raft } = await startApp(t);
-    const events = await talk(t, addr);
+    const events = await sendHeartbeat(t, addr);
     const closed = once(server, 'close');
     server.close();
     await raft.close();
@@ -195,14 +195,14 @@ describe('upgrades', () => {
     assert.equal(raft.stats().openStreams, 0);
   });
 
-  test('a target that shuts down closes its service', async (t) => {
+  test('are closed when the target shuts down', async (t) => {
     const shutdown = new AbortController();
     const handler = new RecordingHandler(2);
     handler.onMessage = ({ message, reply }) => reply(message);
     const raft = raftService({ inbound: handler, shutdownSignal: shutdown.signal });
     const server = createServer(raft);
     const addr = await listen(server);
-    await talk(t, addr);
+    await sendHeartbeat(t, addr);
     const closed = once(server, 'close');
     server.close();
     shutdown.abort();

@@ -1,4 +1,4 @@
-/** Time that passes when the test says so. */
+/** A clock and timers that the test advances manually. */
 import type { Clock, TimerHandle, Timers } from '../../../src/ports/clock.ts';
 
 interface ManualTimer {
@@ -34,14 +34,14 @@ export class ManualTime implements Clock, Timers {
     setImmediate(callback);
   }
 
-  /** Resolves when somebody waits for a time. */
+  /** Resolves once at least one timer is set. */
   async timerSet(): Promise<void> {
     if (this.#timers.size === 0) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
   }
 
-  /** Runs everything that is due within this time, in order. */
+  /** Advances the clock, and runs the timers that become due, in order. */
   advance(ms: number): void {
     const endMs = this.#nowMs + ms;
     for (let next = this.#nextDue(endMs); next !== null; next = this.#nextDue(endMs)) {
@@ -52,7 +52,7 @@ export class ManualTime implements Clock, Timers {
     this.#nowMs = endMs;
   }
 
-  /** This process stands still: afterwards everything that is due runs late. */
+  /** Simulates a stalled process: the clock jumps, and all due timers then run late. */
   stall(ms: number): void {
     this.#nowMs += ms;
     this.advance(0);

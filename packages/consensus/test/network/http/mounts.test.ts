@@ -18,9 +18,9 @@ import {
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
-import { closeServer, listen } from './http-world.ts';
+import { closeServer, listen } from './http-fixture.ts';
 
-/** An application that carries the service beside something of its own at `/hello`. */
+/** An application that mounts the service next to its own `/hello` route. */
 interface Mounted {
   readonly addr: string;
   close(): Promise<void>;
@@ -101,7 +101,7 @@ const VOTE: Message = { type: 'vote-request', term: 2 ** 40, lastLogId: { term: 
 
 for (const [name, mount] of Object.entries(MOUNTS)) {
   describe(`the service in ${name}`, () => {
-    test('BUG-2 carries votes, appends beyond 2 MB and snapshots, beside the application', async (t) => {
+    test("carries votes, appends above 2 MB and snapshots next to the application's routes", async (t) => {
       const handler = new RecordingHandler(2);
       handler.onMessage = ({ message, reply }) => reply(message);
       const raft = raftService({ inbound: handler });
@@ -118,14 +118,14 @@ for (const [name, mount] of Object.entries(MOUNTS)) {
       connection.send(VOTE);
       assert.deepEqual(await events.messages.first(), VOTE);
       connection.send(append(7, 3, 1024 * 1024));
-      const [, answer] = await events.messages.reach(2);
-      assert.ok(answer?.type === 'append-request' && answer.entries.length === 3);
-      const piece = bulkRequest(new Uint8Array(1_000_000).fill(7));
+      const [, response] = await events.messages.reach(2);
+      assert.ok(response?.type === 'append-request' && response.entries.length === 3);
+      const chunk = bulkRequest(new Uint8Array(1_000_000).fill(7));
       handler.onRequest = ({ request, respond }) => {
-        assert.deepEqual(request, piece);
+        assert.deepEqual(request, chunk);
         respond(Uint8Array.of(7));
       };
-      const arrived = await connection.request(piece, { signal: neverAborted() });
+      const arrived = await connection.request(chunk, { signal: neverAborted() });
       assert.deepEqual(arrived, { type: 'ok', body: Uint8Array.of(7) });
       assert.equal(raft.stats().openStreams, 1);
       assert.equal(await fetchText(addr, '/hello'), 'hello');
@@ -150,7 +150,7 @@ test('Fastify closes while peers are connected, when the node is shut down in pr
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
   const events = new RecordingEvents();
-  // It listens on a port.
+  // Safe: the server listens on a TCP port.
   const addr = `127.0.0.1:${(app.server.address() as AddressInfo).port}`;
   network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(VOTE);
   await events.messages.first();

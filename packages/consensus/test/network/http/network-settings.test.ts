@@ -3,14 +3,14 @@ import { describe, test } from 'node:test';
 import { resolveNetworkOptions, resolveServiceOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 
-describe('timeouts and sizes of the HTTP network (BUG-16)', () => {
-  test('are those of the node, as far as the options name none, and have defaults', () => {
+describe('timeouts and sizes of the HTTP network', () => {
+  test('come from the options, then from the node, then from the defaults', () => {
     assert.equal(resolveNetworkOptions({}, { rpcTimeoutMs: 111 }).rpcTimeoutMs, 111);
     assert.equal(resolveNetworkOptions({ rpcTimeoutMs: 5 }, { rpcTimeoutMs: 111 }).rpcTimeoutMs, 5);
     assert.equal(resolveNetworkOptions({}).rpcTimeoutMs, 5000);
   });
 
-  test('must let through what the node may append, on both sides', () => {
+  test("must fit the node's largest entry, on both sides", () => {
     const limits = { maxFrameBytes: 1_000_000 };
     for (const field of ['maxRequestBytes', 'maxPayloadBytes'] as const) {
       const rule = new RegExp(`maxFrameBytes.*must be at least 10002\\d\\d, since the node's ${field} is 1000000`);
@@ -22,7 +22,7 @@ describe('timeouts and sizes of the HTTP network (BUG-16)', () => {
   });
 });
 
-test('the observer of a service may have no prototype, as the namespace of a module has none', () => {
+test('accepts an observer without a prototype, such as a module namespace', () => {
   const counted: string[] = [];
   const observer = Object.assign(Object.create(null), { count: (name: string) => counted.push(name), record: () => 0 });
   resolveServiceOptions({}, { inbound: null, observer }).observer.count('seen', 1);

@@ -1,4 +1,4 @@
-/** An application's own WebSocket on the port of the peers, by the packages that people take for it. */
+/** An application's own WebSocket server on the peer port, using popular packages. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -11,14 +11,14 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network-ha
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
-import { closeServer, listen } from './http-world.ts';
+import { closeServer, listen } from './http-fixture.ts';
 
 interface App {
   readonly addr: string;
   close(): Promise<void>;
 }
 
-/** `ws` as the first example of its README has it, with an echo at `/ws`. */
+/** Uses `ws` as in the first example of its README, with an echo at `/ws`. */
 async function appWithWs(raft: RaftService, isAttachedBefore: boolean): Promise<App> {
   const server = createServer(raft);
   if (isAttachedBefore) {
@@ -29,7 +29,7 @@ async function appWithWs(raft: RaftService, isAttachedBefore: boolean): Promise<
   return { addr: await listen(server), close: async () => await closeServer(server) };
 }
 
-/** As the recipe of docs/operations/networking.md mounts the service. */
+/** Mounts the service as described in docs/operations/networking.md. */
 async function appWithFastify(raft: RaftService): Promise<App> {
   const app = fastify();
   await app.register(websocket);
@@ -46,7 +46,7 @@ async function appWithFastify(raft: RaftService): Promise<App> {
   });
   await app.listen({ port: 0, host: '127.0.0.1' });
   return {
-    // It listens on a port.
+    // Safe: the server listens on a TCP port.
     addr: `127.0.0.1:${(app.server.address() as AddressInfo).port}`,
     async close(): Promise<void> {
       app.server.closeAllConnections();
@@ -65,13 +65,13 @@ async function echo(addr: string): Promise<string> {
   const socket = new WebSocket(`ws://${addr}/ws`);
   await once(socket, 'open');
   socket.send('hello');
-  const [answer] = await once(socket, 'message');
+  const [response] = await once(socket, 'message');
   socket.close();
   await once(socket, 'close');
-  return String(answer);
+  return String(response);
 }
 
-describe('an application with a WebSocket of its own', () => {
+describe('an application with its own WebSocket server', () => {
   for (const [name, start] of Object.entries(APPS)) {
     test(`shares the port with the peers (${name})`, async (t) => {
       const handler = new RecordingHandler(2);
@@ -95,7 +95,7 @@ describe('an application with a WebSocket of its own', () => {
         assert.equal(await echo(addr), 'hello');
       }
       assert.equal(raft.stats().openStreams, 1);
-      assert.deepEqual([events.unreachable.items, raft.stats().refused['no-such-endpoint']], [[], 0]);
+      assert.deepEqual([events.unreachable.items, raft.stats().rejected['no-such-endpoint']], [[], 0]);
     });
   }
 });

@@ -1,19 +1,19 @@
-/** What may stand between two nodes, and misbehave. */
+/** TCP and HTTP proxies that inject faults between two nodes. */
 import { once } from 'node:events';
 import { createServer, request as httpRequest, type IncomingMessage, type Server } from 'node:http';
 import { connect, createServer as createNetServer, type Socket } from 'node:net';
 import { pipeline } from 'node:stream/promises';
-import { closeServer, listen } from './http-world.ts';
+import { closeServer, listen } from './http-fixture.ts';
 
-/** Passes bytes on until it is told otherwise. */
+/** Forwards bytes until it is frozen or cut. */
 export interface TcpProxy {
   readonly addr: string;
-  /** How many connections were made. */
+  /** The number of connections accepted so far. */
   connections(): number;
-  /** Keeps all connections, takes everything, and passes nothing on: like a process that is stopped. */
+  /** Keeps all connections open and discards their data, like a stopped process. */
   freeze(): void;
   thaw(): void;
-  /** Ends all connections. */
+  /** Closes all connections. */
   cut(): void;
   close(): Promise<void>;
 }
@@ -70,7 +70,7 @@ export async function startTcpProxy(target: string): Promise<TcpProxy> {
 /** A reverse proxy for HTTP. */
 export interface HttpProxy {
   readonly addr: string;
-  /** `strip`: upgrades become plain requests. `swallow`: nobody answers them. `pass`: they work. */
+  /** `strip` turns upgrades into plain requests, `swallow` never responds to them, and `pass` forwards them. */
   upgrades: 'strip' | 'swallow' | 'pass';
   close(): Promise<void>;
 }
@@ -78,9 +78,9 @@ export interface HttpProxy {
 export async function startHttpProxy(target: string, upgrades: HttpProxy['upgrades']): Promise<HttpProxy> {
   const server: Server = createServer((request, response) => {
     const forwarded = forward(request, target, false);
-    forwarded.on('response', (answer) => {
-      response.writeHead(answer.statusCode ?? 500, answer.headers);
-      void pipeline(answer, response).catch(() => response.destroy());
+    forwarded.on('response', (upstream) => {
+      response.writeHead(upstream.statusCode ?? 500, upstream.headers);
+      void pipeline(upstream, response).catch(() => response.destroy());
     });
     forwarded.on('error', () => response.destroy());
     void pipeline(request, forwarded).catch(() => forwarded.destroy());
@@ -95,15 +95,15 @@ export async function startHttpProxy(target: string, upgrades: HttpProxy['upgrad
     }
     const isPassed = proxy.upgrades === 'pass';
     const forwarded = forward(request, target, isPassed);
-    forwarded.on('response', (answer) => {
+    forwarded.on('response', (response) => {
       socket.end(
-        `HTTP/1.1 ${answer.statusCode} x\r\nx-zlayer-protocol: ${answer.headers['x-zlayer-protocol']}\r\n\r\n`,
+        `HTTP/1.1 ${response.statusCode} x\r\nx-zlayer-protocol: ${response.headers['x-zlayer-protocol']}\r\n\r\n`,
       );
-      answer.resume();
+      response.resume();
     });
-    forwarded.on('upgrade', (answer, upstream, upstreamHead) => {
+    forwarded.on('upgrade', (response, upstream, upstreamHead) => {
       sockets.add(upstream);
-      const headers = answer.rawHeaders.flatMap((name, at, all) => (at % 2 === 0 ? [`${name}: ${all[at + 1]}`] : []));
+      const headers = response.rawHeaders.flatMap((name, at, all) => (at % 2 === 0 ? [`${name}: ${all[at + 1]}`] : []));
       socket.write(`HTTP/1.1 101 Switching Protocols\r\n${headers.join('\r\n')}\r\n\r\n`);
       socket.write(upstreamHead);
       upstream.write(head);

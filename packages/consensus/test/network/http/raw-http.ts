@@ -1,17 +1,17 @@
-/** Requests and streams as anybody could open them, with good or bad intent, without the library's client. */
+/** Sends arbitrary requests and opens streams without the library's client. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
 }
 
-/** Node 1 of the suite's cluster talks to node 2. */
+/** Valid headers from node 1 to node 2 of the conformance suite's cluster. */
 export const GOOD_HEADERS: Readonly<Record<string, string>> = {
   'x-zlayer-protocol': '1-1',
   'x-zlayer-cluster': 'cluster-a',
@@ -27,8 +27,8 @@ export interface RawCall {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-/** A handshake, unless told otherwise. */
-export async function call(addr: string, options: RawCall = {}): Promise<RawAnswer> {
+/** Sends a request, by default a handshake. */
+export async function call(addr: string, options: RawCall = {}): Promise<RawResponse> {
   const { method = 'POST', path = '/raft/handshake', headers = GOOD_HEADERS } = options;
   const [host, port] = addr.split(':');
   const request = httpRequest({ host, port, method, path, headers, agent: false });
@@ -41,11 +41,11 @@ export async function call(addr: string, options: RawCall = {}): Promise<RawAnsw
   };
 }
 
-/** Of a request for a stream. */
+/** The headers that request a stream. */
 const UPGRADE: Readonly<Record<string, string>> = { connection: 'Upgrade', upgrade: 'zlayer-consensus' };
 
-/** What a service that is attached to its server answers to a wish for a stream; one that opens is closed again. */
-export async function askStream(addr: string, headers: Readonly<Record<string, string>>): Promise<number> {
+/** Requests a stream from an attached service and returns the status. A stream that opens is closed again. */
+export async function requestStream(addr: string, headers: Readonly<Record<string, string>>): Promise<number> {
   const [host, port] = addr.split(':');
   const request = httpRequest({ host, port, path: '/raft/stream', headers: { ...headers, ...UPGRADE }, agent: false });
   request.end();
@@ -57,7 +57,7 @@ export async function askStream(addr: string, headers: Readonly<Record<string, s
   return statusCode;
 }
 
-/** Sends bytes over a bare connection; resolves with everything that came back once it is closed. */
+/** Sends bytes over a raw TCP connection. Resolves with everything received once the connection closes. */
 export async function sendBytes(addr: string, bytes: string | Uint8Array): Promise<string> {
   const [host, port] = addr.split(':');
   const socket = connect(Number(port), host);
@@ -69,7 +69,7 @@ export async function sendBytes(addr: string, bytes: string | Uint8Array): Promi
   return Buffer.concat(chunks).toString('latin1');
 }
 
-/** Of a node, 1 unless told otherwise, to a service that is attached to its server. */
+/** Opens a stream from node `from` to a service that is attached to its server. */
 export async function openStream(addr: string, from = 1): Promise<Socket> {
   const [host, port] = addr.split(':');
   const socket = connect(Number(port), host);
@@ -81,7 +81,7 @@ export async function openStream(addr: string, from = 1): Promise<Socket> {
   return socket;
 }
 
-/** What the service sends until it closes the stream. */
+/** Collects the frames that the service sends until it closes the stream. */
 export async function framesUntilClosed(
   socket: Socket,
   maxFrameBytes: number = 32 * 1024 * 1024,

@@ -1,4 +1,4 @@
-/** A self-signed certificate for loopback, made without any tool: DER by hand, signed with ECDSA P-256. */
+/** Creates self-signed ECDSA P-256 certificates for loopback by encoding the DER directly, without external tools. */
 import { generateKeyPairSync, sign } from 'node:crypto';
 
 export interface Certificate {
@@ -13,7 +13,7 @@ const OID_COMMON_NAME = '550403';
 const OID_SUBJECT_ALT_NAME = '551d11';
 const OID_BASIC_CONSTRAINTS = '551d13';
 
-/** With a `uri` it has that as an alternative name, too. */
+/** `uri`, if given, is added as an alternative name. */
 export function makeCertificate(commonName: string, uri?: string): Certificate {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = sequence(tlv(0x06, hex(OID_ECDSA_SHA256)));
@@ -23,7 +23,7 @@ export function makeCertificate(commonName: string, uri?: string): Certificate {
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
   const extensions = sequence(
     sequence(tlv(0x06, hex(OID_SUBJECT_ALT_NAME)), tlv(0x04, altNames)),
-    // A certificate that is its own authority.
+    // Marks the certificate as a CA, so that it can be its own trust anchor.
     sequence(tlv(0x06, hex(OID_BASIC_CONSTRAINTS)), tlv(0x04, sequence(tlv(0x01, hex('ff'))))),
   );
   const body = sequence(

@@ -1,4 +1,4 @@
-/** What stands between nodes must pass upgrades on. Where it doesn't, people are told what to configure. */
+/** Proxies between nodes must forward upgrades. If one does not, the error explains how to configure it. */
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -21,14 +21,14 @@ import {
 import { ConsensusNodeBuilder } from '../../../src/index.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { MemStateMachine, MemStorage } from '../../../src/storage/memory/index.ts';
-import { reserveAddr, serve } from './http-world.ts';
+import { reserveAddr, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import { startHttpProxy } from './proxies.ts';
 
-/** The error that names the cure. */
-const CURE = {
+/** The error that includes the remedy. */
+const PROXY_ERROR = {
   code: 'UNREACHABLE',
-  message: /no stream to it opens .*proxy_http_version 1\.1.*Upgrade \$http_upgrade/,
+  message: /the upgrade to a stream failed .*proxy_http_version 1\.1.*Upgrade \$http_upgrade/,
 };
 
 async function serveNode(t: TestContext): Promise<{ readonly addr: string; readonly handler: RecordingHandler }> {
@@ -47,9 +47,9 @@ async function openNetwork(t: TestContext, time?: ManualTime): Promise<HttpNetwo
   return network;
 }
 
-describe('something that passes no upgrade', () => {
+describe('a proxy that does not forward upgrades', () => {
   for (const upgrades of ['strip', 'swallow'] as const) {
-    test(`is reported with its cure, and nothing gets past it in another way (it ${upgrades}s them)`, async (t) => {
+    test(`is reported with a remedy, and no message gets through (it ${upgrades}s them)`, async (t) => {
       const { addr, handler } = await serveNode(t);
       const proxy = await startHttpProxy(addr, upgrades);
       t.after(async () => await proxy.close());
@@ -57,13 +57,13 @@ describe('something that passes no upgrade', () => {
       const network = await openNetwork(t, time);
       const events = new RecordingEvents();
       const connection = network.connect({ nodeId: 2, addr: proxy.addr, instanceId: 'instance-2' }, events);
-      const patience = setInterval(() => time.advance(100), 1);
-      t.after(() => clearInterval(patience));
+      const ticker = setInterval(() => time.advance(100), 1);
+      t.after(() => clearInterval(ticker));
       connection.send(heartbeat(1));
       const request = bulkRequest(new Uint8Array(1));
-      await assert.rejects(connection.request(request, { signal: neverAborted() }), CURE);
-      assert.match((await events.unreachable.first()).message, CURE.message);
-      await assert.rejects(network.handshake(proxy.addr, { signal: neverAborted() }), CURE);
+      await assert.rejects(connection.request(request, { signal: neverAborted() }), PROXY_ERROR);
+      assert.match((await events.unreachable.first()).message, PROXY_ERROR.message);
+      await assert.rejects(network.handshake(proxy.addr, { signal: neverAborted() }), PROXY_ERROR);
       assert.deepEqual([handler.messages.items.length, handler.requests.items.length], [0, 0]);
       proxy.upgrades = 'pass';
       connection.send(heartbeat(2));
@@ -72,7 +72,7 @@ describe('something that passes no upgrade', () => {
     });
   }
 
-  test('keeps a node from being added behind it, before anything is written', async (t) => {
+  test('prevents a node behind it from being added', async (t) => {
     const { addr } = await serveNode(t);
     const proxy = await startHttpProxy(addr, 'strip');
     const stateMachine = new MemStateMachine({ initialState: () => 0, apply: () => 0 });
@@ -86,7 +86,7 @@ describe('something that passes no upgrade', () => {
       await proxy.close();
     });
     await node.bootstrap();
-    await assert.rejects(node.addVoter(2, proxy.addr), CURE);
+    await assert.rejects(node.addVoter(2, proxy.addr), PROXY_ERROR);
     assert.deepEqual(node.allMemberIds(), [1]);
   });
 });
@@ -141,7 +141,7 @@ http {
 `;
 }
 
-/** Starts it before that address, and resolves with its own; `null` where it is not installed, which the output says. */
+/** Starts a proxy for `target` and resolves with its address. Skips the test and returns `null` if not installed. */
 async function startProgram(t: TestContext, program: ProxyProgram, target: string): Promise<string | null> {
   const places = [...(process.env['PATH'] ?? '').split(':'), '/usr/sbin'].map((place) => join(place, program.name));
   const path = places.find((place) => existsSync(place));
@@ -160,7 +160,7 @@ async function startProgram(t: TestContext, program: ProxyProgram, target: strin
     await rm(directory, { recursive: true });
   });
   while (!(await accepts(addr))) {
-    assert.equal(child.exitCode, null, `${program.name} ended at once`);
+    assert.equal(child.exitCode, null, `${program.name} exited immediately`);
   }
   return addr;
 }
@@ -178,12 +178,12 @@ async function accepts(addr: string): Promise<boolean> {
   }
 }
 
-describe('proxies that people have', () => {
+describe('real proxies', () => {
   for (const [title, program] of [
     ['nginx with the three directives', UPGRADING_NGINX],
     ['HAProxy in http mode', HAPROXY],
   ] as const) {
-    test(`messages, requests and snapshots pass ${title}`, async (t) => {
+    test(`messages, requests and snapshots pass through ${title}`, async (t) => {
       const { addr: target, handler } = await serveNode(t);
       const addr = await startProgram(t, program, target);
       if (addr === null) {
@@ -195,22 +195,22 @@ describe('proxies that people have', () => {
       const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
       connection.send(append(1, 3, 1024 * 1024));
       assert.deepEqual(await events.messages.first(), append(1, 3, 1024 * 1024));
-      const answer = await connection.request(URGENT_REQUEST, { signal: neverAborted() });
-      assert.deepEqual(answer, { type: 'ok', body: Uint8Array.of(7) });
-      const piece = bulkRequest(new Uint8Array(3_000_000).fill(7));
-      await connection.request(piece, { signal: neverAborted() });
-      assert.deepEqual(handler.requests.items.at(-1)?.request, piece);
+      const response = await connection.request(URGENT_REQUEST, { signal: neverAborted() });
+      assert.deepEqual(response, { type: 'ok', body: Uint8Array.of(7) });
+      const chunk = bulkRequest(new Uint8Array(3_000_000).fill(7));
+      await connection.request(chunk, { signal: neverAborted() });
+      assert.deepEqual(handler.requests.items.at(-1)?.request, chunk);
       assert.equal(events.unreachable.items.length, 0);
     });
   }
 
-  test('nginx as it comes passes none, and the error names the three directives', async (t) => {
+  test('nginx with its default configuration blocks upgrades, and the error names the three directives', async (t) => {
     const { addr: target } = await serveNode(t);
     const addr = await startProgram(t, NGINX, target);
     if (addr === null) {
       return;
     }
     const network = await openNetwork(t);
-    await assert.rejects(network.handshake(addr, { signal: neverAborted() }), CURE);
+    await assert.rejects(network.handshake(addr, { signal: neverAborted() }), PROXY_ERROR);
   });
 });

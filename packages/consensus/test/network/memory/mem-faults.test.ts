@@ -9,14 +9,14 @@ import {
   URGENT_REQUEST,
 } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
+import type { MemNetwork } from '../../../src/network/memory/mem-hub.ts';
 import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';
-import type { MemNetwork } from '../../../src/network/memory/mem-network.ts';
 import type { Random, TimerHandle, Timers } from '../../../src/ports/clock.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 
 const READ_INDEX = URGENT_REQUEST;
 
-/** Timers that run when the test says so, in the order of their delays. */
+/** Timers that run only in `runAll`, in the order of their delays. */
 class ManualTimers implements Timers {
   readonly #due: { readonly delayMs: number; readonly callback: () => void }[] = [];
 
@@ -36,7 +36,7 @@ class ManualTimers implements Timers {
   }
 }
 
-/** Returns the given numbers, over and over. */
+/** Returns the given numbers in a cycle. */
 function fixedRandom(...numbers: readonly number[]): Random {
   let calls = 0;
   return {
@@ -75,7 +75,7 @@ function rounds(items: readonly { readonly message: object }[]): readonly unknow
 }
 
 describe('MemHub without faults', () => {
-  test('a message and its answer pass while send is running, by reference', async () => {
+  test('delivers a message and its reply synchronously, by reference', async () => {
     const { two, connection, events } = await startPair();
     const message = append(1, 2, 10);
     connection.send(message);
@@ -83,7 +83,7 @@ describe('MemHub without faults', () => {
     assert.equal(events.messages.items[0], message);
   });
 
-  test('a connection is admitted once, and again by a restarted node', async () => {
+  test('admits a connection once, and again after the peer restarts', async () => {
     const { hub, two, twoNetwork, connection, events } = await startPair();
     connection.send(heartbeat(1));
     connection.send(heartbeat(2));
@@ -98,12 +98,12 @@ describe('MemHub without faults', () => {
     assert.deepEqual(rounds(restarted.messages.items), [4]);
   });
 
-  test('two open networks can not share an address', async () => {
+  test('rejects two open networks with the same address', async () => {
     const { hub } = await startPair();
     await assert.rejects(hub.network('n1:1').open(new RecordingHandler(3)), ConfigError);
   });
 
-  test('a network that is not open is misuse', () => {
+  test('throws a TypeError when a network is used before open', () => {
     const network = new MemHub().network('a');
     assert.throws(
       () => network.connect({ nodeId: 1, addr: 'b', instanceId: 'instance-1' }, new RecordingEvents()),
@@ -133,8 +133,8 @@ describe('MemHub faults', () => {
     hub.cut('n2:1', 'n1:1', { oneWay: true });
     connection.send(heartbeat(1));
     assert.equal(two.messages.items.length, 1);
-    assert.equal(events.messages.items.length, 0, 'the answer is lost');
-    assert.equal(events.unreachable.items.length, 0, 'a lost answer looks like a slow one');
+    assert.equal(events.messages.items.length, 0, 'the reply is lost');
+    assert.equal(events.unreachable.items.length, 0, 'a lost reply looks like a slow one');
     const call = connection.request(READ_INDEX, { signal: neverAborted() });
     const { respond } = await two.requests.first();
     respond(Uint8Array.of(7));
@@ -151,7 +151,7 @@ describe('MemHub faults', () => {
     await assert.rejects(call, (error) => ConsensusError.is(error) && error.code === 'UNREACHABLE');
   });
 
-  test('a hanging node gets what waited for it when it is healed', async () => {
+  test('a hanging node receives its queued packets when it is healed', async () => {
     const { hub, two, connection, events } = await startPair({ maxQueueBytes: 10_000 });
     hub.hang('n2:1');
     assert.equal(connection.send(append(1, 1, 8000)), true);
@@ -166,7 +166,7 @@ describe('MemHub faults', () => {
     assert.equal((await call).type, 'ok');
   });
 
-  test('delays keep the order unless told otherwise', async () => {
+  test('delays keep the order unless keepOrder is false', async () => {
     for (const keepOrder of [true, false]) {
       const timers = new ManualTimers();
       const { hub, two, connection } = await startPair({ timers, random: fixedRandom(0.9, 0.1) });
@@ -195,7 +195,7 @@ describe('MemHub faults', () => {
     assert.equal(events.unreachable.items.length, 0);
   });
 
-  test('a filter sees messages and answers with their envelopes', async () => {
+  test('a filter sees messages and replies with their envelopes', async () => {
     const { hub, two, connection, events } = await startPair();
     const seen: string[] = [];
     hub.filter((envelope, message) => {
@@ -212,7 +212,7 @@ describe('MemHub faults', () => {
     assert.equal(two.messages.items.length, 1);
   });
 
-  test('a fault that needs timers or randomness says so', () => {
+  test('a fault throws if the hub lacks the timers or randomness that it needs', () => {
     const hub = new MemHub();
     assert.throws(() => hub.delay({ minMs: 1, maxMs: 2 }), /pass \{ timers \}/);
     assert.throws(() => hub.drop(0.5), /pass \{ random \}/);

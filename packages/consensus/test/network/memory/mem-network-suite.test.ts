@@ -1,8 +1,8 @@
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
 import { networkSuite } from '../../../../testing/src/conformance/network-suite.ts';
-import { createMemWorld } from './mem-world.ts';
+import { createMemFixture } from './mem-fixture.ts';
 
-describe('the in-memory network keeps the contract of the port', () => {
-  runSuite(networkSuite({ create: createMemWorld }), test);
+describe('MemNetwork conforms to the network port', () => {
+  runSuite(networkSuite({ create: createMemFixture }), test);
 });

@@ -95,7 +95,7 @@ describe('linearizable reads', () => {
     await assert.rejects(raft.ensureLinearizable({ timeoutMs: 20 }), TimeoutError);
     const abort = new AbortController();
     const reading = raft.ensureLinearizable({ signal: abort.signal });
-    abort.abort(new Error('not needed any more'));
+    abort.abort(new Error('no longer needed'));
     await assert.rejects(reading, /not needed any more/);
     await assert.rejects(raft.ensureLinearizable({ signal: abort.signal }), /not needed any more/);
   });

@@ -145,7 +145,7 @@ describe('the format zlayer-mem-state/1', () => {
       ],
       [{ a: Object.defineProperty({}, 'b', { value: 1 }) }, /state\.a': a non-enumerable property 'b'/],
       [{ frozen }, /state\.frozen': a read-only or non-configurable property 'a'/],
-      [[{ m: 'ada@storage'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with a field 'groups'/],
+      [[{ m: 'ada@home'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with a field 'groups'/],
       [{ seats: Object.assign([], { 3: 'ada', [-1]: 'bob' }) }, /state\.seats': Array with a field '-1'/],
       [{ all: new Uint8Array(memory), word: new Uint32Array(memory, 4) }, /state\.word': a Uint32Array that shares/],
     ];

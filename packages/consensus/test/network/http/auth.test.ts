@@ -1,4 +1,4 @@
-/** Closed by default: something must prove who is at the other end, or nodes talk to their own machine only. */
+/** Secure by default: without a token or a certificate, nodes connect only over loopback. */
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createServer, type Server } from 'node:http';
@@ -9,12 +9,12 @@ import { connect as connectTls, type PeerCertificate } from 'node:tls';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { ConfigError } from '../../../src/base/errors.ts';
+import { identifyByAltName } from '../../../src/network/http/auth.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
-import { identifyByAltName } from '../../../src/network/http/trust.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
-import { closeServer, listen } from './http-world.ts';
+import { closeServer, listen } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
@@ -52,7 +52,7 @@ async function handshake(network: HttpNetwork, addr: string): Promise<number> {
   return (await network.handshake(addr, { signal: neverAborted() })).nodeId;
 }
 
-/** Tests send nothing beyond this machine: a connection that says it comes from another one must do. */
+/** Makes a loopback connection appear remote, because the tests send nothing beyond this machine. */
 function pretendRemote(socket: Socket): void {
   Object.defineProperty(socket, 'remoteAddress', { value: '10.0.0.7' });
 }
@@ -63,8 +63,8 @@ function remoteServer(raft: RaftService): Server {
 
 const UPGRADE = { ...GOOD_HEADERS, host: 'x', connection: 'Upgrade', upgrade: 'zlayer-consensus' };
 
-/** Keeps what the log is told, as text. */
-function keepLines(): { readonly logger: Logger; readonly lines: string[] } {
+/** A logger that records its warnings as JSON. */
+function recordingLogger(): { readonly logger: Logger; readonly lines: string[] } {
   const lines: string[] = [];
   const ignore = (): void => undefined;
   const warn = (fields: object): void => {
@@ -73,9 +73,9 @@ function keepLines(): { readonly logger: Logger; readonly lines: string[] } {
   return { lines, logger: { debug: ignore, info: ignore, error: ignore, warn } };
 }
 
-describe('without token and certificates', () => {
-  test('a service serves its own machine only, and refuses a caller that comes through a proxy there', async (t) => {
-    const { logger, lines } = keepLines();
+describe('without a token or certificates', () => {
+  test('a service accepts only loopback callers, and rejects those forwarded by a local proxy', async (t) => {
+    const { logger, lines } = recordingLogger();
     const remote = await start(t, { logger }, remoteServer);
     const { status, headers, body } = await call(remote.addr);
     assert.equal(status, 401);
@@ -86,7 +86,7 @@ describe('without token and certificates', () => {
     assert.equal(JSON.parse(body.toString()).message, 'a valid credential is required');
     assert.match(
       lines.join(),
-      /nothing proves who calls from another machine: give an authToken .*allowUnauthenticated/,
+      /cannot authenticate a caller on another machine: set an authToken .*allowUnauthenticated/,
     );
     const local = await start(t, {});
     assert.equal((await call(local.addr)).status, 200);
@@ -101,7 +101,7 @@ describe('without token and certificates', () => {
     }
   });
 
-  test('a network calls its own machine only, and sends nothing before it knows', async (t) => {
+  test('a network connects only to loopback, and sends nothing before checking', async (t) => {
     const { addr, handler } = await start(t, {});
     const onSocket = (message: unknown): void => pretendRemote((message as { readonly socket: Socket }).socket);
     subscribe('net.client.socket', onSocket);
@@ -109,7 +109,7 @@ describe('without token and certificates', () => {
     const closed = await openNetwork(t, {});
     await assert.rejects(handshake(closed, addr), {
       code: 'UNAUTHENTICATED',
-      message: /nothing proves who answers on another machine: give an authToken/,
+      message: /cannot authenticate a server on another machine: set an authToken/,
     });
     assert.equal(handler.admitted.items.length + handler.refused.items.length, 0);
     for (const options of [{ allowUnauthenticated: true }, { authToken: 'secret' }]) {
@@ -117,16 +117,16 @@ describe('without token and certificates', () => {
     }
   });
 
-  test('allowUnauthenticated lets everybody in', async (t) => {
+  test('allowUnauthenticated accepts remote callers', async (t) => {
     const { addr } = await start(t, { allowUnauthenticated: true }, remoteServer);
     assert.equal((await call(addr)).status, 200);
   });
 });
 
 describe('a token', () => {
-  test('that was forgotten is an error at the start, and not an open door', () => {
+  test('that is undefined or invalid fails at startup instead of disabling authentication', () => {
     for (const authToken of [undefined, null, 5, {}, [], '', [undefined]]) {
-      // What plain JavaScript may pass.
+      // Plain JavaScript callers can pass any of these.
       const options = { authToken } as unknown as HttpNetworkOptions & RaftServiceOptions;
       assert.throws(() => new HttpNetwork(options), ConfigError, String(authToken));
       assert.throws(() => raftService({ inbound: null }, options), ConfigError, String(authToken));
@@ -137,14 +137,14 @@ describe('a token', () => {
     );
   });
 
-  test('that can not be told is a 503, from which a stranger learns nothing', async (t) => {
-    const answers: (() => string)[] = [
+  test('function that fails causes a 503 that reveals no details', async (t) => {
+    const responses: (() => string)[] = [
       () => {
         throw new Error('ENOENT: /run/secrets/token');
       },
       () => undefined as never,
     ];
-    for (const authToken of answers) {
+    for (const authToken of responses) {
       const { addr } = await start(t, { authToken });
       const { status, headers, body } = await call(addr, { headers: { ...GOOD_HEADERS, authorization: 'Bearer x' } });
       assert.equal(status, 503);
@@ -153,7 +153,7 @@ describe('a token', () => {
     }
   });
 
-  test('that is revoked takes the streams with it that it opened; the peer comes back with the new one', async (t) => {
+  test('that is revoked closes its streams, and the peer reconnects with the new token', async (t) => {
     const time = new ManualTime();
     let accepted: () => readonly string[] = () => ['old', 'new'];
     const { addr, raft } = await start(t, { authToken: () => accepted(), clock: time, timers: time });
@@ -167,7 +167,7 @@ describe('a token', () => {
     };
     await beat(1);
     accepted = () => {
-      throw new Error('the file is away for a moment');
+      throw new Error('the file is temporarily missing');
     };
     time.advance(1000);
     await beat(2);
@@ -175,7 +175,7 @@ describe('a token', () => {
     shown = 'new';
     time.advance(1000);
     connection.send(heartbeat(3));
-    assert.match((await events.unreachable.first()).message, /token that opened this stream is not accepted any more/);
+    assert.match((await events.unreachable.first()).message, /token that opened this stream is no longer accepted/);
     await beat(3);
     assert.equal(raft.stats().openStreams, 1);
   });
@@ -187,7 +187,7 @@ describe('a certificate', () => {
   const three = makeCertificate('three', 'zlayer-consensus:/suite/3');
   const foreign = makeCertificate('foreign', 'zlayer-consensus:/other/1');
   const nameless = makeCertificate('nameless');
-  // Each is its own authority; all are trusted, as if one had made them.
+  // Each certificate is self-signed. Trusting all of them simulates a common CA.
   const ca = [one, two, three, foreign, nameless].map(({ cert }) => cert);
 
   async function startTls(t: TestContext, options: RaftServiceOptions = {}, own = two): Promise<Started> {
@@ -197,7 +197,7 @@ describe('a certificate', () => {
     });
   }
 
-  test('proves who calls, and speaks for no other node and no other cluster', async (t) => {
+  test('authenticates a caller only as the node and cluster that it names', async (t) => {
     const { addr, handler } = await startTls(t);
     const good = await openNetwork(t, { tls: { ...one, ca } });
     assert.equal(await handshake(good, addr), 2);
@@ -205,8 +205,8 @@ describe('a certificate', () => {
     good.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(heartbeat(1));
     await events.messages.first();
     const cases = [
-      [three, 'node', /made for node 3 of the cluster "suite", not for node 1/],
-      [foreign, 'cluster', /made for node 1 of the cluster "other", and this is "suite"/],
+      [three, 'node', /issued to node 3 of the cluster "suite", not to node 1/],
+      [foreign, 'cluster', /issued to node 1 of the cluster "other", but this cluster is "suite"/],
     ] as const;
     for (const [certificate, reason, message] of cases) {
       const network = await openNetwork(t, { tls: { ...certificate, ca } });
@@ -216,28 +216,28 @@ describe('a certificate', () => {
       assert.match(error.message, message);
       assert.equal('reason' in error && error.reason, reason);
     }
-    const anybody = await openNetwork(t, { tls: { ...nameless, ca } });
-    await assert.rejects(handshake(anybody, addr), { code: 'UNAUTHENTICATED' });
+    const unnamed = await openNetwork(t, { tls: { ...nameless, ca } });
+    await assert.rejects(handshake(unnamed, addr), { code: 'UNAUTHENTICATED' });
     assert.equal(handler.messages.items.length, 1);
   });
 
-  test('of an unknown authority proves nothing, and the log says why', async (t) => {
-    const { logger, lines } = keepLines();
+  test('from an unknown CA is rejected, and the log gives the reason', async (t) => {
+    const { logger, lines } = recordingLogger();
     const { addr } = await start(t, { logger }, (raft) => {
       const server = createTlsServer({ ...two, ca: one.cert, requestCert: true, rejectUnauthorized: false }, raft);
       return server.prependListener('secureConnection', pretendRemote);
     });
     assert.equal(await handshake(await openNetwork(t, { tls: { ...one, ca } }), addr), 2);
-    const stranger = await openNetwork(t, { tls: { ...three, ca } });
-    await assert.rejects(handshake(stranger, addr), { code: 'UNAUTHENTICATED' });
-    assert.match(lines.join(), /nothing proves who calls from another machine \(\w*CERT\w*\)/);
+    const untrusted = await openNetwork(t, { tls: { ...three, ca } });
+    await assert.rejects(handshake(untrusted, addr), { code: 'UNAUTHENTICATED' });
+    assert.match(lines.join(), /cannot authenticate a caller on another machine \(\w*CERT\w*\)/);
   });
 
-  test('proves nothing in a resumed session, which may have begun before it expired', async (t) => {
+  test('is not trusted in a resumed session, which may outlive it', async (t) => {
     const { addr } = await startTls(t);
     const request = `POST /raft/handshake HTTP/1.1\r\n${headerLines({ ...GOOD_HEADERS, host: 'x' })}\r\n`;
     const sessions: Buffer[] = [];
-    const ask = async (session?: Buffer): Promise<readonly [isResumed: boolean, answer: string]> => {
+    const ask = async (session?: Buffer): Promise<readonly [isResumed: boolean, response: string]> => {
       const port = Number(addr.split(':')[1]);
       const socket = connectTls({ ...one, ca, port, host: '127.0.0.1', ...(session === undefined ? {} : { session }) });
       socket.on('session', (issued: Buffer) => sessions.push(issued));
@@ -246,25 +246,25 @@ describe('a certificate', () => {
         isResumed = socket.isSessionReused();
       });
       socket.write(request);
-      const answer = Buffer.concat(await socket.toArray()).toString();
-      return [isResumed, answer.slice(0, 12)];
+      const response = Buffer.concat(await socket.toArray()).toString();
+      return [isResumed, response.slice(0, 12)];
     };
     assert.deepEqual(await ask(), [false, 'HTTP/1.1 200']);
     assert.deepEqual(await ask(sessions[0]), [true, 'HTTP/1.1 401']);
   });
 
-  test('proves who answers', async (t) => {
+  test('authenticates the server', async (t) => {
     const network = await openNetwork(t, { tls: { ...one, ca } });
     const impostor = await startTls(t, {}, three);
     await assert.rejects(handshake(network, impostor.addr), {
       code: 'PEER_REFUSED',
-      message: /made for node 3 of the cluster "suite", not for node 2/,
+      message: /issued to node 3 of the cluster "suite", not to node 2/,
     });
     const elsewhere = await startTls(t, {}, foreign);
     await assert.rejects(handshake(network, elsewhere.addr), { code: 'PEER_REFUSED', message: /cluster "other"/ });
   });
 
-  test('may name the node in a way of its own', async (t) => {
+  test('can be mapped to a node by a custom identifyCertificate', async (t) => {
     const identifyCertificate = ({ subject }: PeerCertificate): { clusterName: string; nodeId: number } => ({
       clusterName: 'suite',
       nodeId: String(subject.CN) === 'nameless' ? 1 : 2,
@@ -273,7 +273,7 @@ describe('a certificate', () => {
     assert.equal(await handshake(await openNetwork(t, { identifyCertificate, tls: { ...nameless, ca } }), addr), 2);
   });
 
-  test('is read by its alternative names, in which nothing else can pass for one', () => {
+  test('is identified by its alternative names, and look-alike names are ignored', () => {
     const nodeIn = (subjectaltname: string): unknown => identifyByAltName({ subjectaltname } as PeerCertificate);
     const good = { clusterName: 'my orders', nodeId: 12 };
     assert.deepEqual(nodeIn('URI:zlayer-consensus:/my%20orders/12'), good);

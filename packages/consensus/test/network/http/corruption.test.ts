@@ -1,4 +1,4 @@
-/** Two real ends, and between them something that changes what it carries. */
+/** A real client and service, with a proxy between them that corrupts the data. */
 
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
@@ -13,23 +13,23 @@ import {
 } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
-import { listen, serve } from './http-world.ts';
+import { listen, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 
 const DIRECTIONS = ['out', 'back'] as const;
 
-/** What happens to each chunk, by direction. */
+/** A transformation of each chunk, for each direction. */
 type Changes = Record<(typeof DIRECTIONS)[number], (chunk: Buffer) => Buffer>;
 
-interface Line {
+interface Link {
   readonly handler: RecordingHandler;
   readonly events: RecordingEvents;
   readonly connection: PeerConnection;
   readonly changes: Changes;
 }
 
-/** No time passes on it, so no time limit helps. */
-async function openLine(t: TestContext): Promise<Line> {
+/** Opens a connection on which no time passes, so that no timeout can affect the outcome. */
+async function openLink(t: TestContext): Promise<Link> {
   const time = new ManualTime();
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ reply }) => reply(heartbeatAnswer(1));
@@ -67,8 +67,8 @@ function flipping(at: number): (chunk: Buffer) => Buffer {
 }
 
 for (const direction of DIRECTIONS) {
-  test(`a frame that was made 8 MiB longer on its way ${direction} ends the stream at once`, async (t) => {
-    const { events, connection, changes } = await openLine(t);
+  test(`closes the stream immediately when a frame length is corrupted on its way ${direction}`, async (t) => {
+    const { events, connection, changes } = await openLink(t);
     changes[direction] = flipping(10);
     connection.send(heartbeat(2));
     assert.match((await events.unreachable.first()).message, /corrupt frame: header checksum/);
@@ -78,18 +78,18 @@ for (const direction of DIRECTIONS) {
 const WRITE = bulkRequest(Uint8Array.of(1));
 
 for (const direction of DIRECTIONS) {
-  test(`after damage on the way ${direction}, a request that is not sent may be made again`, async (t) => {
-    const { events, connection, changes } = await openLine(t);
+  test(`marks an unsent request as safe to retry after corruption on the way ${direction}`, async (t) => {
+    const { events, connection, changes } = await openLink(t);
     changes[direction] = flipping(30);
     connection.send(heartbeat(2));
     await events.unreachable.first();
-    const asked = connection.request(WRITE, { signal: neverAborted() });
-    await assert.rejects(asked, { code: 'UNREACHABLE', retry: 'safe', message: /corrupt frame/ });
+    const pending = connection.request(WRITE, { signal: neverAborted() });
+    await assert.rejects(pending, { code: 'UNREACHABLE', retry: 'safe', message: /corrupt frame/ });
   });
 }
 
-test('a write whose frame comes again after it was answered does not reach the node twice', async (t) => {
-  const { handler, connection, changes } = await openLine(t);
+test('does not pass a duplicated write frame to the node a second time', async (t) => {
+  const { handler, connection, changes } = await openLink(t);
   handler.onRequest = ({ respond }) => respond(Uint8Array.of(7));
   const carried: Buffer[] = [];
   changes.out = (chunk) => {

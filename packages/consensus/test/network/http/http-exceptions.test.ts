@@ -1,4 +1,4 @@
-/** Nothing that the network does ends the process, whatever is around it: an uncaught error fails these tests. */
+/** The network must never crash the process. An uncaught error fails these tests. */
 import assert from 'node:assert/strict';
 import { createServer, type RequestListener } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
@@ -6,7 +6,7 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network-ha
 import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
-import { closeServer, listen, serve } from './http-world.ts';
+import { closeServer, listen, serve } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 
 async function startApp(t: TestContext, app: (raft: RaftService) => RequestListener): Promise<string> {
@@ -20,7 +20,7 @@ async function startApp(t: TestContext, app: (raft: RaftService) => RequestListe
 }
 
 describe('the service', () => {
-  test('leaves a request alone that somebody else has answered, be it well or badly', async (t) => {
+  test('ignores a request that middleware has already responded to', async (t) => {
     const addr = await startApp(t, (raft) => (request, response) => {
       response.writeHead(503).end('it took too long');
       raft(request, response);
@@ -31,7 +31,7 @@ describe('the service', () => {
     }
   });
 
-  test('leaves a request alone that somebody else is answering', async (t) => {
+  test('ignores a request whose response middleware has started', async (t) => {
     const addr = await startApp(t, (raft) => (request, response) => {
       response.write('it took ');
       raft(request, response);
@@ -40,7 +40,7 @@ describe('the service', () => {
     assert.equal((await call(addr)).body.toString(), 'it took too long');
   });
 
-  test('survives a node that throws at every turn', async (t) => {
+  test('survives a node whose handler always throws', async (t) => {
     const handler = new RecordingHandler(2);
     const fail = (): never => {
       throw new TypeError('out of order');
@@ -59,7 +59,7 @@ describe('the service', () => {
   });
 });
 
-test('a node that throws at an answer loses the line, and is told why', async (t) => {
+test('closes the connection and reports the error when the node throws on a reply', async (t) => {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
   const served = await serve(handler);

@@ -3,24 +3,24 @@ import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { describe, type TestContext, test } from 'node:test';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
-import { FrameIntake, type FrameIntakeOptions, TURN_BYTES } from '../../../src/network/http/frame-receiver.ts';
+import { FrameReceiver, type FrameReceiverOptions, TICK_BYTES } from '../../../src/network/http/frame-io.ts';
 
 const FRAME = Buffer.concat(encodeFrame({ type: 'request', id: 1, body: [new Uint8Array(40)] }));
 const MESSAGE = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(40)] }));
 
 interface Started {
-  readonly intake: FrameIntake;
+  readonly receiver: FrameReceiver;
   readonly socket: Duplex;
-  /** The ids of all frames that were taken. */
+  /** The IDs of all frames received. */
   readonly taken: number[];
-  /** Ends a turn of the event loop. */
-  turn(): Promise<void>;
+  /** Ends the current event-loop tick. */
+  tick(): Promise<void>;
 }
 
-/** The other side reads what is written when the test says so. */
+/** Starts a receiver. The other side reads what is written only when `read` resolves. */
 function start(
   t: TestContext,
-  options: Partial<FrameIntakeOptions> & { readonly read?: () => Promise<void> },
+  options: Partial<FrameReceiverOptions> & { readonly read?: () => Promise<void> },
 ): Started {
   const { read = async () => undefined } = options;
   const socket = new Duplex({
@@ -31,17 +31,17 @@ function start(
   t.after(() => socket.destroy());
   const taken: number[] = [];
   let ended: (() => void)[] = [];
-  const intake = new FrameIntake(socket, {
-    maxFrameBytes: TURN_BYTES,
+  const receiver = new FrameReceiver(socket, {
+    maxFrameBytes: TICK_BYTES,
     timers: { scheduleImmediate: (callback) => ended.push(callback) },
-    shareBytes: () => TURN_BYTES,
-    isAnswering: true,
+    budgetBytes: () => TICK_BYTES,
+    isServer: true,
     onFrame: ({ id }) => taken.push(id),
     onError: (error) => assert.fail(String(error)),
     ...options,
   });
-  socket.on('data', (chunk: Uint8Array) => intake.add(chunk));
-  const turn = async (): Promise<void> => {
+  socket.on('data', (chunk: Uint8Array) => receiver.add(chunk));
+  const tick = async (): Promise<void> => {
     const callbacks = ended;
     ended = [];
     for (const callback of callbacks) {
@@ -49,98 +49,98 @@ function start(
     }
     await new Promise((resolve) => setImmediate(resolve));
   };
-  return { intake, socket, taken, turn };
+  return { receiver, socket, taken, tick };
 }
 
 function frames(count: number, frame: Buffer = FRAME): Buffer {
   return Buffer.concat(Array.from({ length: count }, () => frame));
 }
 
-describe('a peer that sends without end', () => {
-  test('has a share of each turn, and loses nothing', async (t) => {
-    const { socket, taken, turn } = start(t, { shareBytes: () => 1024 * 1024 });
+describe('a flooding peer', () => {
+  test('is limited to its budget in each tick, and loses no frames', async (t) => {
+    const { socket, taken, tick } = start(t, { budgetBytes: () => 1024 * 1024 });
     socket.push(frames(600));
-    await turn();
+    await tick();
     const share = taken.length;
     assert.ok(share > 50 && share < 150, `${share} of 600 in the first turn`);
-    await turn();
+    await tick();
     assert.ok(taken.length > share && taken.length < 300, `${taken.length} after the second`);
     for (let more = 0; more < 10; more += 1) {
-      await turn();
+      await tick();
     }
     assert.equal(taken.length, 600);
     socket.push(FRAME);
-    await turn();
-    assert.equal(taken.length, 601, 'it is read again');
+    await tick();
+    assert.equal(taken.length, 601, 'reading resumes');
   });
 
-  test('gets far less of each turn once one read brings more messages than a node sends unanswered', async (t) => {
-    const { intake, taken, turn } = start(t, {});
-    intake.add(frames(1000, MESSAGE));
+  test('gets a much smaller budget once one read has more messages than a node would send', async (t) => {
+    const { receiver, taken, tick } = start(t, {});
+    receiver.add(frames(1000, MESSAGE));
     const atOnce = taken.length;
     assert.ok(atOnce > 256 && atOnce < 300, `${atOnce} of 1000 in the first turn`);
-    await turn();
+    await tick();
     assert.equal(taken.length, atOnce + 32);
     for (let more = 0; more < 30; more += 1) {
-      await turn();
+      await tick();
     }
     assert.equal(taken.length, 1000, 'none is lost');
-    intake.add(frames(64, MESSAGE));
-    await turn();
-    assert.equal(taken.length, 1064, 'the next read is judged anew');
+    receiver.add(frames(64, MESSAGE));
+    await tick();
+    assert.equal(taken.length, 1064, 'the next read starts with a new count');
   });
 
-  test('is not read while its answers wait for it; one that was asked itself is', async (t) => {
+  test('is not read on the server side while responses are unread, but is on the client side', async (t) => {
     const reading = Promise.withResolvers<void>();
-    for (const isAnswering of [true, false]) {
-      const { intake, socket, taken, turn } = start(t, { isAnswering, read: () => reading.promise });
+    for (const isServer of [true, false]) {
+      const { receiver, socket, taken, tick } = start(t, { isServer, read: () => reading.promise });
       socket.write('a long answer');
       socket.push(frames(3));
-      await turn();
-      await turn();
-      assert.deepEqual([taken.length, intake.isHeldUp], isAnswering ? [0, true] : [3, false]);
-      if (!isAnswering) {
+      await tick();
+      await tick();
+      assert.deepEqual([taken.length, receiver.isBlocked], isServer ? [0, true] : [3, false]);
+      if (!isServer) {
         reading.resolve();
       }
     }
   });
 
-  test('goes on when it has read them', async (t) => {
+  test('is read again once it has read its responses', async (t) => {
     const reading = Promise.withResolvers<void>();
-    const { socket, taken, turn } = start(t, { read: () => reading.promise });
+    const { socket, taken, tick } = start(t, { read: () => reading.promise });
     socket.write('a long answer');
     socket.push(frames(3));
-    await turn();
+    await tick();
     reading.resolve();
-    await turn();
+    await tick();
     assert.equal(taken.length, 3);
   });
 });
 
-test('nothing is kept of a stream that has ended', async (t) => {
-  const { intake, socket, taken, turn } = start(t, { onFrame: () => taken.push(0) && intake.close() });
+test('buffers nothing after the stream is closed', async (t) => {
+  const { receiver, socket, taken, tick } = start(t, { onFrame: () => taken.push(0) && receiver.close() });
   socket.push(Buffer.concat([frames(2), FRAME.subarray(0, 30)]));
-  await turn();
-  assert.deepEqual([taken.length, intake.keptBytes], [1, 0]);
+  await tick();
+  assert.deepEqual([taken.length, receiver.bufferedBytes], [1, 0]);
   socket.push(frames(1));
-  await turn();
+  await tick();
   assert.deepEqual([taken.length, socket.readableLength], [1, 0]);
 });
 
-test('what a socket has read is freed once it is copied; memory that others may use is not', () => {
+test('frees socket buffers once they are copied, but not buffers that may be shared', () => {
   const frame = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(30_000).fill(1)] }));
   const leftOf = (socket: Duplex, chunks: readonly Uint8Array[]): number[] => {
     const bodies: Uint8Array[] = [];
-    const intake = new FrameIntake(socket, {
-      maxFrameBytes: TURN_BYTES,
+    const receiver = new FrameReceiver(socket, {
+      maxFrameBytes: TICK_BYTES,
       timers: { scheduleImmediate: () => undefined },
-      shareBytes: () => TURN_BYTES,
-      isAnswering: false,
+      budgetBytes: () => TICK_BYTES,
+      isServer: false,
       onFrame: ({ body }) => bodies.push(body),
       onError: (error) => assert.fail(String(error)),
     });
     for (const chunk of chunks) {
-      intake.add(chunk);
+      receiver.add(chunk);
     }
     socket.destroy();
     assert.deepEqual(bodies, [new Uint8Array(30_000).fill(1)]);

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Silence } from '../../../src/network/http/idle-timeout.ts';
+import { IdleTimeout } from '../../../src/network/http/client-stream.ts';
 import { ManualTime } from './manual-time.ts';
 
-test('a silent peer is not blamed for a stall of this process: what arrived meanwhile is read first', () => {
+test('reads pending data before timing out a peer after a stall of this process', () => {
   const time = new ManualTime();
   const happened: string[] = [];
   let afterReading = (): void => undefined;
-  const silence = new Silence({
+  const idleTimeout = new IdleTimeout({
     rpcTimeoutMs: 1000,
     clock: time,
     timers: {
@@ -17,16 +17,16 @@ test('a silent peer is not blamed for a stall of this process: what arrived mean
       },
     },
     onProbe: () => happened.push('probe'),
-    onSilent: () => happened.push('silent'),
+    onTimeout: () => happened.push('silent'),
   });
-  silence.onSent();
+  idleTimeout.onSent();
   time.stall(5000);
-  assert.deepEqual(happened, ['probe'], 'however long the stall was, the peer is asked first');
+  assert.deepEqual(happened, ['probe'], 'the peer is probed first, however long the stall was');
   time.stall(5000);
-  silence.onReceived();
+  idleTimeout.onReceived();
   afterReading();
-  assert.deepEqual(happened, ['probe'], 'the answer lay in the socket');
-  silence.onSent();
+  assert.deepEqual(happened, ['probe'], 'the response was waiting in the socket');
+  idleTimeout.onSent();
   time.advance(1000);
   afterReading();
   assert.deepEqual(happened, ['probe', 'probe', 'silent']);

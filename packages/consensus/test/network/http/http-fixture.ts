@@ -1,4 +1,4 @@
-/** The network suite's surroundings on loopback. */
+/** The fixture for the network conformance suite on loopback, and helpers for starting servers. */
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
@@ -10,12 +10,12 @@ import type { InboundHandler } from '../../../src/ports/network.ts';
 
 const MAX_QUEUE_BYTES = 16 * 1024 * 1024;
 
-export interface HttpWorldOptions {
+export interface HttpFixtureOptions {
   readonly network?: HttpNetworkOptions;
   readonly service?: RaftServiceOptions;
 }
 
-export async function createHttpWorld(options: HttpWorldOptions = {}): Promise<NetworkWorld> {
+export async function createHttpFixture(options: HttpFixtureOptions = {}): Promise<NetworkWorld> {
   const closers: (() => Promise<void>)[] = [];
   return {
     maxQueueBytes: MAX_QUEUE_BYTES,
@@ -56,7 +56,7 @@ export interface Served {
   close(): Promise<void>;
 }
 
-/** A node's service on a server of its own. */
+/** Serves a node's service on a new server. */
 export async function serve(
   inbound: InboundHandler,
   { port = 0, ...options }: RaftServiceOptions & { readonly port?: number } = {},
@@ -89,7 +89,7 @@ export async function closeServer(server: Server): Promise<void> {
   }
 }
 
-/** A port that was free a moment ago. */
+/** Returns an address whose port was free a moment ago. */
 export async function reserveAddr(): Promise<string> {
   const server = createNetServer();
   const addr = await listen(server);
@@ -98,7 +98,7 @@ export async function reserveAddr(): Promise<string> {
   return addr;
 }
 
-/** A server that accepts connections and says nothing. */
+/** A server that accepts connections and never responds. */
 async function hang(): Promise<{ readonly addr: string; close(): Promise<void> }> {
   const sockets = new Set<Socket>();
   const server = createNetServer((socket) => {

@@ -1,12 +1,12 @@
-/** The network suite's surroundings on one in-memory hub. */
+/** The fixture for the network conformance suite on an in-memory hub. */
 
 import type { NetworkEndpoint, NetworkWorld } from '../../../../testing/src/conformance/network-world.ts';
+import type { MemNetwork } from '../../../src/network/memory/mem-hub.ts';
 import { MemHub } from '../../../src/network/memory/mem-hub.ts';
-import type { MemNetwork } from '../../../src/network/memory/mem-network.ts';
 
 const MAX_QUEUE_BYTES = 1024 * 1024;
 
-export async function createMemWorld(): Promise<NetworkWorld> {
+export async function createMemFixture(): Promise<NetworkWorld> {
   const hub = new MemHub({ maxQueueBytes: MAX_QUEUE_BYTES });
   const networks: MemNetwork[] = [];
   let lastAddr = 0;

@@ -6,13 +6,13 @@ import { test } from 'node:test';
 import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import { neverAborted } from '../../../../testing/src/conformance/network-world.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import { serve } from './http-world.ts';
+import { serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
 
-test('tries to reach a peer do not pile up at a DNS server that is silent', async (t) => {
+test('shares one DNS lookup among connection attempts while the DNS server does not respond', async (t) => {
   const served = await serve(new RecordingHandler(2));
-  const questions: Parameters<LookupFunction>[] = [];
-  const lookup = t.mock.method(dns, 'lookup', (...question: Parameters<LookupFunction>) => questions.push(question));
+  const lookups: Parameters<LookupFunction>[] = [];
+  const lookup = t.mock.method(dns, 'lookup', (...lookupArgs: Parameters<LookupFunction>) => lookups.push(lookupArgs));
   syncBuiltinESMExports();
   const time = new ManualTime();
   const network = new HttpNetwork({ clock: time, timers: time, connectTimeoutMs: 100 });
@@ -25,23 +25,23 @@ test('tries to reach a peer do not pile up at a DNS server that is silent', asyn
   await network.open(new RecordingHandler(1));
   const addr = served.addr.replace('127.0.0.1', 'node-2.example');
   for (let tries = 1; tries <= 3; tries += 1) {
-    const greeted = network.handshake(addr, { signal: neverAborted() });
+    const handshake = network.handshake(addr, { signal: neverAborted() });
     await time.timerSet();
     time.advance(100);
-    await assert.rejects(greeted, { code: 'UNREACHABLE', message: /check the DNS server/ });
+    await assert.rejects(handshake, { code: 'UNREACHABLE', message: /check the DNS server/ });
   }
-  assert.equal(questions.length, 1);
-  const greeted = network.handshake(addr, { signal: neverAborted() });
+  assert.equal(lookups.length, 1);
+  const handshake = network.handshake(addr, { signal: neverAborted() });
   const answerAll = setInterval(() => {
-    for (const [, , onAnswer] of questions.splice(0)) {
-      onAnswer(null, [{ address: '127.0.0.1', family: 4 }]);
+    for (const [, , callback] of lookups.splice(0)) {
+      callback(null, [{ address: '127.0.0.1', family: 4 }]);
     }
   }, 1);
   t.after(() => clearInterval(answerAll));
-  assert.equal((await greeted).nodeId, 2);
+  assert.equal((await handshake).nodeId, 2);
 });
 
-test('each address of a name has a fair part of connectTimeoutMs, however far away the peer is', async (t) => {
+test('gives each address of a host name a quarter of connectTimeoutMs', async (t) => {
   const served = await serve(new RecordingHandler(2));
   const network = new HttpNetwork({ connectTimeoutMs: 8000 });
   t.after(async () => {
