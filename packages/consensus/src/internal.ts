@@ -6,7 +6,6 @@
  * @internal
  */
 
-export { NO_FAILED_ENTRIES, withFailedEntry } from './apply/failed-entries.ts';
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
@@ -18,6 +17,7 @@ export type { MakeError } from './codec/bytes.ts';
 export { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
+export { NO_FAILED_ENTRIES, withFailedEntry } from './codec/failed-entries.ts';
 export { encodeMessage } from './codec/message-bytes.ts';
 export { ValueCodec } from './codec/msgpack-codec.ts';
 export { encodeFrame } from './codec/peer-frame.ts';
@@ -28,7 +28,6 @@ export { recoveryIndex } from './offline/new-cluster.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { followsApplied } from './ports/state-machine.ts';
-export { CORRUPTION_HINT } from './storage/file-io.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
 export {
@@ -42,6 +41,7 @@ export {
 export { LogView } from './storage/wal/log-view.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
+export { CORRUPTION_HINT } from './system/file-io.ts';
 export { guardLogger } from './system/logging.ts';
 export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';

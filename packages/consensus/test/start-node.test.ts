@@ -168,7 +168,10 @@ describe('startNode', () => {
     await assert.rejects(startNode({ ...options, operationsAddress: '8080' }), /must be host:port/);
     const versions = { min: 0, max: 1 };
     const stateMachine = Object.assign(new MemStateMachine({ initialState: () => 0, apply: () => 0 }), { versions });
-    await assert.rejects(startNode({ id: 1, address, peers: [address], directory, stateMachine }), /versions must be/);
+    await assert.rejects(
+      startNode({ id: 1, address, peers: [address], directory, stateMachine }),
+      /versions must have integers/,
+    );
     // A variable that is not set must not open the node to everybody.
     const authToken = process.env['NOT_SET'] as string;
     await assert.rejects(startNode({ ...options, authToken }), /is the variable set/);

@@ -13,7 +13,7 @@ import type { InitialState } from '../core/state.ts';
 import type { Status } from '../core/status.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
-import { CORRUPTION_HINT } from '../storage/file-io.ts';
+import { CORRUPTION_HINT } from '../system/file-io.ts';
 import { AdmissionControl } from './admission.ts';
 import { type CallKind, Calls, IndexWaiters } from './calls.ts';
 import { Changes } from './changes.ts';

@@ -11,7 +11,7 @@ import type { Entry } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { storageFailure } from '../storage/file-io.ts';
+import { storageFailure } from '../system/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, decodeFrame, FRAME_BYTES_MAX } from './backup-format.ts';
 import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';

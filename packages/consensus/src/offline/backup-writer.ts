@@ -5,7 +5,7 @@ import { StorageError } from '../base/errors.ts';
 import { crcOf } from '../codec/crc.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { storageFailure } from '../storage/file-io.ts';
+import { storageFailure } from '../system/file-io.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import { BACKUP_MAGIC, type BackupFrame, type BackupHeader, encodeFrame } from './backup-format.ts';
 

@@ -7,12 +7,12 @@ import type { LogIndex } from '../core/ids.ts';
 import type { StoreIdentity } from '../ports/log-store.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
-import { isMissing, storageFailure } from '../storage/file-io.ts';
 import { listSnapshotFiles } from '../storage/snapshots/snapshot-directory.ts';
 import { openSnapshotFile, readChecked } from '../storage/snapshots/snapshot-file.ts';
 import { checkStoreOwner } from '../storage/store-identity.ts';
 import { segmentName } from '../storage/wal/log-format.ts';
 import type { LogView, ScannedRecord } from '../storage/wal/log-view.ts';
+import { isMissing, storageFailure } from '../system/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import type { OpenStateReader, ProgressTracker, StateReader } from './progress.ts';
 

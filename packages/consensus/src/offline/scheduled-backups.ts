@@ -5,7 +5,7 @@ import { ConsensusError, CorruptionError, StorageError } from '../base/errors.ts
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { Logger } from '../ports/telemetry.ts';
-import { checkedFileSystem } from '../storage/file-io.ts';
+import { checkedFileSystem } from '../system/file-io.ts';
 import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 import { type BackupReport, backupStorage } from './backup.ts';

@@ -19,7 +19,7 @@
  */
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
-import { CORRUPTION_HINT } from './file-io.ts';
+import { CORRUPTION_HINT } from '../system/file-io.ts';
 
 /** The contents of a node's stores once the snapshot, if any, has been restored. */
 export interface RecoveryInput {

@@ -18,7 +18,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
-import { storageFailure } from '../storage/file-io.ts';
+import { storageFailure } from './file-io.ts';
 import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
 

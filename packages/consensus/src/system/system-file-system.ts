@@ -4,7 +4,7 @@ import { fdatasync, write } from 'node:fs';
 import { constants, type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
-import { isMissing } from '../storage/file-io.ts';
+import { isMissing } from './file-io.ts';
 import { systemClock, systemTimers } from './system-ports.ts';
 
 /**

@@ -1,8 +1,9 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
-import { NO_FAILED_ENTRIES, withFailedEntry } from '../../apply/failed-entries.ts';
+
 import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../../base/option-names.ts';
 import { Slices } from '../../base/slices.ts';
+import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
 import type { Entry } from '../../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../core/membership/membership.ts';

@@ -3,10 +3,10 @@
  * while applies are paused.
  */
 
-import { NO_FAILED_ENTRIES } from '../../apply/failed-entries.ts';
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
 import type { Slices } from '../../base/slices.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
+import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
 import { ValueFault } from '../../codec/value-writer.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';

@@ -13,8 +13,8 @@ import type {
   SnapshotWriter,
   StoredSnapshot,
 } from '../../ports/snapshot-store.ts';
+import { checkedFileSystem, directoryBytes, isMissing } from '../../system/file-io.ts';
 import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
-import { checkedFileSystem, directoryBytes, isMissing } from '../file-io.ts';
 import { checkStoreOwner, storeName } from '../store-identity.ts';
 import { FileSnapshotWriter, type UnfinishedFileInfo, UnfinishedSnapshot } from './file-snapshot-writer.ts';
 import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';

@@ -14,8 +14,8 @@
 import { join } from 'node:path';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { CorruptSnapshot, StoredSnapshot } from '../../ports/snapshot-store.ts';
+import { checkedFileSystem } from '../../system/file-io.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
-import { checkedFileSystem } from '../file-io.ts';
 import type { UnfinishedFileInfo } from './file-snapshot-writer.ts';
 import { isCorruption, openSnapshotFile, readChecked, readHeader, type SnapshotFile } from './snapshot-file.ts';
 

@@ -5,7 +5,7 @@ import { decodeEntries, decodeRecord } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import { CORRUPTION_HINT } from '../file-io.ts';
+import { CORRUPTION_HINT } from '../../system/file-io.ts';
 import { FrameCursor, segmentName } from './log-format.ts';
 import type { EntryPosition, LogPositions } from './log-image.ts';
 

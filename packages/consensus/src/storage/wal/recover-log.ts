@@ -6,7 +6,7 @@ import { withLossMark } from '../../core/hard-state.ts';
 import { compareLogIds } from '../../core/ids.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
-import { CORRUPTION_HINT, isMissing } from '../file-io.ts';
+import { CORRUPTION_HINT, isMissing } from '../../system/file-io.ts';
 import { storeName } from '../store-identity.ts';
 import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
 import {

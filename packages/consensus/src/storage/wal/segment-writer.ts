@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import type { LogId } from '../../core/ids.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
-import { isMissing } from '../file-io.ts';
+import { isMissing } from '../../system/file-io.ts';
 import {
   BATCH_HEADER_BYTES,
   BatchBuffer,

@@ -2,8 +2,8 @@
  * A running checksum over the indexes of the entries for which `apply` threw. Snapshots store it and nodes compare it.
  */
 
-import { crcOf } from '../codec/crc.ts';
 import type { LogIndex } from '../core/ids.ts';
+import { crcOf } from './crc.ts';
 
 export const NO_FAILED_ENTRIES = 0;
 
