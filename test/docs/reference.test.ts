@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { ERROR_CODES } from '../../packages/consensus/src/base/error-codes.ts';
+import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
 import { HEALTH_CODES } from '../../packages/consensus/src/telemetry/health-reason.ts';

@@ -1,87 +1,91 @@
-/** The configuration of a node: defaults, and one check of the whole. */
+/** The configuration of a node, with its defaults and validation. */
 
 import { ConfigError, type ConfigProblem } from './base/errors.ts';
 import { type Check, flag, positiveInteger } from './base/field-checks.ts';
 
-/** Times are in ms, sizes in bytes. See docs/reference/configuration.md for how to tune each field. */
+/** The settings of a node. Times are in ms and sizes in bytes. docs/reference/configuration.md explains tuning. */
 export interface ConsensusConfig {
-  /** The cluster's name. Stores and nodes with a different name are refused. Default `'zlayer'`. */
+  /** The cluster's name. Stores and peers with a different name are rejected. Default `'zlayer'`. */
   readonly clusterName: string;
-  /** A follower campaigns after hearing nothing for a time drawn anew from [min, max). Defaults 1500 and 3000. */
+  /**
+   * A follower starts an election after receiving nothing from a leader for a random time between this and
+   * `electionTimeoutMaxMs` (§5.2). Default 1500.
+   */
   readonly electionTimeoutMinMs: number;
+  /** The exclusive upper bound of the election timeout. Default 3000. */
   readonly electionTimeoutMaxMs: number;
-  /** How often a leader says that it is alive. Default 200; at most a third of `electionTimeoutMinMs` is sensible. */
+  /** The interval between a leader's heartbeats. Keep it below a third of `electionTimeoutMinMs`. Default 200. */
   readonly heartbeatIntervalMs: number;
   /**
-   * Build a snapshot after each entry whose index is a multiple of this; 0 = off. Default 10 000. After a snapshot of
-   * over 1 MiB, the next one waits until the log is about as large. From the default on, this count gives about one
-   * a second at most, if the log is on a disk.
+   * Builds a snapshot after each entry whose index is a multiple of this; 0 disables the rule. After a snapshot larger
+   * than 1 MiB, the next one waits until the log is about as large. If the value is at least the default and the log is
+   * on disk, this rule triggers at most about once per second. Default 10,000.
    */
   readonly snapshotLogsSinceLast: number;
   /**
-   * Also build a snapshot when the log has grown by this many bytes, or by the last snapshot's size if larger; 0 = off.
-   * It also caps the log kept before a snapshot. Default 64 MiB.
+   * Also builds a snapshot when the log has grown by this many bytes, or by the size of the last snapshot if that is
+   * larger; 0 disables the rule. It also caps the part of the log that is retained before a snapshot. Default 64 MiB.
    */
   readonly snapshotLogBytesSinceLast: number;
-  /** Entries before a snapshot that stay in the log, for followers a little behind. Default 1000. */
+  /** The number of entries before a snapshot that are retained for slightly lagging followers. Default 1000. */
   readonly maxInSnapshotLogToKeep: number;
   /** Maximum entries per append. Default 300. */
   readonly maxPayloadEntries: number;
   /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
   readonly maxPayloadBytes: number;
-  /** Maximum unanswered appends per peer. Default 32. */
+  /** Maximum unacknowledged appends per peer. Default 32. */
   readonly maxInflightAppends: number;
-  /** Maximum unanswered bytes per peer. Default 16 MiB, which allows 160 MB/s at a round trip of 100 ms. */
+  /** Maximum unacknowledged bytes per peer. Default 16 MiB, which allows 160 MB/s at a round-trip time of 100 ms. */
   readonly maxInflightBytes: number;
   /**
-   * In a burst of small writes, a follower that commits do not wait for gets one append in this time, unless it asks the
-   * leader for writes or reads itself. It lags by as much, and so does one write when another follower fails. 0 = every
-   * follower gets every write at once. Default 2.
+   * During a burst of small writes, a follower that is not needed for the commit quorum receives one append per
+   * interval, unless it forwards writes or reads itself. That follower lags by up to this time, and one write is
+   * delayed by as much if another follower fails. 0 sends every write to every follower immediately. Default 2.
    */
   readonly deferredAppendIntervalMs: number;
   /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
   /** Requests that would queue for longer than this fail with `BUSY`. Default 500. */
   readonly maxQueueDelayMs: number;
-  /** Largest encoded request. Default 8 MiB. */
+  /** The maximum size of an encoded request. Default 8 MiB. */
   readonly maxRequestBytes: number;
-  /** Maximum reads awaiting confirmation. Default 65 536. */
+  /** Maximum reads that are waiting for leadership confirmation. Default 65,536. */
   readonly maxPendingReads: number;
-  /** Bytes of the newest entries kept in memory. Default 32 MiB. */
+  /** The size of the in-memory cache of recent entries. Default 32 MiB. */
   readonly logCacheBytes: number;
-  /** How long a single exchange with a peer may take. Default 5000. */
+  /** The timeout of a single request to a peer. Default 5000. */
   readonly rpcTimeoutMs: number;
-  /** A snapshot transfer that stalls for this long is abandoned. Default 60 000. */
+  /** A snapshot transfer that stalls for this long is aborted. Default 60,000. */
   readonly snapshotTimeoutMs: number;
   /**
-   * The node stops if a store is silent, or out of file descriptors or memory, for this long; shutdown waits no longer.
-   * Default 30 000.
+   * The node stops if a store does not respond for this long, or keeps running out of file descriptors or memory. It
+   * also limits how long shutdown waits for a store. Default 30,000.
    */
   readonly storageTimeoutMs: number;
   /**
-   * Writes fail with `NO_SPACE` unless a majority of the voters has this much free disk space; reads continue. 0 = off:
-   * a node stops when its disk is full. Default 256 MiB.
+   * Writes fail with `NO_SPACE` unless a majority of the voters has this much free disk space. Reads are unaffected. 0
+   * disables the check, so that a node stops when its disk is full. Default 256 MiB.
    */
   readonly minFreeDiskBytes: number;
-  /** Size of the pieces a snapshot is sent in. Default 256 KiB. */
+  /** The size of the chunks in which a snapshot is sent. Default 256 KiB. */
   readonly snapshotChunkBytes: number;
-  /** The default of `timeoutMs` for `propose`, reads and membership calls. Default 10 000. */
+  /** The default `timeoutMs` of writes, reads and membership changes. Default 10,000. */
   readonly proposeTimeoutMs: number;
-  /** Ask for pre-votes before an election. Default true. */
+  /** Runs a pre-vote before each election, so that a rejoining node cannot disrupt (thesis §9.6). Default true. */
   readonly preVote: boolean;
-  /** A leader that hears from no quorum steps down. Default true. */
+  /** Makes a leader step down when it loses contact with a quorum (thesis §6.2). Default true. */
   readonly checkQuorum: boolean;
-  /** Allow reads that rely on clocks running at about the same speed. Default false. */
+  /** Allows lease reads, which rely on clocks running at about the same rate (thesis §6.4.1). Default false. */
   readonly leaseReads: boolean;
-  /** The fraction by which clocks may drift apart; it shortens the lease. Default 0.1. */
+  /** The maximum relative drift between clocks. The lease is shortened accordingly. Default 0.1. */
   readonly clockDriftBound: number;
-  /** The initial values of switches that `Raft.runtimeConfig()` documents and can change. Default true. */
+  /** The initial values of the switches of `Raft.runtimeConfig()`. Default true. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;
   readonly enableElect: boolean;
 }
 
-/** The defaults of the Rust crate, and ours where it has none. */
+/** The default configuration. Fields that the Rust crate also has use its defaults. */
 export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   clusterName: 'zlayer',
   electionTimeoutMinMs: 1500,
@@ -156,8 +160,10 @@ const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
 };
 
 /**
- * Completes a partial configuration with the defaults and checks it as a whole.
- * @throws ConfigError listing every problem, each with field, value and rule
+ * Fills in the defaults and validates the result.
+ * @param partial - The fields that differ from `DEFAULT_CONFIG`.
+ * @returns The complete configuration, frozen.
+ * @throws ConfigError (`CONFIG`) that lists every problem, with field, value and rule
  */
 export function resolveConfig(partial: Partial<ConsensusConfig> = {}): ConsensusConfig {
   const config: ConsensusConfig = { ...DEFAULT_CONFIG, ...partial };
@@ -187,7 +193,7 @@ function invalidFields(config: ConsensusConfig): ConfigProblem[] {
   return problems;
 }
 
-/** Rules between fields; `areValid` tells whether the fields themselves are in order. */
+/** Checks the rules between fields. A rule is skipped unless `areValid` is true for the fields that it compares. */
 function conflicts(
   config: ConsensusConfig,
   areValid: (...fields: (keyof ConsensusConfig)[]) => boolean,

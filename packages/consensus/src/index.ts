@@ -8,9 +8,7 @@
 
 export type { AppliedRequest, ChangesOptions } from './apply/change-feed.ts';
 export type { CallOptions } from './base/deadline.ts';
-export type { ErrorCode, Retry } from './base/error-codes.ts';
-export { ERROR_CODES } from './base/error-codes.ts';
-export type { ConfigProblem, LeaderNode, PeerRefusedReason, ThrownError } from './base/errors.ts';
+export type { ConfigProblem, ErrorCode, LeaderNode, PeerRefusedReason, Retry, ThrownError } from './base/errors.ts';
 export {
   AlreadyInitializedError,
   ApplyFailedError,
@@ -20,6 +18,7 @@ export {
   ConfigError,
   ConsensusError,
   CorruptionError,
+  ERROR_CODES,
   FatalError,
   IdentityError,
   IndeterminateError,

@@ -1,4 +1,4 @@
-/** Starts a typical node in one call. It uses only the builder, as an application could. */
+/** `startNode`: assembles and starts a typical node, with storage, HTTP transport and monitoring, in one call. */
 
 import type { SecureContextOptions } from 'node:tls';
 import { ConsensusError } from './base/errors.ts';
@@ -24,33 +24,33 @@ import { stopOnSignals } from './system/stop-on-signals.ts';
 import { mountedWith, type OperationsOptions, operationsService } from './telemetry/operations-service.ts';
 import { ProbeServer } from './telemetry/probe-server.ts';
 
-/** The state is given by `initialState` and `apply`, or by a `stateMachine`. */
+/** The options of `startNode`. Define the state either with `initialState` and `apply`, or with a `stateMachine`. */
 export type NodeOptions<State, Request, Response> = CommonNodeOptions &
   (MemoryStateOptions<State, Request, Response> | CustomStateOptions<State, Request, Response>);
 
-/** These are options of `MemStateMachine`. */
+/** Defines a state that is held in memory. The options are passed to `MemStateMachine`. */
 export interface MemoryStateOptions<State, Request, Response>
   extends Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate' | 'versions'> {}
 
-/** A ready-made state machine. */
+/** Defines the state with a state machine that the application has constructed. */
 export interface CustomStateOptions<State, Request, Response> {
-  /** Replaces `initialState` and `apply`. An `LmdbStateMachine`, for example, has its own directory. */
+  /** Replaces `initialState` and `apply`. An `LmdbStateMachine`, for example, stores its state in its own directory. */
   readonly stateMachine: StateMachine<Request, Response, State>;
 }
 
 /** The options of `startNode` that don't depend on the kind of state. */
 export interface CommonNodeOptions extends LockOptions {
-  /** A positive whole number that no other node of the cluster has, the same at every start. */
+  /** A positive integer that is unique in the cluster. It must stay the same across restarts. */
   readonly id: NodeId;
   /** The `host:port` at which the other nodes reach this one. */
   readonly address: string;
-  /** The addresses of the initial nodes, including this one, in any order. Later, list all members. */
+  /** The addresses of the initial voters, including this node, in any order. For a node added later, all members. */
   readonly peers: readonly string[];
-  /** The application's own data about this node, kept in the membership when it joins: JSON of at most 64 KiB. */
+  /** Application data about this node, stored in the membership when it joins: JSON of at most 64 KiB. */
   readonly metadata?: JsonValue | undefined;
   /**
-   * The node asks the cluster at `peers` to add it as a learner, replacing its old membership if it lost its data.
-   * `peers` then need not include its own address. Default false.
+   * If true, the node requests to join the cluster at `peers` as a learner. If it has lost its data, this replaces its
+   * old membership. `peers` then need not include its own address. Default false.
    */
   readonly join?: boolean | undefined;
   /** Lets the leader promote learners and replace dead voters: see `startAutopilot`. Default: off. */
@@ -60,7 +60,7 @@ export interface CommonNodeOptions extends LockOptions {
    * and must be replaced.
    */
   readonly directory?: string | undefined;
-  /** The cluster's shared secret. Without it or `tls`, a node talks only to its own machine. */
+  /** The cluster's shared secret. Without it or `tls`, a node communicates only with nodes on the same machine. */
   readonly authToken?: AuthToken;
   /** This node's `ca`, `cert` and `key`, for mutual TLS between peers. */
   readonly tls?: SecureContextOptions | undefined;
@@ -69,24 +69,25 @@ export interface CommonNodeOptions extends LockOptions {
   /** Lets holders of the `authToken` change the cluster from the dashboard. Default false. */
   readonly allowActions?: boolean | undefined;
   /**
-   * The `host:port` of a second, plain HTTP server for probes and metrics. It needs no certificate, and answers while
-   * the node loads its data. `address` serves both too, once the node is up.
+   * The `host:port` of a second, plain HTTP server for probes and metrics. It needs no client certificate, and responds
+   * while the node is still loading its data. Once the node is up, `address` serves them as well.
    */
   readonly operationsAddress?: string | undefined;
   /**
-   * Mounts the service in your own server, which must be reachable at `address`. Called once, before the node looks for
-   * its peers. By default the node starts a server there, on all interfaces if the host is a name. In a
-   * `node:cluster` worker, listen with `exclusive: true`, so that no other worker receives this node's connections.
+   * Mounts the service in your own server, which must be reachable at `address`. It is called once, before the node
+   * contacts its peers. By default the node starts its own server at `address`, on all interfaces if the host is a
+   * name. In a `node:cluster` worker, listen with `exclusive: true`, so that no other worker receives this node's
+   * connections.
    */
   readonly listen?: ((service: RaftService) => unknown) | undefined;
   /**
-   * Shuts the node down on SIGINT and SIGTERM, then lets the process end. Requests in flight fail; to finish them
-   * first, use the function `stopOnSignals` instead. Default `false`.
+   * Shuts the node down on SIGINT and SIGTERM, then lets the process exit. Requests in flight fail. To finish them
+   * first, use the function `stopOnSignals` instead. Default false.
    */
   readonly stopOnSignals?: boolean | undefined;
   /** Fields that differ from `DEFAULT_CONFIG`. */
   readonly config?: Partial<ConsensusConfig> | undefined;
-  /** Default: messages for operators go to standard error, one per line. */
+  /** Receives messages for operators. Default: `consoleLogger`, which writes to standard error. */
   readonly logger?: Logger | undefined;
   /** Aborts startup; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -119,18 +120,18 @@ const IN_MEMORY: OptionNames<CommonNodeOptions & MemoryStateOptions<unknown, unk
   validate: 'synchronous?',
   versions: true,
 };
-const ELSEWHERE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
+const CUSTOM_STATE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
   ...COMMON,
   stateMachine: true,
 };
 
 /**
- * Starts a node that keeps the same state as all others. Run the same program on every node, in any order: the `peers`
- * form a cluster the first time, and rejoin it after restarts. A node that is not a member waits until it is added with
- * `addVoter`.
+ * Starts a node of a replicated state machine. Run the same program on every node, and start them in any order. On the
+ * first start the `peers` form a cluster, and after a restart they rejoin it. A node that is not a member waits until
+ * it is added with `addVoter`, unless `join` is set.
  *
- * Resolves when the node accepts reads and writes. If it stops for good (`FATAL`), `process.exitCode` becomes 1 unless
- * it is set; the process is not ended.
+ * If the node later stops with a `FATAL` error, it sets `process.exitCode` to 1 unless that is already set. It never
+ * ends the process.
  *
  * ```ts
  * const node = await startNode({
@@ -148,46 +149,51 @@ const ELSEWHERE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, unk
  * const isDark = await node.read((flags) => flags.get('dark-mode'));
  * ```
  *
- * @throws ConfigError naming every option that is wrong
- * @throws IdentityError when the cluster knows this node, but with other data: replace it
- * @throws StorageError, CorruptionError from the directory
+ * @param options - The node's identity, peers, data directory and state.
+ * @returns The node, once it accepts reads and writes.
+ * @throws TypeError for an unknown option or an option of the wrong type
+ * @throws ConfigError (`CONFIG`) that lists every invalid value
+ * @throws IdentityError (`IDENTITY`) if the cluster knows this node with a different store; replace the node
+ * @throws StorageError (`STORAGE`), CorruptionError (`CORRUPTION`) if the data directory cannot be loaded
  */
 export async function startNode<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
 ): Promise<ConsensusNode<Request, Response, State>> {
-  checkOptionNames('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? ELSEWHERE : IN_MEMORY);
+  checkOptionNames('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
-  const operations = operationsService(() => started, watchersOf(options));
-  // The lock comes first: a process that still holds it also holds the ports.
+  const operations = operationsService(() => started, operationsOptionsOf(options));
+  // Lock the directory before listening: a previous process that still holds the lock also holds the ports.
   const storage = await openStorage(options);
-  let second: ProbeServer | null = null;
+  let probeServer: ProbeServer | null = null;
   try {
-    second = operationsAddress === undefined ? null : await ProbeServer.open(operations, operationsAddress);
+    probeServer = operationsAddress === undefined ? null : await ProbeServer.open(operations, operationsAddress);
     const node = await buildNode(options, storage);
     started = node;
     if (options.autopilot !== undefined) {
       startAutopilot(node, options.autopilot);
     }
-    second?.closeWith(node);
+    probeServer?.closeWith(node);
     await serve(node, options);
-    await takePlace(node, options);
-    node.signal.addEventListener('abort', () => noteFailure(node), { once: true });
-    noteFailure(node);
+    await bootstrapOrJoin(node, options);
+    node.signal.addEventListener('abort', () => setExitCodeIfFatal(node), { once: true });
+    setExitCodeIfFatal(node);
     if (options.stopOnSignals === true) {
       const stopListening = stopOnSignals(() => node.shutdown());
       node.signal.addEventListener('abort', stopListening, { once: true });
     }
     return node;
   } catch (error) {
-    second?.close();
+    probeServer?.close();
     await (started === null ? storage.logStore.close() : started.shutdown());
     throw error;
   }
 }
 
-/** Often nothing else keeps the process alive, and its manager would take the end for a wanted one. */
-function noteFailure(node: ConsensusNode<unknown, unknown>): void {
+/**
+ * A stopped node often leaves nothing to keep the process alive. Exit code 0 would hide the failure from a supervisor.
+ */
+function setExitCodeIfFatal(node: ConsensusNode<unknown, unknown>): void {
   if (node.metrics().stopped?.code === 'FATAL') {
     process.exitCode ??= 1;
   }
@@ -208,7 +214,10 @@ async function buildNode<State, Request, Response>(
   const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls }) });
   const stateMachine = stateMachineOf(options);
   if (directory === undefined) {
-    logger.warn({}, `node ${id} has no directory: it forgets all when it stops, and has to be replaced then`);
+    logger.warn(
+      {},
+      `node ${id} has no data directory; its data will be lost on shutdown, and it must then be replaced`,
+    );
   }
   return await new ConsensusNodeBuilder(id, address)
     .withConfig(config)
@@ -216,11 +225,11 @@ async function buildNode<State, Request, Response>(
     .buildWith(storage, stateMachine, network);
 }
 
-/** Serves peers and monitors. */
+/** Starts serving peers and monitoring requests. */
 async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
   const { address, tls, listen, logger = consoleLogger } = options;
   // An application with its own server has its own probes.
-  const operations = operationsService(node, { ...watchersOf(options), probes: listen === undefined });
+  const operations = operationsService(node, { ...operationsOptionsOf(options), probes: listen === undefined });
   const service = mountedWith(operations, raftService(node.raft, { ...credentialsOf(options), logger }));
   if (listen !== undefined) {
     await listen(service);
@@ -229,8 +238,8 @@ async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeO
   }
 }
 
-/** Forms the cluster with the others, or joins the existing one. */
-async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
+/** Forms the cluster with the peers, or joins the existing cluster. */
+async function bootstrapOrJoin(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
   const { address, peers, metadata, join = false, tls, config, signal } = options;
   const others = join && Array.isArray(peers) ? peers.filter((peer) => peer !== address) : [];
   if (others.length === 0) {
@@ -242,25 +251,25 @@ async function takePlace(node: ConsensusNode<unknown, unknown>, options: CommonN
   node.signal.addEventListener('abort', () => void client.close(), { once: true });
   const joined = joinCluster(node.raft.runtime, client, { metadata, signal }).finally(() => client.close());
   joined.catch(() => undefined);
-  const founding = { peers: [...others, address], metadata, signal };
+  const bootstrapOptions = { peers: [...others, address], metadata, signal };
   try {
-    await node.bootstrapIfNeeded(founding);
+    await node.bootstrapIfNeeded(bootstrapOptions);
   } catch (error) {
-    // The cluster still knows this node by the store that it lost.
+    // IDENTITY means that the membership still lists this node's lost store. The join replaces that member.
     if (!ConsensusError.is(error) || error.code !== 'IDENTITY') {
       throw error;
     }
     await joined;
-    await node.bootstrapIfNeeded(founding);
+    await node.bootstrapIfNeeded(bootstrapOptions);
   }
 }
 
-/** An explicit `undefined` is probably a mistake: it is passed on, to be refused. */
+/** An explicit `undefined` is probably an unset environment variable. It is passed on, so that it is rejected. */
 function credentialsOf(options: CommonNodeOptions): Pick<CommonNodeOptions, 'authToken'> {
   return 'authToken' in options ? { authToken: options.authToken } : {};
 }
 
-function watchersOf(options: CommonNodeOptions): OperationsOptions {
+function operationsOptionsOf(options: CommonNodeOptions): OperationsOptions {
   const { allowActions } = options;
   return { ...credentialsOf(options), ...('readToken' in options && { readToken: options.readToken }), allowActions };
 }

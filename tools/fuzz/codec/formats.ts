@@ -1,6 +1,6 @@
 /** How the bytes of each recorded format are read, written and made whole again. */
 
-import type { ErrorCode } from '../../../packages/consensus/src/base/error-codes.ts';
+import type { ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';

@@ -117,7 +117,7 @@ export class Applier {
           return;
         }
         if (this.#hasMore && this.#isSliceOver()) {
-          this.#slices.nextTurn(() => this.#run());
+          this.#slices.yieldThen(() => this.#run());
           return;
         }
       }
@@ -180,7 +180,7 @@ export class Applier {
     if (this.#isPaused || this.#isStopped) {
       return;
     }
-    await this.#slices.turn();
+    await this.#slices.yield();
   }
 
   #finish(entries: readonly Entry[], results: readonly unknown[], nowMs: number): void {

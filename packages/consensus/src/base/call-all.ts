@@ -1,6 +1,4 @@
-/** Telling everybody, although one of them may fail. */
-
-/** Calls each of `callbacks`, also after one threw; then throws what was thrown first. */
+/** Calls every callback, even if one throws, and then rethrows the first error. */
 export function callAll(callbacks: Iterable<() => void>): void {
   const errors: unknown[] = [];
   for (const callback of callbacks) {

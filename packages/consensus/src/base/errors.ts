@@ -1,12 +1,54 @@
-/** All errors of the library. Match on `code`; messages may change. */
+/** The errors of the library and their codes. Match on `code`, because messages may change. */
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { MembershipRejection } from '../core/rejection.ts';
-import { ERROR_CODES, type ErrorCode, type Retry } from './error-codes.ts';
+
+/**
+ * Maps each error code to its retry class. Codes are never reused.
+ * - `safe`: the request was not applied, so it can be retried (on another node, if this one has stopped).
+ * - `unsafe`: the request may have been applied, or may still be. Retry it only if it is idempotent.
+ * - `never`: the same call would fail again.
+ */
+export const ERROR_CODES = {
+  CONFIG: 'never',
+  NO_CLUSTER: 'never',
+  NOT_LEADER: 'safe',
+  BUSY: 'safe',
+  NO_SPACE: 'safe',
+  PAYLOAD_TOO_LARGE: 'never',
+  SERIALIZATION: 'never',
+  INVALID_REQUEST: 'never',
+  APPLY_FAILED: 'never',
+  TIMEOUT: 'safe',
+  QUORUM_NOT_ENOUGH: 'safe',
+  LEASE_EXPIRED: 'safe',
+  SESSION_EXPIRED: 'safe',
+  INDETERMINATE: 'unsafe',
+  COMPACTED: 'never',
+  MEMBERSHIP: 'never',
+  CHANGE_IN_PROGRESS: 'safe',
+  ALREADY_INITIALIZED: 'never',
+  TRANSFER: 'safe',
+  UNREACHABLE: 'safe',
+  PEER_REFUSED: 'never',
+  UNAUTHENTICATED: 'never',
+  PROTOCOL: 'never',
+  STORAGE: 'never',
+  CORRUPTION: 'never',
+  IDENTITY: 'never',
+  SNAPSHOT: 'safe',
+  FATAL: 'safe',
+  STOPPED: 'safe',
+} as const;
+
+/** The code of a `ConsensusError`. docs/reference/errors.md explains each code and how to handle it. */
+export type ErrorCode = keyof typeof ERROR_CODES;
+/** Whether a failed call can be retried. See `ERROR_CODES`. */
+export type Retry = 'safe' | 'unsafe' | 'never';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
 
-/** The base class of all errors. `ConsensusError.is(e)` also recognises those of another copy of this package. */
+/** The base class of the library's errors. `code` identifies the failure, and `retry` says whether a retry is safe. */
 export class ConsensusError extends Error {
   readonly code: ErrorCode;
   readonly retry: Retry;
@@ -19,18 +61,18 @@ export class ConsensusError extends Error {
     Object.defineProperty(this, BRAND, { value: true });
   }
 
-  /** Includes the message, which JSON would otherwise omit. */
+  /** Returns the error's fields, including the message, which `JSON.stringify` would otherwise omit. */
   toJSON(): object {
     return { ...this, message: this.message };
   }
 
-  /** Is this an error of this library, or of another copy of it? */
+  /** True if `error` is a `ConsensusError`. Unlike `instanceof`, this also works across copies of this package. */
   static is(error: unknown): error is ConsensusError {
     return typeof error === 'object' && error !== null && BRAND in error;
   }
 }
 
-/** A field that is wrong, and the rule that it breaks. */
+/** An invalid configuration field, and the rule that it violates. */
 export interface ConfigProblem {
   readonly field: string;
   /** Omitted for secrets. */
@@ -38,7 +80,7 @@ export interface ConfigProblem {
   readonly rule: string;
 }
 
-/** Formats a wrong value. Strings are marked, since one from the environment can look like a number. */
+/** Formats a value for an error message. Strings are marked, since an environment variable can look like a number. */
 export function describeValue(value: unknown): string {
   if (typeof value === 'string') {
     return `${JSON.stringify(value)} (a string)`;
@@ -52,7 +94,7 @@ export function describeValue(value: unknown): string {
   return typeof value === 'bigint' ? `${value}n` : String(value);
 }
 
-/** The configuration is invalid; lists every problem. */
+/** The configuration is invalid. `problems` lists every invalid field. */
 export class ConfigError extends ConsensusError {
   readonly problems: readonly ConfigProblem[];
 
@@ -63,13 +105,13 @@ export class ConfigError extends ConsensusError {
   }
 }
 
-/** This node belongs to no cluster: it has no data, and nobody to ask. Nothing was done. */
+/** The node does not belong to a cluster yet, so it has no data and no leader. The call had no effect. */
 export class NoClusterError extends ConsensusError {
   readonly nodeId: NodeId;
 
   constructor(nodeId: NodeId) {
-    const advice = 'form one, or add this node on the leader of yours with addVoter, and call again after that';
-    super('NO_CLUSTER', `node ${nodeId} belongs to no cluster: ${advice}`);
+    const advice = 'bootstrap one, or add this node to an existing cluster with addVoter';
+    super('NO_CLUSTER', `node ${nodeId} does not belong to a cluster: ${advice}`);
     this.nodeId = nodeId;
   }
 }
@@ -77,16 +119,18 @@ export class NoClusterError extends ConsensusError {
 /** The leader's address. */
 export type LeaderNode = Pick<BasicNode, 'addr'>;
 
-/** This node does not lead; nothing was done. Ask `leaderId`, or wait for a leader when it is `null`. */
+/**
+ * The node is not the leader, and the call had no effect. Retry on `leaderId`, or after an election if it is `null`.
+ */
 export class NotLeaderError extends ConsensusError {
   readonly nodeId: NodeId;
   readonly leaderId: NodeId | null;
   readonly leaderNode: LeaderNode | null;
 
-  constructor(nodeId: NodeId, leaderId: NodeId | null, leaderNode: LeaderNode | null, whyNone?: string) {
+  constructor(nodeId: NodeId, leaderId: NodeId | null, leaderNode: LeaderNode | null, noLeaderHint?: string) {
     const hint =
       leaderId === null
-        ? (whyNone ?? 'no leader is known; retry after an election')
+        ? (noLeaderHint ?? 'no leader is known; retry after an election')
         : `the leader is node ${leaderId}${leaderNode === null ? '' : ` at ${leaderNode.addr}`}`;
     super('NOT_LEADER', `node ${nodeId} is not the leader: ${hint}`);
     this.nodeId = nodeId;
@@ -95,7 +139,10 @@ export class NotLeaderError extends ConsensusError {
   }
 }
 
-/** A limit is reached; nothing was done. Retry after a pause. It has no stack, which would be costly under load. */
+/**
+ * A limit was reached, and the call had no effect. Retry after a pause. The error has no stack trace, because capturing
+ * one for every rejected call is too expensive under overload.
+ */
 export class BusyError extends ConsensusError {
   /**
    * The limit that was reached. A value in camel case is the name of the setting that raises it. The others are fixed
@@ -129,7 +176,7 @@ export class BusyError extends ConsensusError {
     | 'transactions'
     | 'transfer'
     | 'version';
-  /** Estimated ms until there is room again; `null` if unknown. */
+  /** The estimated time until a retry can succeed, in ms; `null` if unknown. */
   readonly retryAfterMs: number | null;
 
   constructor(limit: BusyError['limit'], message: string, retryAfterMs: number | null = null) {
@@ -142,46 +189,49 @@ export class BusyError extends ConsensusError {
   }
 }
 
-/** `nodes` have less than `minFreeBytes` free, and the rest are not a majority. Nothing was done; reads still work. */
+/**
+ * The write was rejected because `nodes` have less than `minFreeBytes` of free disk space, and the other voters are not
+ * a majority. Reads still work.
+ */
 export class NoSpaceError extends ConsensusError {
   readonly nodes: readonly NodeId[];
   readonly minFreeBytes: number;
 
   constructor(nodes: readonly NodeId[], minFreeBytes: number) {
-    const cause = `less than ${minFreeBytes} bytes are free on the disks of nodes ${nodes.join(', ')}`;
-    super('NO_SPACE', `no writes are taken, as ${cause}: make room there, or replace them; then writes go on`);
+    const cause = `nodes ${nodes.join(', ')} have less than ${minFreeBytes} bytes free (minFreeDiskBytes)`;
+    super('NO_SPACE', `write rejected: ${cause}; free up disk space or replace these nodes`);
     this.nodes = nodes;
     this.minFreeBytes = minFreeBytes;
   }
 }
 
-/** A request that is too large was not proposed; a read whose answer is too large changed nothing. */
+/** A request, or the response to a read, exceeds a size limit. Nothing was appended to the log. */
 export class PayloadTooLargeError extends ConsensusError {
   readonly sizeBytes: number;
   readonly limitBytes: number;
 
-  /** `limit` names the setting. */
-  constructor(sizeBytes: number, limitBytes: number, limit = 'maxRequestBytes', isAnswer = false) {
-    const [what, cure] = isAnswer
-      ? ['answer', 'ask for less at a time, or raise that limit']
+  /** @param limit - The name of the limit, for the message. */
+  constructor(sizeBytes: number, limitBytes: number, limit = 'maxRequestBytes', isResponse = false) {
+    const [what, remedy] = isResponse
+      ? ['response', 'request less data at a time, or raise that limit']
       : ['request', 'split it, or store the data elsewhere and propose a reference'];
     super(
       'PAYLOAD_TOO_LARGE',
-      `the encoded ${what} has ${sizeBytes} bytes, more than ${limit} (${limitBytes}); ${cure}`,
+      `the encoded ${what} has ${sizeBytes} bytes, more than ${limit} (${limitBytes}); ${remedy}`,
     );
     this.sizeBytes = sizeBytes;
     this.limitBytes = limitBytes;
   }
 }
 
-/** A value could not be turned into bytes, or bytes into a value. */
+/** A value could not be encoded or decoded. */
 export class SerializationError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('SERIALIZATION', message, cause);
   }
 }
 
-/** What the application threw, as data: an error's class and stack belong to the node where it was thrown. */
+/** An error that the application threw, as plain data. Its class and stack trace are not sent to other nodes. */
 export interface ThrownError {
   readonly name: string;
   readonly message: string;
@@ -189,7 +239,7 @@ export interface ThrownError {
   readonly fields: { readonly [name: string]: JsonValue };
 }
 
-/** The `validate` of the state machine refused the request; nothing was appended. */
+/** The state machine's `validate` function rejected the request. Nothing was appended to the log. */
 export class InvalidRequestError extends ConsensusError {
   readonly thrown: ThrownError;
 
@@ -199,18 +249,18 @@ export class InvalidRequestError extends ConsensusError {
   }
 }
 
-/** `apply` threw for this request, in the same way on every node. Other requests are unaffected. */
+/** `apply` threw for this committed request, identically on every node. Other requests are unaffected. */
 export class ApplyFailedError extends ConsensusError {
   /** The request's position in the log. */
   readonly logId: LogId;
-  /** `true`: the request left no trace in the state. `false`: changes made before the throw remain. */
+  /** True if the request's changes were rolled back. If false, changes made before the throw remain in the state. */
   readonly isUndone: boolean;
   readonly thrown: ThrownError;
 
   constructor(logId: LogId, isUndone: boolean, thrown: ThrownError) {
     const outcome = isUndone
-      ? 'and nothing of it was applied'
-      : 'and the state may be half changed, on every node alike, because this state machine can take nothing back';
+      ? 'and its changes were rolled back'
+      : 'and it may be partially applied, identically on every node, because this state machine cannot roll back';
     const { term, index } = logId;
     super('APPLY_FAILED', `apply threw for entry ${term}:${index}, ${outcome}: ${thrown.name}: ${thrown.message}`);
     this.logId = logId;
@@ -219,31 +269,31 @@ export class ApplyFailedError extends ConsensusError {
   }
 }
 
-/** The deadline passed before anything was appended or while only waiting: nothing was changed. */
+/** The deadline passed before anything was appended, or while the call was only waiting. A retry is safe. */
 export class TimeoutError extends ConsensusError {
   readonly timeoutMs: number;
 
-  /** `outcome` says what was done, if the action stopped safely partway. */
+  /** @param outcome - What has been done so far, for an action that stopped safely partway. */
   constructor(action: string, timeoutMs: number, outcome: string = 'nothing was changed') {
     super('TIMEOUT', `${action} did not finish within ${timeoutMs} ms; ${outcome}`);
     this.timeoutMs = timeoutMs;
   }
 }
 
-/** Too few voters confirmed the leadership; the read was not served. */
+/** The read was rejected because fewer than a quorum of voters confirmed the leader (thesis §6.4). */
 export class QuorumNotEnoughError extends ConsensusError {
   readonly voters: readonly NodeId[];
   readonly confirmed: readonly NodeId[];
 
   constructor(voters: readonly NodeId[], confirmed: readonly NodeId[]) {
-    const outcome = `only ${confirmed.join(', ')} confirmed the leader in time`;
-    super('QUORUM_NOT_ENOUGH', `of the voters ${voters.join(', ')} ${outcome}`);
+    const outcome = `only ${confirmed.join(', ')} of the voters ${voters.join(', ')} responded in time`;
+    super('QUORUM_NOT_ENOUGH', `cannot confirm leadership: ${outcome}`);
     this.voters = voters;
     this.confirmed = confirmed;
   }
 }
 
-/** The lease ran out (or lease reads are off); read with `linearizable` consistency instead. */
+/** The leader's lease has expired, or lease reads are disabled. Retry with `linearizable` consistency. */
 export class LeaseExpiredError extends ConsensusError {
   constructor(message: string) {
     super('LEASE_EXPIRED', message);
@@ -251,8 +301,9 @@ export class LeaseExpiredError extends ConsensusError {
 }
 
 /**
- * This attempt was not applied: its client session expired or had abandoned it. A `Session` registers again by itself;
- * if an earlier attempt may have been applied, it fails with `INDETERMINATE`, with this as the cause.
+ * This attempt was not applied, because its client session has expired or had abandoned the request. A `Session`
+ * registers again automatically. If an earlier attempt may have been applied, it rejects with `INDETERMINATE`, with
+ * this error as the cause.
  */
 export class SessionExpiredError extends ConsensusError {
   constructor(message: string) {
@@ -260,20 +311,20 @@ export class SessionExpiredError extends ConsensusError {
   }
 }
 
-/** The entry was purged: the log now begins at `oldestIndex`. */
+/** The requested entry was removed by log compaction. The log now starts at `oldestIndex`. */
 export class CompactedError extends ConsensusError {
   readonly oldestIndex: LogIndex;
 
   constructor(fromIndex: LogIndex, oldestIndex: LogIndex) {
-    const cure = 'read the state, and go on behind that; to keep more of the log, raise maxInSnapshotLogToKeep';
-    super('COMPACTED', `entry ${fromIndex} is gone: the log of this node begins with ${oldestIndex}; ${cure}`);
+    const remedy = 'read the state and continue from its index, or raise maxInSnapshotLogToKeep to retain more entries';
+    super('COMPACTED', `entry ${fromIndex} was compacted: this node's log starts at ${oldestIndex}; ${remedy}`);
     this.oldestIndex = oldestIndex;
   }
 }
 
 /**
- * The outcome is unknown: the request may be in the log, but the call ended before that was settled, for example at its
- * deadline. It may be applied later. Retry only what is idempotent.
+ * The outcome is unknown. The request may be in the log, but the call ended (at its deadline, for example) before the
+ * entry was known to be committed or lost. It may still be applied, so retry only idempotent requests.
  */
 export class IndeterminateError extends ConsensusError {
   /** The request's position in the log, if known. */
@@ -281,7 +332,7 @@ export class IndeterminateError extends ConsensusError {
   /** The current leader, if known. */
   readonly leaderId: NodeId | null;
   readonly leaderNode: LeaderNode | null;
-  /** `true`: it was applied, and only its response is missing. `false`: unknown. */
+  /** True if the request was applied and only its response is missing. False if that is unknown. */
   readonly isApplied: boolean;
 
   constructor(
@@ -302,17 +353,17 @@ export class IndeterminateError extends ConsensusError {
   }
 }
 
-/** The membership change is not possible; nothing was appended. */
+/** The membership change was rejected. Nothing was appended to the log. */
 export class MembershipError extends ConsensusError {
-  readonly refusal: MembershipRejection | null;
+  readonly rejection: MembershipRejection | null;
 
-  constructor(message: string, refusal: MembershipRejection | null = null, cause?: unknown) {
+  constructor(message: string, rejection: MembershipRejection | null = null, cause?: unknown) {
     super('MEMBERSHIP', message, cause);
-    this.refusal = refusal;
+    this.rejection = rejection;
   }
 }
 
-/** Another membership change is not committed yet; nothing was appended. Retry after it. */
+/** An earlier membership change is not committed yet. Nothing was appended; retry when it is committed. */
 export class ChangeInProgressError extends ConsensusError {
   readonly committed: LogId;
   readonly pending: LogId;
@@ -327,27 +378,27 @@ export class ChangeInProgressError extends ConsensusError {
   }
 }
 
-/** The node is part of a cluster already. Safe to ignore when that is what was wanted. */
+/** The node already belongs to a cluster. A caller that only needs some cluster to exist can ignore this error. */
 export class AlreadyInitializedError extends ConsensusError {
   readonly lastLogId: LogId;
 
   constructor(nodeId: NodeId, lastLogId: LogId, term: number) {
     super(
       'ALREADY_INITIALIZED',
-      `node ${nodeId} is initialized already (last log ${lastLogId.term}:${lastLogId.index}, term ${term}); use bootstrapIfNeeded to ignore this`,
+      `node ${nodeId} is already initialized (last log ${lastLogId.term}:${lastLogId.index}, term ${term}); use bootstrapIfNeeded to ignore this`,
     );
     this.lastLogId = lastLogId;
   }
 }
 
-/** Leadership was not handed over; the old leader goes on. */
+/** The leadership transfer failed, and the current leader remains in place. */
 export class TransferError extends ConsensusError {
   constructor(message: string) {
     super('TRANSFER', message);
   }
 }
 
-/** The peer could not be reached; nothing was delivered. */
+/** The peer could not be reached. The request was not delivered. */
 export class UnreachableError extends ConsensusError {
   readonly addr: string;
 
@@ -357,10 +408,10 @@ export class UnreachableError extends ConsensusError {
   }
 }
 
-/** What did not match: the protocol version, the cluster, the node, its store or its address. */
+/** The mismatch that a peer found: protocol version, cluster, superseded cluster, node ID, store or address. */
 export type PeerRefusedReason = 'version' | 'cluster' | 'superseded' | 'node' | 'instance' | 'address';
 
-/** Sender and receiver do not belong together. Not retried until the configuration changes. */
+/** The peer rejected the connection because of the mismatch in `reason`. Retries fail until that is corrected. */
 export class PeerRefusedError extends ConsensusError {
   readonly reason: PeerRefusedReason;
 
@@ -370,35 +421,35 @@ export class PeerRefusedError extends ConsensusError {
   }
 }
 
-/** The credential is missing or wrong. */
+/** The token or certificate is missing or invalid. */
 export class UnauthenticatedError extends ConsensusError {
   constructor(message: string) {
     super('UNAUTHENTICATED', message);
   }
 }
 
-/** A peer sent an invalid message. */
+/** A peer or client sent an invalid message, or a request that the node cannot serve. */
 export class ProtocolError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('PROTOCOL', message, cause);
   }
 }
 
-/** A store failed. The node stops. */
+/** A storage operation failed. A running node stops after this error. */
 export class StorageError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('STORAGE', message, cause);
   }
 }
 
-/** Stored data is damaged or missing. Nothing is replaced by a default. */
+/** Stored data is corrupt or missing. The library never substitutes a default for it. */
 export class CorruptionError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('CORRUPTION', message, cause);
   }
 }
 
-/** The store belongs to another node or cluster, or is empty where it must not be. */
+/** The store belongs to another node or cluster, or it is empty although the cluster knows this node. */
 export class IdentityError extends ConsensusError {
   /** `'data-lost'`: the cluster knows this node with another store. `'cluster-name'`: `clusterName` differs. */
   readonly reason: 'data-lost' | 'cluster-name' | null;
@@ -409,19 +460,19 @@ export class IdentityError extends ConsensusError {
   }
 }
 
-/** A snapshot could not be built, sent or installed; the node goes on. */
+/** A snapshot could not be built, sent or installed. The node keeps running. */
 export class SnapshotError extends ConsensusError {
   constructor(message: string, cause?: unknown) {
     super('SNAPSHOT', message, cause);
   }
 }
 
-/** The node stopped for good: `cause` says why. Restart the process after the cause is removed. */
+/** The node has stopped permanently because of `cause`. Fix the cause, then restart the process. */
 export class FatalError extends ConsensusError {
   readonly nodeId: NodeId;
 
   constructor(nodeId: NodeId, reason: string, cause?: unknown) {
-    super('FATAL', `node ${nodeId} stopped for good: ${reason}`, cause);
+    super('FATAL', `node ${nodeId} stopped after a fatal error: ${reason}`, cause);
     this.nodeId = nodeId;
   }
 }
@@ -434,4 +485,9 @@ export class StoppedError extends ConsensusError {
     super('STOPPED', `node ${nodeId} is shut down`);
     this.nodeId = nodeId;
   }
+}
+
+/** Wraps the thrown value that stopped a node in a `FatalError`. */
+export function fatalError(nodeId: NodeId, cause: unknown): FatalError {
+  return new FatalError(nodeId, cause instanceof Error ? cause.message : String(cause), cause);
 }

@@ -1,18 +1,18 @@
-/** Counts values in buckets: enough for averages and percentiles, at one addition each. */
+/** A histogram with exponential buckets, for averages and percentiles at a constant cost per value. */
 
-/** The upper end of the first bucket, ms; each further one doubles it. */
+/** The upper bound of the first bucket, in ms. Each further bucket doubles it. */
 const FIRST_MS = 0.125;
 
 const BUCKETS = 18;
 
-/** Upper ends in ms, inclusive: 0.125 ms to 16 s. What is longer is in a bucket after the last. */
+/** The inclusive upper bounds of the buckets: 0.125 ms to 16 s. Longer durations go into an overflow bucket. */
 export const BUCKET_ENDS_MS: readonly number[] = Object.freeze(
   Array.from({ length: BUCKETS }, (_, bucket) => FIRST_MS * 2 ** bucket),
 );
 
 /** Counts durations in ms. */
 export class Histogram {
-  /** One per bucket; the last is unbounded. */
+  /** The count of each bucket. The last element is the overflow bucket. */
   readonly counts: readonly number[];
   readonly #counts: number[] = new Array<number>(BUCKETS + 1).fill(0);
   #sumMs = 0;

@@ -1,10 +1,13 @@
-/** Splits long work so that heartbeats and requests wait for one slice at most. */
+/** Splits long synchronous work into time slices, so that heartbeats and requests wait for at most one slice. */
 import type { Clock, Timers } from '../ports/clock.ts';
 
-/** Longest uninterrupted work, ms. */
+/** The normal length of a slice, in ms. */
 const SLICE_MS = 2;
 
-/** A slice grows to match other work, up to this; otherwise a busy node would accept more than it applies. */
+/**
+ * The maximum length of a slice. A slice grows with the time that the event loop spent on other work since the previous
+ * one. Otherwise a busy node would accept requests faster than it applies them.
+ */
 const SLICE_MAX_MS = 10;
 
 export class Slices {
@@ -18,33 +21,33 @@ export class Slices {
     this.#endMs = clock.nowMs() + SLICE_MS;
   }
 
-  /** Is it time to yield? */
+  /** True if the slice is used up, and the caller should yield. */
   get isOver(): boolean {
     return this.isOverAt(this.#clock.nowMs());
   }
 
-  /** For callers that have already read the clock. */
+  /** Like `isOver`, for callers that have already read the clock. */
   isOverAt(nowMs: number): boolean {
     return nowMs >= this.#endMs;
   }
 
-  /** A slice begins, because the event loop just had its turn. */
+  /** Starts a new slice. Call it when the event loop has just run. */
   begin(nowMs: number = this.#clock.nowMs()): void {
     this.#endMs = nowMs + SLICE_MS;
   }
 
-  /** Goes on with `work` in the next turn. */
-  nextTurn(work: () => void): void {
-    const leftMs = this.#clock.nowMs();
+  /** Yields to the event loop, then calls `work` in a new slice. */
+  yieldThen(work: () => void): void {
+    const yieldedAtMs = this.#clock.nowMs();
     this.#timers.scheduleImmediate(() => {
       const nowMs = this.#clock.nowMs();
-      this.#endMs = nowMs + Math.min(Math.max(nowMs - leftMs - SLICE_MS, SLICE_MS), SLICE_MAX_MS);
+      this.#endMs = nowMs + Math.min(Math.max(nowMs - yieldedAtMs - SLICE_MS, SLICE_MS), SLICE_MAX_MS);
       work();
     });
   }
 
-  /** Resolves when the event loop had its turn. */
-  turn(): Promise<void> {
-    return new Promise((resolve) => this.nextTurn(resolve));
+  /** Yields to the event loop, and resolves in a new slice. */
+  yield(): Promise<void> {
+    return new Promise((resolve) => this.yieldThen(resolve));
   }
 }

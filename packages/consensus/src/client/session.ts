@@ -2,7 +2,7 @@
 
 import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
-import type { ErrorCode } from '../base/error-codes.ts';
+import type { ErrorCode } from '../base/errors.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { fixedPause, isLeaderChange, isTransient, retry } from '../base/retry.ts';

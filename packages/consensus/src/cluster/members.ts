@@ -186,7 +186,7 @@ export class Members {
     const patientUntilMs = clock.nowMs() + config.electionTimeoutMaxMs;
     let isForAnswers = false;
     const mayRetry = (error: unknown): boolean => {
-      isForAnswers = error instanceof MembershipError && error.refusal?.code === 'no-majority';
+      isForAnswers = error instanceof MembershipError && error.rejection?.code === 'no-majority';
       if (isForAnswers) {
         return clock.nowMs() < patientUntilMs;
       }

@@ -1,6 +1,6 @@
 /** Converts errors to and from `{ code, message, details }`, so that a caller receives the error that the peer threw. */
 
-import type { ErrorCode } from '../base/error-codes.ts';
+import type { ErrorCode } from '../base/errors.ts';
 import {
   ApplyFailedError,
   BusyError,

@@ -1,7 +1,6 @@
 /** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
 
-import { ConsensusError, CorruptionError } from '../base/errors.ts';
-import { fatalError } from '../base/fatal-error.ts';
+import { ConsensusError, CorruptionError, fatalError } from '../base/errors.ts';
 import { Slices } from '../base/slices.ts';
 import { bumpIndexIn } from '../codec/session-bytes.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
@@ -240,7 +239,7 @@ async function scanTail(
   let index = fromIndex;
   while (index <= lastIndex) {
     if (slices.isOver) {
-      await slices.turn();
+      await slices.yield();
     }
     const entries = await logStore.read(index, lastIndex + 1, READ_BYTES);
     if (entries.length === 0) {

@@ -1,4 +1,5 @@
 /** A client that reaches its nodes over HTTP, as in production. */
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, type TestContext, test } from 'node:test';
@@ -71,7 +72,7 @@ describe('a client over HTTP', () => {
     const network = new HttpNetwork({ authToken: 'secret', maxFrameBytes: 9_000_000 });
     const client = new ConsensusClient({ endpoints: [address], network });
     t.after(() => client.close());
-    const message = /than the caller's maxFrameBytes \(9000000\); ask for less at a time, or raise that limit/;
+    const message = /than the caller's maxFrameBytes \(9000000\); request less data at a time, or raise that limit/;
     await assert.rejects(client.query('all'), { code: 'PAYLOAD_TOO_LARGE', message });
     assert.equal(asked, 1);
   });

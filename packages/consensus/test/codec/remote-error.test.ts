@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ERROR_CODES, type ErrorCode } from '../../src/base/error-codes.ts';
 import {
   ApplyFailedError,
   BusyError,
   ConsensusError,
   CorruptionError,
+  ERROR_CODES,
+  type ErrorCode,
   FatalError,
   IndeterminateError,
   InvalidRequestError,

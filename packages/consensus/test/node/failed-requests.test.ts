@@ -36,8 +36,8 @@ test('a request that throws fails alone, is told alike from every node, and is n
     const { term, index } = error.logId;
     assert.equal(
       error.message,
-      `apply threw for entry ${term}:${index}, and the state may be half changed, on every node alike, because this ` +
-        'state machine can take nothing back: OutOfStock: two apples are left',
+      `apply threw for entry ${term}:${index}, and it may be partially applied, identically on every node, because this ` +
+        'state machine cannot roll back: OutOfStock: two apples are left',
     );
     assert.ok(cluster.node(id).metrics().lastApplied.index >= index, 'the node that was asked has applied it too');
     assert.equal(await cluster.node(id).propose({ key: 'good', value: id }), id === 1 ? null : id - 1);

@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { findSections, readRepositoryFile } from '../../../../test/docs/markdown.ts';
-import { ERROR_CODES, type ErrorCode } from '../../src/base/error-codes.ts';
 import {
   BusyError,
   ConsensusError,
+  ERROR_CODES,
+  type ErrorCode,
   IndeterminateError,
   NotLeaderError,
   QuorumNotEnoughError,

@@ -33,7 +33,7 @@ export function formatForOperator(message: string, fields: LogFields, options: E
 
 /** Describes a rejected membership change for `etcdctl`, which shows IDs in hexadecimal and has no `force` option. */
 export function formatMembershipError(error: Error): string {
-  const details = error instanceof MembershipError ? error.refusal : null;
+  const details = error instanceof MembershipError ? error.rejection : null;
   if (details?.code !== 'no-majority') {
     return error.message;
   }

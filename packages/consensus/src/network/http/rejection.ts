@@ -1,10 +1,9 @@
 /**
  * Classifies the requests that a service rejects: the metric label, the HTTP status, and the error that is returned.
  */
-
-import type { ErrorCode } from '../../base/error-codes.ts';
 import {
   ConsensusError,
+  type ErrorCode,
   type PeerRefusedError,
   type PeerRefusedReason,
   UnauthenticatedError,

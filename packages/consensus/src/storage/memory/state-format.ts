@@ -453,12 +453,12 @@ export async function* decodeSnapshot(
       for (const value of decodeFrame(reader, frame)) {
         yield value;
         if (slices.isOver) {
-          await slices.turn();
+          await slices.yield();
         }
       }
       if (frames.takenBytes >= nextYieldBytes) {
         nextYieldBytes = frames.takenBytes + YIELD_EVERY_BYTES;
-        await slices.turn();
+        await slices.yield();
       }
     }
   }

@@ -137,11 +137,11 @@ export class MemStateSnapshot implements StateSnapshot {
         frames.push(frame);
         if (frames.hasFullChunk) {
           yield* frames.takeFullChunks();
-          await this.#options.slices.turn();
+          await this.#options.slices.yield();
         }
       }
       if (this.#options.slices.isOver) {
-        await this.#options.slices.turn();
+        await this.#options.slices.yield();
       }
     }
   }

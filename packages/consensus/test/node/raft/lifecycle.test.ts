@@ -116,9 +116,9 @@ describe('first start', () => {
       const call = cluster.node(id).raft.initialize(new Map([[9, { addr: addressOf(9) }]]));
       const error = await call.catch((e: unknown) => e);
       assert.ok(error instanceof MembershipError);
-      assert.equal(error.refusal?.code, 'not-in-members');
-      assert.ok(error.refusal.code === 'not-in-members' && error.refusal.nodeId === id);
-      assert.deepEqual(error.refusal.membership.configs, [[9]]);
+      assert.equal(error.rejection?.code, 'not-in-members');
+      assert.ok(error.rejection.code === 'not-in-members' && error.rejection.nodeId === id);
+      assert.deepEqual(error.rejection.membership.configs, [[9]]);
     }
     const own = cluster.node(1).raft.initialize(new Map([[1, { addr: '' }]]));
     await assert.rejects(own, /address must be a text that is not empty/);
