@@ -16,7 +16,7 @@ test('§5.3 the leader appends a request to its log, and sends it to all others 
   leader.propose('x');
   assert.deepEqual(leader.logTerms, [1, 1]);
   for (const to of [2, 3]) {
-    const [append] = cluster.underWay('append-request', 1, to);
+    const [append] = cluster.messagesInFlight('append-request', 1, to);
     assert.deepEqual(append?.prevLogId, logId(1, 1));
     assert.deepEqual(append?.entries, leader.entries.slice(1));
   }
@@ -184,7 +184,7 @@ test('§5.3 (thesis §10.2.1) the leader sends entries before they are on its ow
   const leader = cluster.elect(1);
   leader.holdDisk();
   leader.propose('x');
-  assert.equal(cluster.underWay('append-request', 1, 2).length, 1);
+  assert.equal(cluster.messagesInFlight('append-request', 1, 2).length, 1);
   cluster.deliver();
   // Two of three servers have the entry, which is a majority without the leader's disk.
   assert.equal(leader.commitIndex, 2);

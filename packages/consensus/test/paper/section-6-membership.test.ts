@@ -240,7 +240,7 @@ test('§6 a response from before a removal is ignored after the server is added 
   cluster.hold(3, 1);
   leader.propose('a');
   cluster.deliver();
-  const [late] = cluster.underWay('append-response', 3, 1);
+  const [late] = cluster.messagesInFlight('append-response', 3, 1);
   assert.equal(late?.matchIndex, 2);
   cluster.drop(({ from }) => from === 3);
   leader.change(1, { type: 'remove-nodes', ids: [3] });

@@ -23,7 +23,7 @@ test('thesis §3.10 TimeoutNow is sent only once the target has the whole log', 
   leader.propose('x');
   cluster.deliver();
   leader.step({ type: 'transfer', id: 1, to: 2 });
-  assert.deepEqual(cluster.underWay('timeout-now'), []);
+  assert.deepEqual(cluster.messagesInFlight('timeout-now'), []);
   cluster.release(1, 2);
   cluster.deliver();
   assert.equal(cluster.node(2).role, 'leader');
@@ -35,7 +35,7 @@ test('thesis §3.10 the target campaigns immediately, in the next term, without 
   cluster.elect(1).step({ type: 'transfer', id: 1, to: 2 });
   cluster.deliverOnce();
   assert.deepEqual([cluster.node(2).role, cluster.node(2).term], ['candidate', 2]);
-  assert.deepEqual(cluster.underWay('vote-request', 2, 3), [voteRequest(2, logId(1, 1), true)]);
+  assert.deepEqual(cluster.messagesInFlight('vote-request', 2, 3), [voteRequest(2, logId(1, 1), true)]);
 });
 
 test('thesis §3.10 the voters grant their votes although their leader is alive', () => {

@@ -113,7 +113,7 @@ describe('thesis §6.4.1 leases', () => {
     const leader = cluster.elect(1);
     cluster.deliver();
     leader.step({ type: 'read', id: 1, policy: 'lease' });
-    assert.deepEqual(cluster.underWay('heartbeat-request'), []);
+    assert.deepEqual(cluster.messagesInFlight('heartbeat-request'), []);
     assert.deepEqual(grants(leader), [
       { type: 'read-granted', id: 1, readLogId: logId(1, 1), leaseUntilMs: cluster.clock.nowMs + leaseMs },
     ]);

@@ -130,7 +130,11 @@ export class CoreCluster {
   }
 
   /** Returns the messages in flight, optionally filtered by type and link. */
-  underWay<Type extends Message['type']>(type: Type, from?: NodeId, to?: NodeId): Extract<Message, { type: Type }>[] {
+  messagesInFlight<Type extends Message['type']>(
+    type: Type,
+    from?: NodeId,
+    to?: NodeId,
+  ): Extract<Message, { type: Type }>[] {
     this.collect();
     return this.pool.flatMap((envelope) => {
       const { cargo } = envelope;

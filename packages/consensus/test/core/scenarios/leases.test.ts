@@ -188,7 +188,7 @@ test('P-05 a candidate loses while the voters are in contact with the leader, an
   candidate.campaign();
   cluster.deliverOnce();
   assert.deepEqual(
-    [1, 2].map((id) => cluster.underWay('vote-response', id, 3).map(({ granted }) => granted)),
+    [1, 2].map((id) => cluster.messagesInFlight('vote-response', id, 3).map(({ granted }) => granted)),
     [[false], [false]],
   );
   // Rejections with an older term are ignored, so the node stays a candidate until its next timeout.

@@ -60,7 +60,7 @@ test('P-10 pre-votes are decided by the logs, and change no term', () => {
   cluster.node(3).campaign();
   cluster.deliverOnce();
   assert.deepEqual(
-    [1, 2].map((id) => cluster.underWay('pre-vote-response', id, 3).map(({ granted }) => granted)),
+    [1, 2].map((id) => cluster.messagesInFlight('pre-vote-response', id, 3).map(({ granted }) => granted)),
     [[false], [false]],
   );
   cluster.deliver();
@@ -73,7 +73,7 @@ test('P-10 pre-votes are decided by the logs, and change no term', () => {
   cluster.node(2).campaign();
   cluster.deliverOnce();
   assert.deepEqual(
-    [1, 3].map((id) => cluster.underWay('pre-vote-response', id, 2).map(({ granted }) => granted)),
+    [1, 3].map((id) => cluster.messagesInFlight('pre-vote-response', id, 2).map(({ granted }) => granted)),
     [[true], [true]],
   );
   cluster.deliver();

@@ -16,10 +16,10 @@ import {
 } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-const NOBODY: NotLeader = { code: 'not-leader', leaderId: null, leaderNode: null };
+const NO_LEADER: NotLeader = { code: 'not-leader', leaderId: null, leaderNode: null };
 
 /** Submits a write, a read and a membership change, and returns the rejection of each. */
-function askForAll(node: SoloCore): unknown[] {
+function submitAll(node: SoloCore): unknown[] {
   const effects: Effect[] = [
     ...node.propose('x'),
     ...node.step({ type: 'read', id: 1, policy: 'read-index' }),
@@ -43,7 +43,7 @@ test('A-03 a follower rejects requests with a leader hint', () => {
   const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: 3 } });
   node.receive(3, heartbeatRequest(1));
   const pointer: NotLeader = { code: 'not-leader', leaderId: 3, leaderNode: basicNode(3) };
-  assert.deepEqual(askForAll(node), [pointer, pointer, pointer, pointer]);
+  assert.deepEqual(submitAll(node), [pointer, pointer, pointer, pointer]);
   assert.equal(node.core.state.log.lastIndex, 0);
 });
 
@@ -51,7 +51,7 @@ test('A-04 a node without a leader rejects requests immediately, without a hint'
   const voted = new SoloCore({ voters: [1, 2, 3] });
   voted.receive(2, voteRequest(1, logId(0, 0)));
   for (const node of [voted, new SoloCore({ voters: [1, 2, 3] }), new SoloCore()]) {
-    assert.deepEqual(askForAll(node), [NOBODY, NOBODY, NOBODY, NOBODY]);
+    assert.deepEqual(submitAll(node), [NO_LEADER, NO_LEADER, NO_LEADER, NO_LEADER]);
     assert.equal(node.core.state.log.lastIndex, 0);
   }
 });
@@ -60,7 +60,7 @@ test('A-05 a leader that is not a member is not given as a hint', () => {
   const node = new SoloCore({ voters: [1, 2] });
   node.receive(3, heartbeatRequest(1));
   assert.equal(node.core.state.leaderId, 3);
-  assert.deepEqual(askForAll(node), [NOBODY, NOBODY, NOBODY, NOBODY]);
+  assert.deepEqual(submitAll(node), [NO_LEADER, NO_LEADER, NO_LEADER, NO_LEADER]);
 });
 
 test('A-06 a write that a new leader overwrites is reported as lost, with a leader hint', () => {
@@ -106,7 +106,7 @@ test('A-11 a write during an election fails immediately, leaves no entry, and su
   cluster.advanceUntil(() => cluster.ids.some((id) => cluster.node(id).isAlive && isCampaigning(cluster, id)));
   const candidate = cluster.ids.find((id) => id !== old.id && isCampaigning(cluster, id)) ?? 0;
   const { lastLogId } = cluster.node(candidate);
-  assert.deepEqual(cluster.node(candidate).propose('x').rejection, NOBODY);
+  assert.deepEqual(cluster.node(candidate).propose('x').rejection, NO_LEADER);
   assert.deepEqual(cluster.node(candidate).lastLogId, lastLogId);
   cluster.heal();
   cluster.advanceUntil(() => cluster.leader !== null);

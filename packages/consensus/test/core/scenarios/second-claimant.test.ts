@@ -20,7 +20,7 @@ import {
 import type { OpenCore } from '../../support/open-core.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-const STRANGER = 99;
+const NON_MEMBER = 99;
 
 function followerOf(leaderId: number, voters: readonly number[] = [1, 2, 3]): OpenCore {
   const core = makeCore({ voters, hardState: { term: 1, votedFor: null } });
@@ -37,30 +37,30 @@ describe("a non-voter's claim to lead the current term", () => {
   for (const message of claims) {
     test(`is rejected and reported by a follower whose leader is a voter: ${message.type}`, () => {
       const core = followerOf(2);
-      const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1));
-      assert.deepEqual(effects, [{ type: 'claim-rejected', by: STRANGER, leaderId: 2, term: 1 }]);
+      const effects = core.step({ type: 'message', from: NON_MEMBER, message, replyId: 0 }, at(1));
+      assert.deepEqual(effects, [{ type: 'claim-rejected', by: NON_MEMBER, leaderId: 2, term: 1 }]);
       assert.deepEqual([core.state.leaderId, core.state.log.lastIndex], [2, 0]);
     });
 
     test(`is rejected by the leader, which stays leader: ${message.type}`, () => {
       const node = new SoloCore({ voters: [1, 2, 3] });
       node.becomeSettledLeader();
-      onlyEffect(node.receive(STRANGER, message), 'claim-rejected');
+      onlyEffect(node.receive(NON_MEMBER, message), 'claim-rejected');
       assert.equal(node.core.state.role.name, 'leader');
       assert.equal(effectsOf(node.propose('x'), 'proposed')[0]?.accepted, 1);
     });
   }
 
   test('is rejected before its snapshot is streamed', () => {
-    const offer = { term: 1, epoch: 1, meta: snapshotMeta(logId(1, 9), [STRANGER]) };
-    const effects = followerOf(2).step({ type: 'snapshot-offered', from: STRANGER, offer, replyId: 7 }, at(1));
+    const offer = { term: 1, epoch: 1, meta: snapshotMeta(logId(1, 9), [NON_MEMBER]) };
+    const effects = followerOf(2).step({ type: 'snapshot-offered', from: NON_MEMBER, offer, replyId: 7 }, at(1));
     assert.equal(onlyEffect(effects, 'snapshot-decision').decision.accept, false);
   });
 
   test('is accepted while no leader is known, because later entries may add the sender (thesis §4.1)', () => {
-    const core = followerOf(STRANGER);
+    const core = followerOf(NON_MEMBER);
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(1));
-    assert.equal(core.state.leaderId, STRANGER, 'the first claimant stays the leader while it is live');
+    assert.equal(core.state.leaderId, NON_MEMBER, 'the first claimant stays the leader while it is live');
     core.step({ type: 'message', from: 98, message: heartbeatRequest(1), replyId: 0 }, at(ELECTION_MIN_MS + 1));
     assert.equal(core.state.leaderId, 98);
   });
@@ -72,13 +72,13 @@ describe("a non-voter's claim to lead the current term", () => {
     core.step({ type: 'tick' }, at(10 * ELECTION_MIN_MS));
     assert.deepEqual([core.state.role.name, core.state.leaderId], ['pre-candidate', null]);
     const message = { ...heartbeatRequest(1), commitIndex: 2 };
-    const effects = core.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(10 * ELECTION_MIN_MS));
-    assert.deepEqual(effects, [{ type: 'claim-rejected', by: STRANGER, leaderId: 2, term: 1 }]);
+    const effects = core.step({ type: 'message', from: NON_MEMBER, message, replyId: 0 }, at(10 * ELECTION_MIN_MS));
+    assert.deepEqual(effects, [{ type: 'claim-rejected', by: NON_MEMBER, leaderId: 2, term: 1 }]);
     assert.equal(core.state.commitIndex, 0);
   });
 
   test("is superseded by a voter's claim", () => {
-    const core = followerOf(STRANGER);
+    const core = followerOf(NON_MEMBER);
     core.step({ type: 'message', from: 3, message: heartbeatRequest(1), replyId: 0 }, at(1));
     assert.equal(core.state.leaderId, 3);
   });
@@ -95,7 +95,7 @@ describe('a vote request with the transfer flag', () => {
   };
 
   test('overrides the promise to the leader if it is from a voter and for the next term', () => {
-    assert.deepEqual([isGranted(3, 2), isGranted(3, 3), isGranted(STRANGER, 2)], [true, false, false]);
+    assert.deepEqual([isGranted(3, 2), isGranted(3, 3), isGranted(NON_MEMBER, 2)], [true, false, false]);
   });
 
   test('is granted again when it is repeated', () => {
@@ -127,7 +127,7 @@ describe('a vote request with the transfer flag', () => {
 });
 
 test('accepts TimeoutNow only from the leader', () => {
-  for (const from of [3, STRANGER]) {
+  for (const from of [3, NON_MEMBER]) {
     const core = followerOf(2);
     assert.deepEqual(
       core.step({ type: 'message', from, message: { type: 'timeout-now', term: 1 }, replyId: 0 }, at(1)),
@@ -136,5 +136,5 @@ test('accepts TimeoutNow only from the leader', () => {
   }
   const idle = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
   const message: Message = { type: 'timeout-now', term: 1 };
-  assert.deepEqual(idle.step({ type: 'message', from: STRANGER, message, replyId: 0 }, at(1)), []);
+  assert.deepEqual(idle.step({ type: 'message', from: NON_MEMBER, message, replyId: 0 }, at(1)), []);
 });

@@ -159,7 +159,7 @@ describe('T-04 during a transfer', () => {
     const leader = cluster.elect(1);
     cluster.isolate(2);
     transfer(leader, 1, 2);
-    assert.equal(cluster.underWay('timeout-now', 1, 2).length, 1);
+    assert.equal(cluster.messagesInFlight('timeout-now', 1, 2).length, 1);
     cluster.advance(ELECTION_MAX_MS - 1);
     assert.deepEqual(outcomesOf(leader.history), []);
     assert.equal(leader.propose('meanwhile').rejection?.code, 'transfer-in-progress');

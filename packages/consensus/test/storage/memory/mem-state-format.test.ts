@@ -145,8 +145,8 @@ describe('the format zlayer-mem-state/1', () => {
       ],
       [{ a: Object.defineProperty({}, 'b', { value: 1 }) }, /state\.a': a non-enumerable property 'b'/],
       [{ frozen }, /state\.frozen': a read-only or non-configurable property 'a'/],
-      [[{ m: 'ada@home'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with a field 'groups'/],
-      [{ seats: Object.assign([], { 3: 'ada', [-1]: 'bob' }) }, /state\.seats': Array with a field '-1'/],
+      [[{ m: 'ada@home'.match(/@(?<host>.*)/) }], /state\[0\]\.m': Array with an extra property 'groups'/],
+      [{ seats: Object.assign([], { 3: 'ada', [-1]: 'bob' }) }, /state\.seats': Array with an extra property '-1'/],
       [{ all: new Uint8Array(memory), word: new Uint32Array(memory, 4) }, /state\.word': a Uint32Array that shares/],
     ];
     for (const [state, message] of states) {
