@@ -1,4 +1,4 @@
-/** `bootstrapIfNeeded`: the same call on every node, at every start, in any order, makes one cluster. */
+/** `bootstrapIfNeeded` creates exactly one cluster when every node calls it at every start, in any order. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
@@ -14,18 +14,18 @@ import { addressOf, type Cluster, type KvNode, type MemberParts, startCluster } 
 
 const PEERS = [1, 2, 3].map(addressOf);
 
-/** What a node's program does at every start. */
+/** Makes the call that an application makes at every start. */
 const begin = (cluster: Cluster, id: NodeId, peers = PEERS): Promise<boolean> =>
   cluster.node(id).bootstrapIfNeeded({ peers });
 
 async function errorOf(call: Promise<unknown>): Promise<unknown> {
   return await call.then(
-    () => assert.fail('the call succeeds'),
+    () => assert.fail('expected the call to fail'),
     (error: unknown) => error,
   );
 }
 
-/** Resolves when a node says that it waits for something like this. */
+/** Resolves when the node emits a `waiting` event with a reason that matches the pattern. */
 async function waitsFor(node: KvNode, pattern: RegExp): Promise<void> {
   for await (const event of node.events()) {
     if (event.type === 'waiting' && event.for.some((reason) => pattern.test(reason))) {
@@ -35,7 +35,7 @@ async function waitsFor(node: KvNode, pattern: RegExp): Promise<void> {
   assert.fail('the node stopped');
 }
 
-/** Resolves when a node has called another one that does not have the store it means. */
+/** Resolves when a peer rejects this node's connection because it has a different store than expected. */
 async function refusal(node: KvNode, peer: NodeId): Promise<void> {
   for await (const event of node.events()) {
     if (event.type === 'peer-refused' && event.peer === peer) {
@@ -45,7 +45,7 @@ async function refusal(node: KvNode, peer: NodeId): Promise<void> {
   assert.fail('the node stopped');
 }
 
-/** Three nodes with a cluster, and something in it. */
+/** Starts a cluster of three nodes that holds some data. */
 async function startFormed(t: Parameters<typeof startCluster>[0]): Promise<Cluster> {
   const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
   await Promise.all([1, 2, 3].map((id) => begin(cluster, id)));
@@ -53,8 +53,8 @@ async function startFormed(t: Parameters<typeof startCluster>[0]): Promise<Clust
   return cluster;
 }
 
-describe('nodes that are started with the addresses of all', () => {
-  test('form one cluster, all of them as voters, and go on with it after a restart', async (t) => {
+describe('bootstrapIfNeeded', () => {
+  test('forms one cluster with all peers as voters, and reuses it after a restart', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [3, 1] });
     const waiting = waitsFor(cluster.node(1), /cannot reach n2:1/);
     const early = [begin(cluster, 3, PEERS.toReversed()), begin(cluster, 1)];
@@ -72,19 +72,19 @@ describe('nodes that are started with the addresses of all', () => {
     for (const id of [1, 2, 3]) {
       await cluster.stop(id);
     }
-    // Nobody needs to be there for that: it is known.
+    // The store records the membership, so no peer has to be running.
     await cluster.startNode(1);
     assert.equal(await begin(cluster, 1), false);
   });
 
-  test('are a cluster of one when there is only one address', async (t) => {
+  test('forms a single-node cluster from a single address', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1] });
     assert.equal(await cluster.node(1).bootstrapIfNeeded({ peers: [addressOf(1)], metadata: 'rack' }), true);
     assert.deepEqual([cluster.node(1).isLeader(), cluster.node(1).voterIds()], [true, [1]]);
     assert.equal(cluster.node(1).metrics().membership.membership.nodes.get(1)?.metadata, 'rack');
   });
 
-  test('are told of a disk that fails meanwhile, and not that the outcome is unknown', async (t) => {
+  test('reports a disk failure during the bootstrap instead of an unknown outcome', async (t) => {
     class FullDisk extends MemLogStore {
       override append(): Promise<void> {
         return Promise.reject(new Error('ENOSPC: no space left on device'));
@@ -96,7 +96,7 @@ describe('nodes that are started with the addresses of all', () => {
     assert.ok(error instanceof FatalError, String(error));
   });
 
-  test('do not form while their lists differ, and say so', async (t) => {
+  test('waits, and reports why, while the peer lists differ', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
     const told = waitsFor(cluster.node(1), /node 3 at n3:1 was given the peers n1:1, n2:1, n3:1, n4:1, this node/);
     const others = [begin(cluster, 1), begin(cluster, 2)];
@@ -112,7 +112,7 @@ describe('nodes that are started with the addresses of all', () => {
     assert.deepEqual(await Promise.all([...others, begin(cluster, 3)]), [true, false, false]);
   });
 
-  test('do not form before all reach each other', async (t) => {
+  test('waits until all peers can reach each other', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
     cluster.cut(2, 3);
     const told = waitsFor(cluster.node(1), /node 2 at n2:1 has not reached n3:1 yet/);
@@ -123,7 +123,7 @@ describe('nodes that are started with the addresses of all', () => {
     assert.deepEqual(await calls, [true, false, false]);
   });
 
-  test('wait as long as they may, and then say for whom', async (t) => {
+  test('names the missing peers when it times out', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
     const error = await errorOf(cluster.node(1).bootstrapIfNeeded({ peers: PEERS, timeoutMs: 100 }));
     assert.ok(error instanceof TimeoutError);
@@ -135,12 +135,12 @@ describe('nodes that are started with the addresses of all', () => {
     assert.equal(await aborted, reason);
   });
 
-  test('refuse a list that can not be right', async (t) => {
+  test('rejects an invalid peer list', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);
     const lists = [undefined, 'n1:1', [], [addressOf(2)], [addressOf(1), ''], [addressOf(1), addressOf(1)], [1]];
     for (const peers of lists) {
-      // What JavaScript, or a variable that is not set, may give.
+      // Values that untyped callers or unset variables can produce.
       const error = await errorOf(node.bootstrapIfNeeded({ peers: peers as readonly string[] }));
       assert.ok(error instanceof ConfigError, String(error));
       assert.equal(error.problems[0]?.field, 'peers');
@@ -151,7 +151,7 @@ describe('nodes that are started with the addresses of all', () => {
     assert.ok((await errorOf(call())) instanceof ConfigError);
   });
 
-  test('include one that comes later: it waits until it is added', async (t) => {
+  test('waits on a node that starts later until that node is added', async (t) => {
     const cluster = await startFormed(t);
     const late = await cluster.startNode(4);
     const told = waitsFor(late, /is of a cluster already: add this node there with addVoter\(4, 'n4:1'\)/);
@@ -164,14 +164,14 @@ describe('nodes that are started with the addresses of all', () => {
 });
 
 describe('a node that lost its store', () => {
-  test('never forms a second cluster, and is told the way back', async (t) => {
+  test('does not form a second cluster, and fails with instructions for rejoining', async (t) => {
     const cluster = await startFormed(t);
     await cluster.stop(1);
     const empty = await cluster.startNode(1, { isNew: true });
     const error = await errorOf(begin(cluster, 1));
     assert.ok(error instanceof IdentityError);
     assert.match(error.message, /its data was lost or exchanged.*removeMember\(1\), then addVoter\(1, 'n1:1'\)/);
-    assert.ok((await errorOf(empty.bootstrap())) instanceof IdentityError, 'nor by hand');
+    assert.ok((await errorOf(empty.bootstrap())) instanceof IdentityError, 'a manual bootstrap fails too');
     assert.deepEqual([empty.isInitialized(), empty.metrics().clusterId], [false, null]);
 
     const leader = await cluster.leader([2, 3]);
@@ -181,7 +181,7 @@ describe('a node that lost its store', () => {
     assert.equal(await empty.read(() => cluster.value(1, 'paid')), 'yes');
   });
 
-  test('is no new node for a bootstrap by hand either, once a member has called it', async (t) => {
+  test('rejects a manual bootstrap once a member has contacted it', async (t) => {
     const cluster = await startFormed(t);
     await cluster.stop(1);
     const refused = Promise.any([2, 3].map((id) => refusal(cluster.node(id), 1)));

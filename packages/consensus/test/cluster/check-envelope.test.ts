@@ -38,24 +38,24 @@ const REFUSED: readonly (readonly [string, PeerRefusedReason, Partial<Envelope>]
   ['a newer protocol', 'version', { protocolMin: PROTOCOL_MAX + 1, protocolMax: PROTOCOL_MAX + 3 }],
   ['an older protocol', 'version', { protocolMin: PROTOCOL_MIN - 1, protocolMax: PROTOCOL_MIN - 1 }],
   ['a message for another node', 'node', { to: 7 }],
-  ['a message for another store under this id', 'instance', { toInstanceId: 'store-0' }],
+  ['a message for another store under this node ID', 'instance', { toInstanceId: 'store-0' }],
   ['another cluster', 'cluster', { clusterId: 'other' }],
-  ['another cluster that has a node with this id', 'cluster', { clusterId: 'other', toInstanceId: 'store-0' }],
+  ['another cluster that has a node with this ID', 'cluster', { clusterId: 'other', toInstanceId: 'store-0' }],
   ['a sender without a cluster', 'cluster', { clusterId: null }],
-  ['the cluster whose data this one has taken over', 'superseded', { clusterId: 'store-2/old' }],
-  ['one before that', 'superseded', { clusterId: 'store-2/oldest' }],
+  ['the cluster that this one superseded', 'superseded', { clusterId: 'store-2/old' }],
+  ['a cluster that was superseded earlier', 'superseded', { clusterId: 'store-2/oldest' }],
   [
-    'the cluster whose lost member this one was restored as',
+    'a superseded cluster that addresses the member from which this node was restored',
     'superseded',
     { clusterId: 'store-2/old', toInstanceId: 'store-0' },
   ],
-  ['the cluster in whose place this one answers', 'superseded', { clusterId: 'store-2/old', to: 7 }],
-  ['one that took over the same data', 'cluster', { clusterId: 'store-3/new after store-2/old' }],
+  ['a superseded cluster that addresses another node at this address', 'superseded', { clusterId: 'store-2/old', to: 7 }],
+  ['a cluster that superseded the same predecessor', 'cluster', { clusterId: 'store-3/new after store-2/old' }],
   ['a known sender that lost its data', 'instance', { clusterId: null, fromInstanceId: 'wiped' }],
 ];
 
 for (const [what, reason, parts] of REFUSED) {
-  test(`${what} is refused for its ${reason}`, () => {
+  test(`rejects ${what} with reason '${reason}'`, () => {
     assert.throws(
       () => checkEnvelope({ ...ENVELOPE, ...parts }, LOCAL, MEMBERSHIP),
       (error) => {
@@ -67,7 +67,7 @@ for (const [what, reason, parts] of REFUSED) {
   });
 }
 
-test('whoever reaches a stranger with the id of a member is told to check the address', () => {
+test('suggests checking the address when another store responds under a member ID', () => {
   const envelope = { ...ENVELOPE, clusterId: 'other', toInstanceId: 'store-0' };
   for (const clusterId of [CLUSTER, null]) {
     assert.throws(() => checkEnvelope(envelope, { ...LOCAL, clusterId }, MEMBERSHIP), /address of node 1 leads/);
@@ -75,22 +75,22 @@ test('whoever reaches a stranger with the id of a member is told to check the ad
 });
 
 const ADMITTED: readonly (readonly [string, Partial<Envelope>, Partial<LocalIdentity>])[] = [
-  ['who fits', {}, {}],
+  ['a matching envelope', {}, {}],
   ['a sender that this node does not know yet', { from: 9, fromInstanceId: 'store-9' }, {}],
-  ['a sender that was perhaps added again with another store', { fromInstanceId: 'store-2b' }, {}],
-  ['a version range that overlaps', { protocolMin: 0, protocolMax: PROTOCOL_MAX + 5 }, {}],
-  ['any cluster, while the node has none', { clusterId: 'first' }, { clusterId: null }],
-  ['a sender without a cluster, while the node has none either', { clusterId: null }, { clusterId: null }],
+  ['a sender that may have been added again with another store', { fromInstanceId: 'store-2b' }, {}],
+  ['an overlapping version range', { protocolMin: 0, protocolMax: PROTOCOL_MAX + 5 }, {}],
+  ['any cluster while the node has none', { clusterId: 'first' }, { clusterId: null }],
+  ['a sender without a cluster while the node has none either', { clusterId: null }, { clusterId: null }],
 ];
 
 for (const [what, parts, local] of ADMITTED) {
-  test(`${what} is admitted`, () => {
+  test(`accepts ${what}`, () => {
     checkEnvelope({ ...ENVELOPE, ...parts }, { ...LOCAL, ...local }, MEMBERSHIP);
     assert.throws(() => checkEnvelope({ ...ENVELOPE, ...parts, to: 7 }, { ...LOCAL, ...local }, EMPTY_MEMBERSHIP));
   });
 }
 
-test('a node without a cluster adopts the first that means it, durably, and no other after it', async () => {
+test('durably adopts the first cluster that addresses its store, and rejects later ones', async () => {
   const { node, network, time } = new ScriptedPeers();
   await node.start();
   const { instanceId } = network.inbound.identity();
@@ -110,10 +110,10 @@ test('a node without a cluster adopts the first that means it, durably, and no o
   assert.equal(node.runtime.context.identity.local.clusterId, 'first');
 });
 
-test('a node without a cluster is not taken by a peer that does not know it', async () => {
+test('does not adopt the cluster of a peer that names the wrong store', async () => {
   const { node, network } = new ScriptedPeers();
   await node.start();
-  // A node that names no store, or guesses, is no member of a cluster that this node was added to.
+  // Only a cluster to which this node was added knows its instance ID.
   for (const toInstanceId of ['', 'store-2']) {
     assert.throws(() => network.inbound.admit({ ...ENVELOPE, clusterId: 'stranger', toInstanceId }), PeerRefusedError);
     assert.equal(network.inbound.identity().clusterId, null);
@@ -121,14 +121,14 @@ test('a node without a cluster is not taken by a peer that does not know it', as
   assert.deepEqual(node.logStore.writes, []);
 });
 
-test('an envelope that is refused adopts nothing', async () => {
+test('adopts no cluster ID from a rejected envelope', async () => {
   const { node, network } = new ScriptedPeers();
   await node.start();
   assert.throws(() => network.inbound.admit({ ...ENVELOPE, toInstanceId: 'another store' }), PeerRefusedError);
   assert.equal(network.inbound.identity().clusterId, null);
 });
 
-test('a stopped node admits nobody and answers nothing', async () => {
+test('rejects connections and ignores messages after the node has stopped', async () => {
   const { node, network, time } = await new ScriptedPeers().form();
   await node.shutdown();
   assert.throws(() => network.inbound.admit(ENVELOPE), StoppedError);
@@ -141,7 +141,7 @@ test('a stopped node admits nobody and answers nothing', async () => {
   assert.deepEqual(replies, []);
 });
 
-test('a cluster id is joined once; the promise resolves when it is durable', async () => {
+test('joins only one cluster, and resolves when its ID is durable', async () => {
   const { node, time } = new ScriptedPeers();
   await node.start();
   node.logStore.holdWrites();

@@ -1,4 +1,4 @@
-/** What a node says of itself to whoever decides where requests go. */
+/** The readiness that a node reports to load balancers. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StorageError } from '../../src/base/errors.ts';
@@ -13,7 +13,7 @@ const codes = (node: { health(): ReturnType<KvNode['health']> }): readonly strin
 };
 
 describe('health', () => {
-  test('members of a cluster with a leader are ready, a node of no cluster is not', async (t) => {
+  test('reports members of a cluster with a leader as ready, and a node without a cluster as not ready', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], learners: [3], spares: [4] });
     for (const id of [1, 2, 3]) {
       assert.deepEqual(codes(cluster.node(id)), []);
@@ -23,7 +23,7 @@ describe('health', () => {
     assert.match(reason?.message ?? '', /addVoter/);
   });
 
-  test('without a quorum nobody is ready', async (t) => {
+  test('reports no node as ready without a quorum', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await Promise.all([2, 3].map((id) => cluster.stop(id)));
     await cluster
@@ -33,7 +33,7 @@ describe('health', () => {
     assert.deepEqual(codes(cluster.node(1)), ['NO_LEADER']);
   });
 
-  test('a removed member says so', async (t) => {
+  test('reports NOT_MEMBER on a removed member', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).removeMember(3);
     await cluster
@@ -43,7 +43,7 @@ describe('health', () => {
     assert.deepEqual(codes(cluster.node(3)), ['NOT_MEMBER']);
   });
 
-  test('a stopped node says whether it may simply be started again', async (t) => {
+  test('distinguishes a shutdown from a fatal error', async (t) => {
     const onApply = ({ value }: { value: unknown }, id: number): void => {
       if (value === 'bad' && id === 2) {
         throw new StorageError('no such file');
@@ -62,7 +62,7 @@ describe('health', () => {
     assert.deepEqual(codes(cluster.node(3)), ['STOPPED']);
   });
 
-  test('a follower misses its leader also when it can elect no other', async () => {
+  test('reports NO_LEADER on a follower that cannot campaign', async () => {
     const { node, time } = await new ScriptedPeers().follow();
     const { health } = node.runtime.context;
     assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
@@ -74,7 +74,7 @@ describe('health', () => {
     );
   });
 
-  test('a reason that a part of the node finds is an event, stays until it is withdrawn, and is told once', async () => {
+  test('emits one event for a repeated reason, and keeps the reason until it is withdrawn', async () => {
     const { node } = await new ScriptedPeers().lead();
     const { health, events } = node.runtime.context;
     const seen: NodeEvent[] = [];

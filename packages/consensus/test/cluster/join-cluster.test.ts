@@ -1,4 +1,4 @@
-/** Nodes that ask to become members, in the place of an operator. */
+/** Nodes that add themselves to a cluster, without an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
@@ -6,7 +6,7 @@ import { type JoinClient, joinCluster } from '../../src/cluster/join-cluster.ts'
 import { startNode } from '../../src/index.ts';
 import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
 
-/** What a client does through any node that it reaches. */
+/** Provides the client's methods by calling a node directly. */
 function doorAt(node: KvNode): JoinClient {
   return {
     status: async () => {
@@ -19,7 +19,7 @@ function doorAt(node: KvNode): JoinClient {
   };
 }
 
-test('a new node becomes a learner, and one that is a member stays what it is', async (t) => {
+test('adds a new node as a learner, and leaves an existing member unchanged', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
   const door = doorAt(cluster.node(1));
   await joinCluster(cluster.node(3).raft.runtime, door);
@@ -30,7 +30,7 @@ test('a new node becomes a learner, and one that is a member stays what it is', 
   assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex);
 });
 
-test('a node that lost its data takes the place of what it was, once nobody hears that any more', async (t) => {
+test('replaces the old membership of a node that lost its data, once that member has been unreachable long enough', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   const leader = cluster.node(1);
   const removed: number[] = [];
@@ -50,7 +50,7 @@ test('a node that lost its data takes the place of what it was, once nobody hear
   assert.deepEqual([leader.voterIds(), leader.learnerIds()], [[1, 2], [3]]);
 });
 
-test('of two nodes that join with one id, the second waits and is told why', async (t) => {
+test('makes the second of two nodes with the same ID wait, and logs why', async (t) => {
   const peers = await freeAddresses(3);
   const told = Promise.withResolvers<void>();
   const stop = new AbortController();

@@ -1,4 +1,4 @@
-/** Members come and go. */
+/** Adding, removing and replacing members. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
@@ -47,7 +47,7 @@ function membersOf(node: KvNode): unknown {
 }
 
 describe('adding members', () => {
-  test('K-04 a node alone, then a learner: both hold what is written', async (t) => {
+  test('K-04 replicates writes from a single voter to a new learner', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
     const node = cluster.node(1);
     await node.bootstrap({ timeoutMs: 5000 });
@@ -59,7 +59,7 @@ describe('adding members', () => {
     assert.deepEqual([cluster.value(1, 'k'), cluster.value(2, 'k')], [5, 5]);
   });
 
-  test('BUG-17 voters can be added at the same time', async (t) => {
+  test('adds several voters concurrently', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3, 4, 5] });
     const node = cluster.node(1);
     await writeMany(node, 20);
@@ -70,7 +70,7 @@ describe('adding members', () => {
     assert.equal(cluster.value(5, 'k'), 20);
   });
 
-  test('the membership records store and metadata of a member', async (t) => {
+  test('records the instance ID and metadata of a member', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
     const node = cluster.node(1);
     await node.bootstrap({ metadata: { zone: 'a' } });
@@ -86,7 +86,7 @@ describe('adding members', () => {
     assert.equal(cluster.node(2).metrics().clusterId, node.metrics().clusterId);
   });
 
-  test('an unreachable node costs nothing', async (t) => {
+  test('rejects an unreachable node without changing the membership', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     const node = cluster.node(1);
     const { lastLogIndex } = node.metrics();
@@ -101,7 +101,7 @@ describe('adding members', () => {
     assert.deepEqual(node.allMemberIds(), [1, 2]);
   });
 
-  test('a node that takes the connection and says nothing is given up in time', async (t) => {
+  test('times out on a node that accepts the connection but never responds', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     cluster.hang(2);
     const error = await failureOf(cluster.node(1).addVoter(2, addressOf(2), { timeoutMs: 50 }));
@@ -115,7 +115,7 @@ describe('adding members', () => {
     assert.deepEqual(cluster.node(1).allMemberIds(), [1]);
   });
 
-  test('a caller that leaves while the node catches up hears that it is a member by now', async (t) => {
+  test('reports that the node is already a learner when the caller aborts during catch-up', async (t) => {
     const gate = new Gate();
     t.after(() => gate.open());
     const adapt = (parts: MemberParts, id: number): MemberParts => {
@@ -136,7 +136,7 @@ describe('adding members', () => {
     assert.match(error.message, /the caller stopped waiting, but node 2 is a learner now/);
   });
 
-  test('a node that answers under another id, or belongs elsewhere, is refused before anything is written', async (t) => {
+  test('rejects a node with another ID or cluster before writing anything', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3] });
     const node = cluster.node(1);
     await cluster.node(3).bootstrap();
@@ -146,17 +146,17 @@ describe('adding members', () => {
     assert.deepEqual(cluster.node(3).allMemberIds(), [3]);
   });
 
-  test('a node of another cluster name is refused', async (t) => {
+  test('rejects a node with another cluster name', async (t) => {
     const here = await startCluster(t, { ids: [1] });
     const there = await startCluster(t, { ids: [], spares: [2], config: { clusterName: 'other' } });
-    // Both have a network of their own: node 2 is made known to the first one.
+    // The clusters have separate networks, so node 2 is registered in the first one.
     const network = here.hub.network(addressOf(2));
     await network.open(there.node(2).raft.inbound);
     t.after(() => network.close());
     await assertRefused(here.node(1).addVoter(2, addressOf(2)), 'cluster', /cluster name 'other', this node of 'test'/);
   });
 
-  test('BUG-10 the leader adds and removes for nodes that do not lead, or they say that there is none', async (t) => {
+  test('forwards changes to the leader, and fails if there is no leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
     const node = cluster.node(2);
     await node.addLearner(3, addressOf(3), { metadata: 'kept' });
@@ -171,7 +171,7 @@ describe('adding members', () => {
     assert.ok((await failureOf(node.removeMember(1, { timeoutMs: 50 }))) instanceof NotLeaderError);
   });
 
-  test('a node that does not catch up in time stays a learner, and the error says so', async (t) => {
+  test('leaves a node that does not catch up in time as a learner, and says so in the error', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const node = cluster.node(1);
     cluster.hub.filter((envelope, message) =>
@@ -186,7 +186,7 @@ describe('adding members', () => {
     assert.deepEqual(node.voterIds(), [1, 2]);
   });
 
-  test('a member that moved is reached at its new address', async (t) => {
+  test('updates the address of a member that moved', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
     const node = cluster.node(1);
     await node.bootstrap();
@@ -208,7 +208,7 @@ describe('adding members', () => {
 });
 
 describe('removing members', () => {
-  test('any role can go; the last voter and strangers cannot', async (t) => {
+  test('removes voters and learners, but not the last voter or a non-member', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], learners: [3] });
     const node = cluster.node(1);
     await node.removeMember(3);
@@ -226,11 +226,11 @@ describe('removing members', () => {
     await node.propose({ key: 'a', value: 1 });
   });
 
-  test('a change after which no further voter may fail is told of', async (t) => {
+  test('logs a warning after a change that leaves no fault tolerance', async (t) => {
     const warnings: string[] = [];
     const cluster = await startCluster(t, {
       ids: [1, 2, 3, 4],
-      // Nobody is taken for silent on a busy machine.
+      // Long timeouts, so that no node appears unreachable on a busy machine.
       config: { electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000 },
       logger: { ...SILENT, warn: (_fields, message) => void warnings.push(message) },
     });
@@ -242,10 +242,10 @@ describe('removing members', () => {
     assert.equal(isTold(), true);
   });
 
-  test('a voter that lives does not go while a dead one would be half of the rest, unless forced', async (t) => {
+  test('rejects the removal of a live voter if the rest would have no quorum, unless forced', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const node = cluster.node(1);
-    // Without node 3 the leader can't lead for long once the change is forced; nobody who lacks the change may follow it.
+    // After the forced change the leader has no quorum without node 3. Node 2 lacks the change and must not take over.
     cluster.node(2).raft.runtimeConfig().elect(false);
     await cluster.stop(3);
     const isMissed = ({ replication }: RaftMetrics): boolean => replication?.get(3)?.isReachable === false;
@@ -270,7 +270,7 @@ describe('removing members', () => {
     await node.propose({ key: 'a', value: 2 });
   });
 
-  test('a change waits for a voter whose answers are only late', async (t) => {
+  test('waits for a voter whose responses are only delayed', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { electionTimeoutMaxMs: 60_000 } });
     const node = cluster.node(1);
     cluster.cut(1, 3);
@@ -283,7 +283,7 @@ describe('removing members', () => {
     assert.deepEqual(node.voterIds(), [1, 3]);
   });
 
-  test('a leader that removes itself hands over', async (t) => {
+  test('transfers leadership when the leader removes itself', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).removeMember(1);
     const leader = await cluster.leader([2, 3]);
@@ -299,7 +299,7 @@ describe('removing members', () => {
     await assert.rejects(removed.ensureLinearizable(soon), refusal);
   });
 
-  test('voters are replaced at once, and with retain stay as learners', async (t) => {
+  test('replaces all voters in one change, and keeps the old ones as learners with retain', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], learners: [4] });
     const node = cluster.node(1);
     await node.changeMembership([1, 2, 4], { retain: true });
@@ -308,7 +308,7 @@ describe('removing members', () => {
     assert.deepEqual(membersOf(node), { voters: [1, 4], learners: [3], all: [1, 3, 4] });
   });
 
-  test('leadership goes where it is sent', async (t) => {
+  test('transfers leadership to the given voter', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).transferLeadership(3);
     assert.deepEqual([cluster.node(3).isLeader(), cluster.node(1).isLeader()], [true, false]);
@@ -320,7 +320,7 @@ describe('removing members', () => {
 });
 
 describe('a lost store', () => {
-  test('a node that comes back empty under its old id is refused, and can be added as new', async (t) => {
+  test('rejects a node that returns empty under its old ID, until it is removed and added again', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
     const node = cluster.node(1);
     await node.bootstrap();
@@ -349,7 +349,7 @@ describe('a lost store', () => {
     assert.equal(cluster.value(2, 'k'), 'again');
   });
 
-  test('a node that lost its store and formed a cluster of its own does not disturb the old one', async (t) => {
+  test('does not disturb the old cluster if the node formed a cluster of its own', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
     const node = cluster.node(1);
     await node.bootstrap();
@@ -358,7 +358,7 @@ describe('a lost store', () => {
     }
     const { currentTerm } = node.metrics();
     await cluster.stop(2);
-    // Once a member has called it, it would know better.
+    // After contact with a member, the node would reject the bootstrap.
     cluster.isolate(2);
     const other = await cluster.startNode(2, { isNew: true });
     await other.bootstrap();

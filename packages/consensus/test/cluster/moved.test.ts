@@ -1,16 +1,16 @@
-/** Members start again under other addresses, with their data: they find each other, and nobody else gets in. */
-import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
-import { UnreachableError } from '../../src/base/errors.ts';
-import type { NodeId } from '../../src/core/ids.ts';
+/** Members that restart with their data at new addresses find each other, and no other node takes their place. */
 import { type Cluster, SILENT, startCluster, writeMany } from '../support/cluster.ts';
-import { basicNode, drive } from '../support/fake-node.ts';
+import { type NodeId } from '../../src/core/ids.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
+import { UnreachableError } from '../../src/base/errors.ts';
+import { basicNode, drive } from '../support/fake-node.ts';
+import { describe, test } from 'node:test';
+import assert from 'node:assert/strict';
 
 const newAddress = (id: NodeId): string => `moved-${id}:1`;
 const PEERS = [1, 2, 3].map(newAddress);
 
-/** The node stops, and comes back elsewhere. */
+/** Restarts the node at a new address. */
 async function move(cluster: Cluster, id: NodeId): Promise<void> {
   await cluster.startNode(id, { address: newAddress(id) });
 }
@@ -26,7 +26,7 @@ async function knows(cluster: Cluster, id: NodeId, addresses: readonly string[])
 }
 
 describe('members that moved', () => {
-  test('elect a leader when all of them did, which notes the new addresses in the log', async (t) => {
+  test('elect a leader after all of them moved, and record the new addresses in the log', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 3);
     for (const id of [1, 2, 3]) {
@@ -43,13 +43,13 @@ describe('members that moved', () => {
     for (const id of [1, 2, 3]) {
       await knows(cluster, id, PEERS);
     }
-    // From then on nobody has to look: this one is started without any list.
+    // The log now has the addresses, so this node needs no peer list.
     await cluster.stop(2);
     await move(cluster, 2);
     assert.equal(await cluster.node(2).propose({ key: 'k', value: 5 }), 4);
   });
 
-  test('are followed by a leader that stayed, without a list', async (t) => {
+  test('are found without a peer list by a leader that did not move', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const id of [2, 3]) {
       await cluster.stop(id);
@@ -62,7 +62,7 @@ describe('members that moved', () => {
     await knows(cluster, 1, ['n1:1', newAddress(2), newAddress(3)]);
   });
 
-  test('are found by a leader that joined while they were away', async (t) => {
+  test('are found by a leader that joined while they were down', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], spares: [4] });
     await cluster.stop(3);
     await cluster.node(1).addVoter(4, 'n4:1');
@@ -72,7 +72,7 @@ describe('members that moved', () => {
     await knows(cluster, 4, ['n1:1', 'n2:1', newAddress(3), 'n4:1']);
   });
 
-  test('are found also when they had nothing of the log yet', async (t) => {
+  test('are found even if their log is still empty', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
     cluster.hub.filter(({ to }, { type }) => (to === 3 && type === 'append-request' ? 'drop' : 'deliver'));
     await cluster.node(1).addLearner(3, 'n3:1', { blocking: false });
@@ -84,7 +84,7 @@ describe('members that moved', () => {
     await knows(cluster, 3, ['n1:1', 'n2:1', newAddress(3)]);
   });
 
-  test('hear from one that both know where the others are', async (t) => {
+  test('learn the addresses of the others from a peer that they can reach', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const id of [1, 2, 3]) {
       await cluster.stop(id);
@@ -102,7 +102,7 @@ describe('members that moved', () => {
     }
   });
 
-  test('need nobody to tell when there are no others', async (t) => {
+  test('update their own address in a single-node cluster', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     await cluster.stop(1);
     await move(cluster, 1);
@@ -110,11 +110,11 @@ describe('members that moved', () => {
     await cluster.node(1).addVoter(2, 'n2:1');
   });
 
-  test('a member that was given a wrong address keeps its place, and hears of it', async (t) => {
+  test('keep the old address, and log a warning, if the configured address is wrong', async (t) => {
     const warnings: string[] = [];
     const cluster: Cluster = await startCluster(t, {
       ids: [],
-      // Wherever node 1 says that it is, it is where it was.
+      // Node 1 announces a new address, but still listens at the old one.
       adapt: (parts, id) => (id === 1 ? { ...parts, network: cluster.hub.network('n1:1') } : parts),
       logger: { ...SILENT, warn: (_fields, message) => void warnings.push(message) },
     });
@@ -133,7 +133,7 @@ describe('members that moved', () => {
     );
   });
 
-  test('are found though they moved before their leader called them for the first time', async (t) => {
+  test('are found if they moved before the leader first contacted them', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     cluster.hub.filter(() => 'drop');
     await cluster.node(1).addLearner(2, 'n2:1', { blocking: false });
@@ -144,7 +144,7 @@ describe('members that moved', () => {
     assert.deepEqual(cluster.node(2).learnerIds(), [2]);
   });
 
-  test('are told apart by their stores: a node without the store of a member is not taken for it', async (t) => {
+  test('are identified by their store, so that a node with the same ID and another store is ignored', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 1);
     for (const id of [1, 2, 3]) {
@@ -162,7 +162,7 @@ describe('members that moved', () => {
     assert.equal(cluster.node(3).isInitialized(), false);
   });
 
-  test('keep their place while they answer there: what answers elsewhere may run with a copy of the store', async () => {
+  test('keep their address while they respond there, because the other process may use a copy of the store', async () => {
     const { node, network, time } = await new ScriptedPeers().lead();
     const second = { nodeId: 2, instanceId: basicNode(2).instanceId };
     const signal = new AbortController().signal;
@@ -183,9 +183,9 @@ describe('members that moved', () => {
     assert.equal(node.isLeader, true);
   });
 
-  test('are not looked for by a leader wherever they ever were', async () => {
+  test('are not polled by the leader at every former address', async () => {
     const { node, network, time } = await new ScriptedPeers().lead();
-    // With this in somebody's list, the leader goes on looking.
+    // This address in a peer's list keeps the leader searching.
     node.runtime.movedMembers.hint(['nobody:1']);
     const second = { ...network.inbound.identity(), nodeId: 2, instanceId: basicNode(2).instanceId, startId: 'any' };
     let answers = 0;
@@ -202,7 +202,7 @@ describe('members that moved', () => {
     await time.until(() => answers >= 20, 3_600_000);
     asked = [];
     await time.until(() => answers >= 30, 3_600_000);
-    assert.ok(asked.length < 50, `${asked.length} questions for 10 answers`);
+    assert.ok(asked.length < 50, `${asked.length} handshakes for 10 responses`);
     assert.ok(asked.includes('place-21-of-3:1'));
   });
 });

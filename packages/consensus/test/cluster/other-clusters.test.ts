@@ -1,4 +1,4 @@
-/** What nobody else would tell a node: that its cluster goes on without it, or that there is a second one. */
+/** A node discovers through handshakes that it was removed, or that a second cluster exists. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type KvNode, startCluster } from '../support/cluster.ts';
@@ -12,7 +12,7 @@ async function refusalIn(node: KvNode): Promise<string> {
   return '';
 }
 
-test('clusters that were each made of one node, as by a restore on all, find each other by their lists', async (t) => {
+test('detects a second cluster with the same name through the peer list, as after a restore on every node', async (t) => {
   const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
   const nodes = [1, 2].map((id) => cluster.node(id));
   for (const node of nodes) {
@@ -27,11 +27,11 @@ test('clusters that were each made of one node, as by a restore on all, find eac
   }
 });
 
-test('a node that was removed while it did not run is told, and serves when it is added again', async (t) => {
+test('reports NOT_MEMBER on a node that was removed while it was down, and recovers when it is added again', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   await cluster.stop(3);
   await cluster.node(1).removeMember(3);
-  // The leader that removed it would still tell it.
+  // The leader that removed the node would still notify it.
   await cluster.node(1).transferLeadership(2);
   await cluster.startNode(3);
   const node = cluster.node(3);

@@ -1,4 +1,4 @@
-/** A node's address that leads nowhere is found when the second node joins, not when leadership moves. */
+/** A wrong own address is detected when the second node joins, rather than at the first leader change. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { ConfigError, PeerRefusedError } from '../../src/base/errors.ts';
@@ -7,7 +7,7 @@ import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 import { addressOf, type Cluster, startCluster } from '../support/cluster.ts';
 
-/** Node 1 says that it is at n1:1, but is somewhere else. */
+/** Node 1 announces the address n1:1, but listens elsewhere. */
 async function startMistyped(t: TestContext): Promise<Cluster> {
   const cluster: Cluster = await startCluster(t, {
     ids: [],
@@ -27,7 +27,7 @@ function isRefusal(error: unknown, message: RegExp): true {
 }
 
 describe('a node with a wrong own address', () => {
-  test('is not built when the form is wrong', async () => {
+  test('fails to build if the address is malformed', async () => {
     for (const address of ['http://127.0.0.1:9000', '127.0.0.1', '0.0.0.0:9000', '127.0.0.1:0', '::1']) {
       const stateMachine = new MemStateMachine({ initialState: () => 0, apply: () => 0 });
       const building = new ConsensusNodeBuilder(1, address).buildWith(
@@ -46,7 +46,7 @@ describe('a node with a wrong own address', () => {
     }
   });
 
-  test('can add nobody, and hears which node fails to reach it at which address', async (t) => {
+  test('fails to add a member, with an error that names the peer and the address', async (t) => {
     const cluster = await startMistyped(t);
     const node = cluster.node(1);
     await node.bootstrap();
@@ -61,7 +61,7 @@ describe('a node with a wrong own address', () => {
     assert.equal(cluster.node(2).isInitialized(), false);
   });
 
-  test('is told when another node answers there', async (t) => {
+  test('reports the other node that responds at that address', async (t) => {
     const cluster = await startMistyped(t);
     await cluster.startNode(4, { address: addressOf(1) });
     await cluster.node(1).bootstrap();
@@ -69,12 +69,12 @@ describe('a node with a wrong own address', () => {
     await assert.rejects(cluster.node(1).addVoter(2, addressOf(2)), (error) => isRefusal(error, message));
   });
 
-  test('forms no cluster with others, by either call', async (t) => {
+  test('cannot form a cluster with initialize or bootstrapIfNeeded', async (t) => {
     const cluster = await startMistyped(t);
     const first = cluster.node(1);
     const nodes = new Map([1, 2, 3].map((id) => [id, { addr: addressOf(id) }]));
     await assert.rejects(first.raft.initialize(nodes), (error) => isRefusal(error, /^node [23] can't reach node 1/));
-    // Somebody is there, so that the others have an answer from each address.
+    // A node listens there, so the others get a response from every address.
     await cluster.startNode(4, { address: addressOf(1) });
     const peers = [1, 2, 3].map(addressOf);
     const abort = new AbortController();
