@@ -145,7 +145,12 @@ export class Operator {
       return;
     }
     await this.#job(async () => {
-      await this.#shrink((leader) => leader.changeMembership(left, { retain: true, timeoutMs: this.#patienceMs }));
+      await this.#shrink((leader) => {
+        // An earlier change may still be pending. A list based on the committed voters would undo it, and promote a node that is behind.
+        const latest = leader.metrics().membership.membership.configs.at(-1) ?? [];
+        const ids = latest.filter((id) => id !== node.id);
+        return leader.changeMembership(ids, { retain: true, timeoutMs: this.#patienceMs });
+      });
     });
   }
 
