@@ -75,6 +75,13 @@ export interface ConsensusConfig {
   readonly preVote: boolean;
   /** Makes a leader step down when it loses contact with a quorum (thesis §6.2). Default true. */
   readonly checkQuorum: boolean;
+  /**
+   * A leader transfers leadership to a healthy voter with a higher value. A node with 0 campaigns only if no other voter
+   * wins, and then transfers leadership as soon as it can. It may differ from node to node. Default 1.
+   */
+  readonly leaderPriority: number;
+  /** If false, the autopilot never promotes this node from learner to voter. Default true. */
+  readonly autoPromote: boolean;
   /** Allows lease reads, which rely on clocks running at about the same rate (thesis §6.4.1). Default false. */
   readonly leaseReads: boolean;
   /** The maximum relative drift between clocks. The lease is shortened accordingly. Default 0.1. */
@@ -112,6 +119,8 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   proposeTimeoutMs: 10_000,
   preVote: true,
   checkQuorum: true,
+  leaderPriority: 1,
+  autoPromote: true,
   leaseReads: false,
   clockDriftBound: 0.1,
   enableTick: true,
@@ -152,6 +161,8 @@ const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
   proposeTimeoutMs: positiveInteger,
   preVote: flag,
   checkQuorum: flag,
+  leaderPriority: counter,
+  autoPromote: flag,
   leaseReads: flag,
   clockDriftBound: fraction,
   enableTick: flag,

@@ -234,8 +234,8 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
-        search: "'failure' in answer ? answer.failure : problemOf",
-        replace: "'failure' in answer ? null : problemOf",
+        search: "'failure' in result ? result.failure : problemOf",
+        replace: "'failure' in result ? null : problemOf",
       },
       {
         file: 'packages/consensus/src/cluster/auto-bootstrap.ts',

@@ -4,6 +4,7 @@
  */
 
 import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
+import type { NodeReport } from '../../../packages/consensus/src/cluster/node-report.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
@@ -102,12 +103,26 @@ export class HostilePeer {
       return;
     }
     const checksum = { at: { term: 1, index: random.below(100) }, method: 'crc32', value: String(random.below(10)) };
+    const report: NodeReport = {
+      term: node.core?.hardState.term ?? 1,
+      hasDiskSpace: true,
+      appliedIndex: 0,
+      applyLoad: 0,
+      isFarBehind: false,
+      maxVersion: 1,
+      leaderPriority: 1,
+      mayLead: true,
+      autoPromote: true,
+      drain: 'none',
+      checksum: null,
+      divergedFrom: null,
+    };
     const request = random.pick<PeerRequest>([
       encodeRequest('propose', { payload: unknownRequest(random) }, 1000),
       encodeRequest('readIndex', {}, 1000),
-      encodeRequest('diskSpace', { hasSpace: false }, 1e9),
-      encodeRequest('compareState', { checksum, isDiverged: false }, 1000),
-      encodeRequest('compareState', { checksum, isDiverged: true }, 1000),
+      encodeRequest('report', { ...report, hasDiskSpace: false }, 1e9),
+      encodeRequest('report', { ...report, checksum }, 1000),
+      encodeRequest('report', { ...report, divergedFrom: checksum }, 1000),
     ]);
     this.#request(node, STRANGER, request);
   }

@@ -134,7 +134,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     fault: 'log and snapshots are gone: an empty disk under a known id',
     roles: BOTH,
     expected: 'is refused',
-    cause: /PEER_REFUSED .*its data was lost or exchanged/,
+    cause: /PEER_REFUSED .*its data was lost or replaced/,
     repair: 'replace',
     provoke: async (cluster, victim) => {
       await restart(cluster, victim, () => new FaultDisk());

@@ -1,4 +1,6 @@
-/** The two decisions that only an operator may make. Each is rejected unless the node is waiting for it. */
+/**
+ * The two risks that only an operator may accept. Each call is rejected unless the node is waiting for that decision.
+ */
 
 import { type CallOptions, timeLimit } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError } from '../base/errors.ts';

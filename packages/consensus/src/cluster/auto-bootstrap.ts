@@ -1,4 +1,7 @@
-/** One call that forms a cluster, the same on every node and at every start, in any order. */
+/**
+ * `bootstrapIfNeeded`: one call that every node makes at every start, in any order, and that creates exactly one
+ * cluster.
+ */
 
 import { CALL_OPTIONS, Deadline } from '../base/deadline.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
@@ -10,72 +13,72 @@ import type { Runtime } from '../engine/runtime.ts';
 import type { BootstrapInfo, HandshakeResponse } from '../ports/network.ts';
 import { waitUntil } from '../rpc/leadership.ts';
 import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
-import { type Greeting, handshake, ownPeer } from './handshake.ts';
 import { addressProblem, checkedMetadata } from './node-info.ts';
+import { type HandshakeRequest, handshake, ownPeer } from './verify-candidate.ts';
 
-/** May this node form the cluster now? Decided from what its peers answered, never from its own disk alone. */
-
-/** What came of asking at one address: an introduction, or why there is none. */
-export type PeerAnswer =
-  | { readonly addr: string; readonly introduction: HandshakeResponse }
+/** The response of the node at one address, or the reason why there is none. */
+export type ProbeResult =
+  | { readonly addr: string; readonly response: HandshakeResponse }
   | { readonly addr: string; readonly failure: string };
 
-/** The node that asks. */
-export interface Founder extends HandshakeResponse {
+/** The node that is deciding whether to create the cluster. */
+export interface LocalNode extends HandshakeResponse {
   readonly addr: string;
   readonly founding: BootstrapInfo;
 }
 
 export type BootstrapDecision =
-  /** All agree: this node forms the cluster with these voters. */
+  /** This node creates the cluster with these voters. */
   | { readonly type: 'form'; readonly members: ReadonlyMap<NodeId, BasicNode> }
-  /** For what it waits, a phrase each. */
+  /** Each reason is a phrase for the `waiting` event. */
   | { readonly type: 'wait'; readonly reasons: readonly string[] }
-  /** A cluster knows this node with another store, and nobody contradicts. */
+  /** A cluster knows this node under another store, and no peer knows it under the current one. */
   | { readonly type: 'lost-store'; readonly instanceId: string; readonly clusterId: string };
 
 /**
- * The lowest id forms, when all first voters have answered, were given the same list, reach each other, and know no
- * cluster. As all of them are voters of the first membership, and a store joins one cluster only, two clusters could not
- * both find a majority, whatever is lost or repeated on the way.
+ * Decides from the peers' responses whether to create the cluster; an empty local store alone proves nothing.
+ *
+ * The node with the lowest ID creates the cluster once all initial voters have responded, have the same peer list, can
+ * reach each other, and belong to no cluster. All of them are voters of the first membership, and a store joins only
+ * one cluster, so two clusters cannot both get a majority, even if messages are lost or duplicated.
  */
-export function decideBootstrap(own: Founder, answers: readonly PeerAnswer[]): BootstrapDecision {
-  const lost = findLostStore(own, answers);
+export function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision {
+  const lost = findLostStore(own, results);
   if (lost !== null) {
     return lost;
   }
   const reasons: string[] = [];
   const members = new Map<NodeId, BasicNode>([[own.nodeId, nodeOf(own, own.addr)]]);
-  for (const answer of answers) {
-    const problem = 'failure' in answer ? answer.failure : problemOf(own, answer.introduction, answer.addr);
+  for (const result of results) {
+    const problem = 'failure' in result ? result.failure : problemOf(own, result.response, result.addr);
     if (problem !== null) {
       reasons.push(problem);
     }
-    if (!('introduction' in answer)) {
+    if (!('response' in result)) {
       continue;
     }
-    const { addr, introduction } = answer;
-    const other = members.get(introduction.nodeId);
+    const { addr, response } = result;
+    const other = members.get(response.nodeId);
     if (other !== undefined) {
       reasons.push(
-        `node ${introduction.nodeId} answers at ${other.addr} and at ${addr}: each node needs its own id and address`,
+        `node ${response.nodeId} responds at ${other.addr} and at ${addr}: each node needs its own ID and address`,
       );
     }
-    members.set(introduction.nodeId, nodeOf(introduction, addr));
+    members.set(response.nodeId, nodeOf(response, addr));
   }
   if (reasons.length > 0) {
     return { type: 'wait', reasons };
   }
-  const founder = Math.min(...members.keys());
-  if (founder === own.nodeId) {
+  const lowestId = Math.min(...members.keys());
+  if (lowestId === own.nodeId) {
     return { type: 'form', members };
   }
-  return { type: 'wait', reasons: [`node ${founder} at ${members.get(founder)?.addr} is about to form the cluster`] };
+  return { type: 'wait', reasons: [`node ${lowestId} at ${members.get(lowestId)?.addr} is about to form the cluster`] };
 }
 
-/** A peer that is behind may still know the store that was here before this node was removed and added as new. */
-function findLostStore(own: Founder, answers: readonly PeerAnswer[]): BootstrapDecision | null {
-  const known = answers.flatMap((answer) => ('introduction' in answer ? [answer.introduction] : []));
+/** All peers must agree, because one that is behind may still know the store from before this node was replaced. */
+function findLostStore(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision | null {
+  const known = results.flatMap((result) => ('response' in result ? [result.response] : []));
   const ofClusters = known.filter(({ members }) => members.size > 0);
   const [first] = ofClusters;
   const instanceId = first?.members.get(own.nodeId);
@@ -86,24 +89,24 @@ function findLostStore(own: Founder, answers: readonly PeerAnswer[]): BootstrapD
   return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
 }
 
-function problemOf(own: Founder, peer: HandshakeResponse, addr: string): string | null {
+function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): string | null {
   const who = `node ${peer.nodeId} at ${addr}`;
   if (peer.clusterName !== own.clusterName) {
-    return `${who} is of cluster name '${peer.clusterName}', this node of '${own.clusterName}': correct clusterName`;
+    return `${who} has cluster name '${peer.clusterName}', but this node has '${own.clusterName}': correct clusterName`;
   }
   if (peer.members.size > 0) {
     return peer.members.has(own.nodeId)
-      ? `${who} is of a cluster with this node as member: its leader has not called yet`
-      : `${who} is of a cluster already: add this node there with addVoter(${own.nodeId}, '${own.addr}')`;
+      ? `${who} belongs to a cluster that includes this node, but its leader has not made contact yet`
+      : `${who} belongs to a cluster already: add this node there with addVoter(${own.nodeId}, '${own.addr}')`;
   }
   if (peer.clusterId !== null) {
-    return `${who} is joining cluster ${peer.clusterId}; if that is gone, start node ${peer.nodeId}, which holds nothing, with an empty store`;
+    return `${who} is joining cluster ${peer.clusterId}; if that cluster no longer exists, start node ${peer.nodeId}, which holds no data, with an empty store`;
   }
   if (peer.founding === null) {
     return `${who} has not called bootstrapIfNeeded yet`;
   }
   if (peer.founding.peers.join() !== own.founding.peers.join()) {
-    return `${who} was given the peers ${peer.founding.peers.join(', ')}, this node ${own.founding.peers.join(', ')}: give all the same`;
+    return `${who} was given the peers ${peer.founding.peers.join(', ')}, this node ${own.founding.peers.join(', ')}: use the same list on all nodes`;
   }
   const { unreached } = peer.founding;
   return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
@@ -113,19 +116,19 @@ function nodeOf({ instanceId, founding }: HandshakeResponse, addr: string): Basi
   return Object.freeze({ addr, instanceId, metadata: founding?.metadata ?? null });
 }
 
-/** What the first voters must agree on, and how long to wait for them. */
+/** The options of `ConsensusNode.bootstrapIfNeeded`. */
 export interface BootstrapIfNeededOptions {
   /**
-   * The addresses of all first voters, this node's among them, in any order: the same list on all of them. Once there
-   * is a cluster, it only says whom to ask: keep it up to date with the members. Of a list with this node alone nobody
-   * is asked: it is a cluster of one.
+   * The addresses of all initial voters, including this node, in any order. All of them must use the same list. Once
+   * the cluster exists, the list only helps to find members, so keep it up to date. A list with only this node's
+   * address creates a single-node cluster.
    */
   readonly peers: readonly string[];
-  /** The application's own data about this node, kept in the membership. Default `null`. */
+  /** The application's own data about this node, stored in the membership. Default `null`. */
   readonly metadata?: JsonValue | undefined;
-  /** Ends the wait; the call rejects with the signal's reason. */
+  /** Aborts the wait; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
-  /** Milliseconds from now. Default: it waits for as long as it takes. */
+  /** How long to wait, in ms. Default: no limit. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -134,14 +137,14 @@ const OPTIONS: OptionNames<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers:
 const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
 /**
- * Resolves with whether this node formed the cluster: when there is a leader, or at once with `false` when it is a
- * member already.
+ * Resolves once the cluster has a leader, with true if this node created the cluster. Resolves with false at once if
+ * the node already has a membership.
  * @internal
  */
 export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNeededOptions): Promise<boolean> {
   const { address, clock, config } = runtime.context;
   const peers = checkPeers(options.peers, runtime.context);
-  const budget = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
+  const deadline = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
   const metadata = checkedMetadata(options.metadata ?? null);
   runtime.movedMembers.hint(peers);
   if (knowsMembers(runtime)) {
@@ -149,75 +152,79 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
   }
   const others = peers.filter((addr) => addr !== address);
   runtime.context.identity.founding = { peers, unreached: others, metadata };
-  let isFounder = false;
+  let hasFormedCluster = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
   try {
-    while (!isServed(runtime)) {
-      const reasons = knowsMembers(runtime) ? A_LEADER : await tryToForm(runtime, others, budget);
-      isFounder ||= reasons === null;
+    while (!isServing(runtime)) {
+      const reasons = knowsMembers(runtime) ? A_LEADER : await tryToForm(runtime, others, deadline);
+      hasFormedCluster ||= reasons === null;
       const isSame = (reasons ?? A_LEADER).join() === waitsFor.join();
       waitsFor = reasons ?? A_LEADER;
-      // The cluster may have formed while the others were asked.
+      // The cluster may have formed during the handshakes.
       if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
         runtime.context.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
-      if (budget.remainingMs === 0) {
-        throw outOfTime(budget, waitsFor);
+      if (deadline.remainingMs === 0) {
+        throw timeoutError(deadline, waitsFor);
       }
-      await waitUntil(runtime, () => isServed(runtime), {
-        signal: budget.signal,
-        timeoutMs: Math.min(pauseMs, budget.remainingMs),
+      await waitUntil(runtime, () => isServing(runtime), {
+        signal: deadline.signal,
+        timeoutMs: Math.min(pauseMs, deadline.remainingMs),
       });
     }
-    return isFounder;
+    return hasFormedCluster;
   } finally {
     runtime.context.identity.founding = null;
   }
 }
 
-/** Asks all others once. Resolves with what this node waits for; `null` when it formed the cluster. */
+/** Probes every peer once. Returns what this node is waiting for, or `null` if it created the cluster. */
 async function tryToForm(
   runtime: Runtime,
   others: readonly string[],
-  budget: Deadline,
+  deadline: Deadline,
 ): Promise<readonly string[] | null> {
-  const answers = await Promise.all(others.map((addr) => ask(runtime, addr, { budget })));
+  const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
   const { founding } = runtime.context.identity;
-  // A second call of this kind has ended meanwhile.
+  // A concurrent call has finished, or a leader has contacted this node.
   if (founding === null || knowsMembers(runtime)) {
     return A_LEADER;
   }
-  const unreached = answers.filter((answer) => 'failure' in answer).map(({ addr }) => addr);
+  const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
   runtime.context.identity.founding = { ...founding, unreached };
   const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, founding };
-  const verdict = decideBootstrap(own, answers);
-  if (verdict.type === 'lost-store') {
-    runtime.context.identity.noteEarlierStore(verdict);
-    throw lostStoreError(runtime, verdict);
+  const decision = decideBootstrap(own, results);
+  if (decision.type === 'lost-store') {
+    runtime.context.identity.noteEarlierStore(decision);
+    throw lostStoreError(runtime, decision);
   }
-  // The node that forms the cluster must be reached by all; and one that was added already may be looked for at another
-  // address.
-  const mustBeReached = isKnown(own, answers) || (verdict.type === 'form' && !isInitialized(runtime));
+  // All peers must be able to reach the node that creates the cluster. A node that was already added also requests the
+  // connection back, because the cluster may know it under another address.
+  const mustBeReached = isKnown(own, results) || (decision.type === 'form' && !isInitialized(runtime));
   const caller = ownPeer(runtime);
-  const calls = mustBeReached ? await Promise.all(others.map((addr) => ask(runtime, addr, { budget, caller }))) : [];
+  const callBacks = mustBeReached
+    ? await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline, caller })))
+    : [];
   if (isInitialized(runtime)) {
     const { clusterId } = runtime.context.identity.local;
-    return [`cluster ${clusterId}, which has called this node; if that is gone, start this node with an empty store`];
+    return [
+      `cluster ${clusterId}, which has contacted this node; if that cluster no longer exists, start this node with an empty store`,
+    ];
   }
-  if (verdict.type === 'wait') {
-    return verdict.reasons;
+  if (decision.type === 'wait') {
+    return decision.reasons;
   }
-  const failures = calls.flatMap((call) => ('failure' in call ? [call.failure] : []));
+  const failures = callBacks.flatMap((call) => ('failure' in call ? [call.failure] : []));
   if (failures.length > 0) {
     return failures;
   }
   try {
-    await formCluster(runtime, verdict.members, budget);
+    await formCluster(runtime, decision.members, deadline);
     return null;
   } catch (error) {
-    // Whether it was written before the node stopped shows at the next start, which calls again.
+    // If the node has stopped, report that. The call at the next start finds out whether the membership was written.
     runtime.assertRunning();
     if (ConsensusError.is(error) && error.code === 'ALREADY_INITIALIZED') {
       return A_LEADER;
@@ -226,16 +233,16 @@ async function tryToForm(
   }
 }
 
-function isKnown({ nodeId, instanceId }: HandshakeResponse, answers: readonly PeerAnswer[]): boolean {
-  return answers.some((answer) => 'introduction' in answer && answer.introduction.members.get(nodeId) === instanceId);
+function isKnown({ nodeId, instanceId }: HandshakeResponse, results: readonly ProbeResult[]): boolean {
+  return results.some((result) => 'response' in result && result.response.members.get(nodeId) === instanceId);
 }
 
-async function ask(runtime: Runtime, addr: string, greeting: Greeting): Promise<PeerAnswer> {
+async function probePeer(runtime: Runtime, addr: string, request: HandshakeRequest): Promise<ProbeResult> {
   try {
-    return { addr, introduction: await handshake(runtime, addr, greeting) };
+    return { addr, response: await handshake(runtime, addr, request) };
   } catch (error) {
     runtime.assertRunning();
-    greeting.budget.signal?.throwIfAborted();
+    request.deadline.signal?.throwIfAborted();
     if (!ConsensusError.is(error)) {
       throw error;
     }
@@ -247,34 +254,34 @@ function knowsMembers({ status }: Runtime): boolean {
   return status.membership.membership.nodes.size > 0;
 }
 
-/** Somebody leads, and this node follows: calls succeed from now on. */
-function isServed(runtime: Runtime): boolean {
+/** Returns true if a leader is known and this node has applied an entry of its term, so that calls can succeed. */
+function isServing(runtime: Runtime): boolean {
   const { leaderId } = runtime.leaderHint();
   return leaderId !== null && runtime.appliedLogId.term === runtime.status.term;
 }
 
-function outOfTime({ timeoutMs }: Deadline, waitsFor: readonly string[]): TimeoutError {
+function timeoutError({ timeoutMs }: Deadline, waitsFor: readonly string[]): TimeoutError {
   return new TimeoutError('forming the cluster', timeoutMs, `this node waits for: ${waitsFor.join('; ')}`);
 }
 
 /** @throws ConfigError */
 function checkPeers(peers: unknown, { address: own, network }: NodeContext): readonly string[] {
-  const refuse = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
+  const invalid = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
   if (!Array.isArray(peers)) {
-    throw refuse(`must list the addresses of all first voters, such as ['${own}'] for a cluster of this node alone`);
+    throw invalid(`must list the addresses of all initial voters, such as ['${own}'] for a cluster of this node alone`);
   }
   const sorted: readonly unknown[] = peers.toSorted();
   for (const [position, addr] of sorted.entries()) {
     const problem = addressProblem(network, addr);
     if (problem !== null) {
-      throw refuse(`each address ${problem}`);
+      throw invalid(`each address ${problem}`);
     }
     if (addr === sorted[position - 1]) {
-      throw refuse(`${addr} is in it twice`);
+      throw invalid(`${addr} is listed twice`);
     }
   }
   if (!sorted.includes(own)) {
-    throw refuse(`must have the address of this node, ${own}, written in the same way; there are ${sorted.join(', ')}`);
+    throw invalid(`must include the address of this node, spelled exactly ${own}; the list has ${sorted.join(', ')}`);
   }
   return sorted as readonly string[];
 }

@@ -1,4 +1,4 @@
-/** Forms a cluster of this node alone. */
+/** Creates a cluster: its ID and its first membership. */
 
 import type { Deadline } from '../base/deadline.ts';
 import { AlreadyInitializedError, IdentityError, TimeoutError } from '../base/errors.ts';
@@ -12,14 +12,13 @@ import type { EarlierStore } from './identity.ts';
 import { resolveNodes } from './members.ts';
 import type { NodeInfo } from './node-info.ts';
 
-/** The first step of a cluster: its identity, and its first membership. */
-
-/** Between the instance id of the store in which a cluster id was made and its random part. */
+/** A cluster ID consists of the instance ID of the store that generated it, this separator, and a random part. */
 const SEPARATOR = '/';
 
 /**
- * Does this node belong to a cluster? A cluster id without anything else is one that it adopted from its leader; but
- * one that was made in this very store stems from an `initialize` that a crash cut short, and which may be repeated.
+ * Returns true if this node belongs to a cluster. With an empty log, a cluster ID that was adopted from a leader
+ * counts. A locally generated ID does not: it remains from an `initialize` that a crash interrupted, which may be
+ * repeated.
  */
 export function isInitialized(runtime: Runtime): boolean {
   if (runtime.status.last.index > 0) {
@@ -28,36 +27,36 @@ export function isInitialized(runtime: Runtime): boolean {
   return runtime.context.identity.local.clusterId !== null && !isClusterIdLocal(runtime.context.identity.local);
 }
 
-/** Was the id of the cluster made in this very store? */
+/** Returns true if this store generated the cluster ID. */
 export function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): boolean {
   return clusterId?.startsWith(instanceId + SEPARATOR) === true;
 }
 
 /**
- * Forms a cluster. Everything is checked before the cluster gets its id, and that is durable before the first entry is
- * written: no node is ever part of a cluster that it could not name.
+ * Creates a cluster. All nodes are verified first, and the cluster ID is durable before the first entry is written, so
+ * a node never has entries without knowing their cluster.
  */
 export async function initialize(
   runtime: Runtime,
   nodes: ReadonlyMap<NodeId, NodeInfo>,
-  budget: Deadline,
+  deadline: Deadline,
 ): Promise<StoredMembership> {
   const { nodeId } = runtime.context;
   requireNew(runtime);
   if (!nodes.has(nodeId)) {
-    throw notAmong(nodeId, [...nodes.keys()]);
+    throw notInMembersError(nodeId, [...nodes.keys()]);
   }
-  return await formCluster(runtime, await resolveNodes(runtime, nodes, budget), budget);
+  return await formCluster(runtime, await resolveNodes(runtime, nodes, deadline), deadline);
 }
 
-/** With members whose stores are known. */
+/** Creates a cluster from members that have been verified. */
 export async function formCluster(
   runtime: Runtime,
   members: ReadonlyMap<NodeId, BasicNode>,
-  budget: Deadline,
+  deadline: Deadline,
 ): Promise<StoredMembership> {
-  budget.signal?.throwIfAborted();
-  // A cluster may have called this node meanwhile.
+  deadline.signal?.throwIfAborted();
+  // Another cluster may have contacted this node during the verification.
   requireNew(runtime);
   const { random } = runtime.context;
   const { instanceId, clusterId } = runtime.context.identity.local;
@@ -65,7 +64,7 @@ export async function formCluster(
     await runtime.context.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
   }
   runtime.assertRunning();
-  return await runtime.group.changes.initialize(members, budget.rest);
+  return await runtime.group.changes.initialize(members, deadline.rest);
 }
 
 function requireNew(runtime: Runtime): void {
@@ -80,47 +79,49 @@ function requireNew(runtime: Runtime): void {
   }
 }
 
-/** This node is new only because its data is gone: it must not form a second cluster beside its own. */
+/** The error for a node that is empty only because it lost its data. It must not create a second cluster. */
 export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
   const { nodeId, address } = runtime.context;
   return new IdentityError(
     `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
-      `${runtime.context.identity.local.instanceId}: its data was lost or exchanged. Give it its own data back, or replace it: on the ` +
+      `${runtime.context.identity.local.instanceId}: its data was lost or replaced. Restore its data directory, or replace it: on the ` +
       `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
     'data-lost',
   );
 }
 
-function notAmong(ownId: NodeId, ids: readonly NodeId[]): Error {
+function notInMembersError(ownId: NodeId, ids: readonly NodeId[]): Error {
   const membership = { configs: [ids], nodes: new Map(), retainRemoved: false };
   return rejectionError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
 }
 
-/** Resolves when the node leads. A call that finds an earlier one under way, or given up, goes on with it. */
-export async function bootstrap(runtime: Runtime, own: NodeInfo, budget: Deadline): Promise<void> {
+/**
+ * Creates a single-node cluster, and resolves when this node leads it. Resumes an earlier call that has not finished.
+ */
+export async function bootstrap(runtime: Runtime, own: NodeInfo, deadline: Deadline): Promise<void> {
   const { nodeId } = runtime.context;
   try {
-    await initialize(runtime, new Map([[nodeId, own]]), budget);
+    await initialize(runtime, new Map([[nodeId, own]]), deadline);
   } catch (error) {
     if (!(error instanceof AlreadyInitializedError && isBeingFormed(runtime))) {
       throw error;
     }
   }
   try {
-    await new Wait(runtime, budget.rest).metrics(
+    await new Wait(runtime, deadline.rest).metrics(
       ({ state, currentTerm, lastApplied }) => state === 'leader' && lastApplied.term === currentTerm,
       'the first leadership',
     );
   } catch (error) {
-    const outcome = 'the cluster is formed and this node goes on electing itself';
+    const outcome = 'the cluster is formed and this node continues its election';
     if (error instanceof TimeoutError) {
-      throw new TimeoutError('bootstrap', budget.timeoutMs, outcome);
+      throw new TimeoutError('bootstrap', deadline.timeoutMs, outcome);
     }
-    throw budget.afterChange(error, outcome);
+    throw deadline.afterChange(error, outcome);
   }
 }
 
-/** The first membership, of this node alone, is written or about to be, and nobody has led yet. */
+/** Returns true if this node has created a single-node membership, but has not led the cluster yet. */
 function isBeingFormed(runtime: Runtime): boolean {
   const { nodes } = runtime.status.membership.membership;
   const isAlone = nodes.size === 1 && nodes.has(runtime.context.nodeId);

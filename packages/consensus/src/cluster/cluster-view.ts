@@ -1,43 +1,208 @@
-/** How many voters may still fail, or be stopped, before writes stop. */
+/**
+ * The leader's view of the cluster. Every member sends its leader a `NodeReport`, and the leader combines the reports
+ * with its replication progress into a `ClusterView`, which is the input of all policies (see policies.ts).
+ */
+
 import type { ConsensusConfig } from '../config.ts';
-import type { NodeId } from '../core/ids.ts';
-import type { RaftMetrics } from '../telemetry/metrics.ts';
-
-type Picture = Pick<RaftMetrics, 'id' | 'membership' | 'replication' | 'lastLogIndex' | 'draining'>;
-type Limits = Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'maxInSnapshotLogToKeep'>;
-
-/**
- * How many more of the voters that answer may fail before writes stop; negative when they have. `null` on a node that
- * doesn't lead: it does not know who answers.
- */
-export function faultTolerance(picture: Picture, limits: Limits): number | null {
-  return spareAmong(picture, (id) => takesPart(picture, limits, id));
-}
+import type { LogIndex, NodeId, Term } from '../core/ids.ts';
+import type { StoredMembership } from '../core/membership/membership.ts';
+import type { PeerStatus } from '../core/status.ts';
+import type { Group } from '../engine/group.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { NodeReport } from './node-report.ts';
 
 /**
- * Would writes go on at once if this member stopped now? The others that answer must be a majority, and no more than a
- * little behind; those that are about to be stopped themselves don't count. `null` on a node that doesn't lead.
+ * - `healthy`: the member responds and holds the entries up to `ClusterView.caughtUpIndex`.
+ * - `lagging`: it responds, but lacks some of these entries or is recovering entries that it lost.
+ * - `unreachable`: it has not responded for `electionTimeoutMinMs`.
  */
-export function canStop(picture: Picture, limits: Limits, nodeId: NodeId): boolean | null {
-  const { id: ownId, replication, lastLogIndex, draining } = picture;
-  const isLevel = (id: NodeId): boolean =>
-    id === ownId || lastLogIndex - (replication?.get(id)?.matchIndex ?? 0) <= limits.maxInSnapshotLogToKeep;
-  const stays = (id: NodeId): boolean => id !== nodeId && !draining.includes(id);
-  const spare = spareAmong(picture, (id) => stays(id) && takesPart(picture, limits, id) && isLevel(id));
-  return spare === null ? null : spare >= 0;
+export type MemberHealth = 'healthy' | 'lagging' | 'unreachable';
+
+/** The leader's knowledge of one member. */
+export interface MemberView {
+  readonly id: NodeId;
+  readonly health: MemberHealth;
+  /** Time since `health` last changed, at most since the start of the term. */
+  readonly healthAgeMs: number;
+  readonly contactAgeMs: number;
+  readonly matchIndex: LogIndex;
+  /** True if the member has permission to stop, and may therefore stop at any moment. */
+  readonly isDrained: boolean;
+  /** The latest report of this term; `null` if none has arrived or it has expired. */
+  readonly report: NodeReport | null;
 }
 
-/** Does it answer, and take entries? One that has lost some that it had confirmed gets no more. */
-export function takesPart({ id: ownId, replication }: Picture, { electionTimeoutMinMs }: Limits, id: NodeId): boolean {
-  const peer = replication?.get(id);
-  return id === ownId || (peer !== undefined && peer.contactAgeMs < electionTimeoutMinMs && !peer.isRecovering);
+/** The cluster as its leader sees it at one moment. */
+export interface ClusterView {
+  readonly leaderId: NodeId;
+  readonly leaderReport: NodeReport;
+  readonly membership: StoredMembership;
+  /** All members of `membership`. The leader is one of them, unless it is being removed. */
+  readonly members: readonly MemberView[];
+  /** True while a membership change, a leadership transfer or the leader's first entry is pending. */
+  readonly isChanging: boolean;
+  /**
+   * The index that a member must have reached to count as caught up: the commit index of one to two election timeouts
+   * ago. A fixed number of entries would not work, because under load thousands are always in flight.
+   */
+  readonly caughtUpIndex: LogIndex;
 }
 
-/** How many of those that count are more than a majority needs, in each set of voters that decides. */
-function spareAmong({ membership, replication }: Picture, counts: (id: NodeId) => boolean): number | null {
-  if (replication === null) {
-    return null;
+/** The moment at which the leader requested a heartbeat round in order to confirm its view. */
+export interface Confirmation {
+  readonly term: Term;
+  /** The last round started before the request. Only a response to a later round counts. */
+  readonly round: number;
+  readonly commitIndex: LogIndex;
+}
+
+export interface ViewTrackerDeps {
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly group: Group;
+  readonly stopSignal: AbortSignal;
+  readonly ownReport: () => NodeReport;
+}
+
+interface ReceivedReport {
+  readonly report: NodeReport;
+  /** The sender's store. The report does not apply to a node that is later added under the same ID. */
+  readonly instanceId: string | undefined;
+  readonly expiresMs: number;
+}
+
+/** Stores what the leader has learned in its current term, and builds the `ClusterView` from it. */
+export class ViewTracker {
+  readonly #deps: ViewTrackerDeps;
+  #term: Term = 0;
+  readonly #reports = new Map<NodeId, ReceivedReport>();
+  /** Stored apart from the reports, so that a delayed report cannot revoke a permission to stop. */
+  readonly #drainedUntilMs = new Map<NodeId, number>();
+  #healthSince = new Map<NodeId, { readonly health: MemberHealth; readonly sinceMs: number }>();
+  /** Two samples of the commit index, an election timeout apart. Followers also sample it, in case they are elected. */
+  #commitSamples: { readonly older: LogIndex; readonly newer: LogIndex; readonly sampledMs: number };
+
+  constructor(deps: ViewTrackerDeps) {
+    this.#deps = deps;
+    const { index } = deps.group.status.last;
+    this.#commitSamples = { older: index, newer: index, sampledMs: deps.clock.nowMs() };
   }
-  const { configs } = membership.membership;
-  return Math.min(...configs.map((voters) => voters.filter(counts).length - Math.floor(voters.length / 2) - 1));
+
+  /** The members that have permission to stop; empty on a node that is not the leader. */
+  get drainedIds(): NodeId[] {
+    const { core, status } = this.#deps.group;
+    return core.isLeader ? [...status.membership.membership.nodes.keys()].filter((id) => this.#isDrained(id)) : [];
+  }
+
+  /** Stores a report. Returns false, and ignores the report, unless this node is the leader of the report's term. */
+  record(from: NodeId, report: NodeReport): boolean {
+    const { role, term, membership } = this.#deps.group.status;
+    if (role !== 'leader' || report.term !== term) {
+      return false;
+    }
+    this.#enterTerm();
+    const instanceId = membership.membership.nodes.get(from)?.instanceId;
+    this.#reports.set(from, { report, instanceId, expiresMs: this.#expiryMs() });
+    if (report.drain === 'granted') {
+      this.markDrained(from);
+    }
+    return true;
+  }
+
+  /** Counts a member as stopped. Its reports renew the mark until it does stop. */
+  markDrained(id: NodeId): void {
+    this.#drainedUntilMs.set(id, this.#expiryMs());
+  }
+
+  /** Samples the commit index and the members' health. Call once per heartbeat interval. */
+  tick(): void {
+    const { clock, config, group } = this.#deps;
+    const nowMs = clock.nowMs();
+    const { newer, sampledMs } = this.#commitSamples;
+    if (nowMs - sampledMs >= config.electionTimeoutMinMs) {
+      this.#commitSamples = { older: newer, newer: Math.max(newer, group.status.committed.index), sampledMs: nowMs };
+    }
+    const members = this.view()?.members ?? [];
+    this.#healthSince = new Map(
+      members.map(({ id, health, healthAgeMs }) => [id, { health, sinceMs: nowMs - healthAgeMs }]),
+    );
+  }
+
+  /**
+   * Returns the current view, or `null` on a node that is not the leader. With a `confirmation`, a member is healthy
+   * only if it has responded to a later heartbeat round and holds everything that was committed at that moment.
+   */
+  view(confirmation?: Confirmation): ClusterView | null {
+    const { clock, group, stopSignal, ownReport } = this.#deps;
+    const { nodeId, role, term, membership, committed, last, isChanging, isTransferring } = group.status;
+    if (role !== 'leader' || stopSignal.aborted || (confirmation !== undefined && confirmation.term !== term)) {
+      return null;
+    }
+    this.#enterTerm();
+    const nowMs = clock.nowMs();
+    const peers = group.core.peers();
+    const leaderReport = ownReport();
+    // At least 1, because a match index of 0 means that the leader does not know the member's log yet.
+    const caughtUpIndex = Math.max(
+      1,
+      confirmation?.commitIndex ?? Math.min(this.#commitSamples.older, committed.index),
+    );
+    const members = [...membership.membership.nodes].map(([id, { instanceId }]): MemberView => {
+      const peer = peers.get(id);
+      const health = peer === undefined ? 'healthy' : this.#healthOf(peer, caughtUpIndex, confirmation);
+      const previous = this.#healthSince.get(id);
+      const received = this.#reports.get(id);
+      const report = received?.instanceId === instanceId && received.expiresMs > nowMs ? received.report : null;
+      return {
+        id,
+        health,
+        healthAgeMs: previous?.health === health ? nowMs - previous.sinceMs : 0,
+        contactAgeMs: nowMs - (peer?.contactMs ?? nowMs),
+        matchIndex: peer?.matchIndex ?? last.index,
+        isDrained: this.#isDrained(id),
+        report: id === nodeId ? leaderReport : report,
+      };
+    });
+    return {
+      leaderId: nodeId,
+      leaderReport,
+      membership,
+      members,
+      isChanging: isChanging || isTransferring,
+      caughtUpIndex,
+    };
+  }
+
+  #healthOf(peer: PeerStatus, caughtUpIndex: LogIndex, confirmation: Confirmation | undefined): MemberHealth {
+    const { clock, config } = this.#deps;
+    const isUnconfirmed = confirmation !== undefined && peer.ackedRound <= confirmation.round;
+    if (isUnconfirmed || clock.nowMs() - peer.contactMs >= config.electionTimeoutMinMs) {
+      return 'unreachable';
+    }
+    return peer.isRecovering || peer.matchIndex < caughtUpIndex ? 'lagging' : 'healthy';
+  }
+
+  #isDrained(id: NodeId): boolean {
+    const { clock, group, ownReport } = this.#deps;
+    if (id === group.status.nodeId) {
+      return ownReport().drain === 'granted';
+    }
+    return (this.#drainedUntilMs.get(id) ?? Number.NEGATIVE_INFINITY) > clock.nowMs();
+  }
+
+  /** Long enough that a member that has stopped is `unreachable` before its report expires. */
+  #expiryMs(): number {
+    const { clock, config } = this.#deps;
+    return clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
+  }
+
+  #enterTerm(): void {
+    const { term } = this.#deps.group.status;
+    if (term !== this.#term) {
+      this.#term = term;
+      this.#reports.clear();
+      this.#drainedUntilMs.clear();
+      this.#healthSince.clear();
+    }
+  }
 }

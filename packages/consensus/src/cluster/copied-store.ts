@@ -1,24 +1,36 @@
 /**
- * Finds a second process that runs with a copy of this node's store: a directory copied beside the original, a disk
- * restored while the old machine still runs. Each copy votes for itself, so that a term could get two leaders.
+ * Detects a second process that runs on a copy of this node's store, such as a copied directory or a disk that was
+ * restored while the old machine still runs. Each copy can vote, so one term could get two leaders.
  *
- * Each start has an id of its own, told in handshakes. A node asks the address under which the cluster knows it. If
- * itself answers, or nobody, all is well. If another start of the same store does, both exist at this moment: the node
- * leads and campaigns no more, and tells the other one. A node that hears a leader need not ask: it is at that address.
+ * Every process has its own start ID. A node sends a handshake to its own address in the membership. If the same store
+ * responds with another start ID, both processes are running: this node stops leading and campaigning, and notifies the
+ * other one. A node that follows a leader skips the probe, because the leader has reached it at that address.
  */
 
 import { withTimeout } from '../base/deadline.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
 import type { Switches } from '../engine/switches.ts';
-import type { TimerHandle } from '../ports/clock.ts';
-import type { LocalIdentity, PeerConnection } from '../ports/network.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { Network } from '../ports/network.ts';
 import { callPeer } from '../rpc/methods.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
+import { BackgroundTask } from './background-task.ts';
+import type { Identity } from './identity.ts';
+import { probe } from './probe.ts';
 
-export interface CopiedStoreParts extends Pick<RuntimeParts, 'nodeId' | 'clock' | 'timers' | 'network' | 'config'> {
-  readonly identity: { readonly local: LocalIdentity };
+/** The time between two probes, in election timeouts. A change of role triggers one at once. */
+const PROBE_INTERVAL_TIMEOUTS = 5;
+
+export interface CopiedStoreDeps {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly network: Network;
+  readonly identity: Identity;
   readonly group: Group;
   readonly events: Events;
   readonly health: Health;
@@ -26,102 +38,74 @@ export interface CopiedStoreParts extends Pick<RuntimeParts, 'nodeId' | 'clock' 
   readonly stopSignal: AbortSignal;
 }
 
-/** Between two looks, in election timeouts: the first look after a start or a lost leader waits for nothing. */
-const LOOK_EVERY = 5;
-
 export class CopiedStore {
-  readonly #parts: CopiedStoreParts;
-  readonly #everyMs: number;
-  #isLooking = false;
-  #timer: TimerHandle | null = null;
-  /** When the other one was last met, monotonic ms. */
-  #metMs: number | null = null;
+  readonly #deps: CopiedStoreDeps;
+  readonly #task: BackgroundTask;
+  #nextProbeMs = Number.NEGATIVE_INFINITY;
+  /** When the copy was last detected, in monotonic ms. */
+  #detectedMs: number | null = null;
 
-  constructor(parts: CopiedStoreParts) {
-    this.#parts = parts;
-    this.#everyMs = LOOK_EVERY * parts.config.electionTimeoutMaxMs;
-  }
-
-  start(): void {
-    this.#parts.events.listen((event) => {
-      if (event.type === 'role-changed' && !this.#isFollowing()) {
-        this.#look();
+  constructor(deps: CopiedStoreDeps) {
+    this.#deps = deps;
+    this.#task = new BackgroundTask(deps.clock);
+    deps.events.listen(({ type }) => {
+      if (type === 'role-changed') {
+        this.#startProbe();
       }
     });
-    this.#repeat();
   }
 
-  stop(): void {
-    this.#timer?.cancel();
-  }
-
-  /** The other one told of itself, or answered. */
-  met(where: string): void {
-    const { nodeId, clock, health } = this.#parts;
-    this.#metMs = clock.nowMs();
-    const message =
-      `another process runs as node ${nodeId} with a copy of this store, ${where}: one acknowledged write may be lost ` +
-      'with each election. Stop one of the two and delete its data; a further node needs an id and an empty store of its own';
-    health.state('COPIED_STORE', message);
-  }
-
-  #repeat(): void {
-    const { timers, clock, health, switches } = this.#parts;
-    if (!this.#isFollowing()) {
-      this.#look();
+  /** Call once per heartbeat interval. */
+  tick(): void {
+    const { config, clock, health, switches } = this.#deps;
+    const intervalMs = PROBE_INTERVAL_TIMEOUTS * config.electionTimeoutMaxMs;
+    if (clock.nowMs() < this.#nextProbeMs) {
+      return;
     }
-    if (this.#metMs !== null && clock.nowMs() - this.#metMs > 2 * this.#everyMs) {
-      this.#metMs = null;
+    this.#nextProbeMs = clock.nowMs() + intervalMs;
+    this.#startProbe();
+    if (this.#detectedMs !== null && clock.nowMs() - this.#detectedMs > 2 * intervalMs) {
+      this.#detectedMs = null;
       health.withdraw('COPIED_STORE');
       switches.allowLeading('COPIED_STORE');
     }
-    this.#timer = timers.setTimer(this.#everyMs, () => this.#repeat());
   }
 
-  /** Does a leader of the cluster talk to this node? Then it is where the cluster looks for it. */
-  #isFollowing(): boolean {
-    const { nodeId, group } = this.#parts;
-    const { leaderId } = group.status;
-    return leaderId !== null && leaderId !== nodeId;
+  /** Reports a copy that responded to a probe or connected to this node. `where` describes it in the message. */
+  onDetected(where: string): void {
+    const { nodeId, clock, health } = this.#deps;
+    this.#detectedMs = clock.nowMs();
+    health.state(
+      'COPIED_STORE',
+      `another process runs as node ${nodeId} with a copy of this store, ${where}: any election can lose acknowledged ` +
+        'writes. Stop one of the two and delete its data; an additional node needs its own ID and an empty store',
+    );
   }
 
-  #look(): void {
-    const { nodeId, group } = this.#parts;
-    const addr = group.status.membership.membership.nodes.get(nodeId)?.addr;
-    if (addr === undefined || this.#isLooking) {
+  #startProbe(): void {
+    const { nodeId, leaderId, membership } = this.#deps.group.status;
+    const addr = membership.membership.nodes.get(nodeId)?.addr;
+    if (addr !== undefined && (leaderId === null || leaderId === nodeId)) {
+      this.#task.run(() => this.#probe(addr));
+    }
+  }
+
+  async #probe(addr: string): Promise<void> {
+    const { nodeId, network, timers, config, identity, switches, stopSignal } = this.#deps;
+    const options = { signal: stopSignal, timeoutMs: config.rpcTimeoutMs };
+    const { instanceId, startId } = await probe({ network, timers }, addr, options);
+    if (stopSignal.aborted || instanceId !== identity.local.instanceId || startId === identity.local.startId) {
       return;
     }
-    this.#isLooking = true;
-    this.#ask(addr)
-      // Nobody answers there, which is no news for this node.
-      .catch(() => undefined)
-      .finally(() => {
-        this.#isLooking = false;
-      });
+    this.onDetected(`at ${addr}`);
+    switches.forbidLeading('COPIED_STORE');
+    const ignore = (): void => undefined;
+    const connection = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });
+    try {
+      // Any request will do. The copy rejects a connection from its own store, and so detects this process.
+      await withTimeout(timers, options, (signal) => callPeer(connection, 'readIndex', {}, { ...options, signal }));
+    } finally {
+      connection.close();
+    }
   }
-
-  async #ask(addr: string): Promise<void> {
-    const { nodeId, network, timers, config, identity, switches, stopSignal } = this.#parts;
-    await withTimeout(timers, { signal: stopSignal, timeoutMs: config.rpcTimeoutMs }, async (signal) => {
-      let line: PeerConnection | null = null;
-      try {
-        const own = identity.local;
-        const { instanceId, startId } = await network.handshake(addr, { signal });
-        if (stopSignal.aborted || instanceId !== own.instanceId || startId === own.startId) {
-          return;
-        }
-        this.met(`at ${addr}`);
-        switches.forbidLeading('COPIED_STORE');
-        line = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });
-        // It refuses whatever comes from its own id, and knows why.
-        await callPeer(line, 'readIndex', {}, { signal, timeoutMs: config.rpcTimeoutMs });
-      } finally {
-        line?.close();
-      }
-    });
-  }
-}
-
-function ignore(): void {
-  // The request tells.
 }

@@ -1,52 +1,52 @@
-/** What a node does before it leaves: finish what it began, and hand over what others need. */
+/** Prepares a node to stop without interrupting the cluster: the drain, and the last steps before a shutdown. */
 
 import { Deadline, NO_OPTIONS } from '../base/deadline.ts';
-import { ConsensusError, MembershipError } from '../base/errors.ts';
+import { MembershipError } from '../base/errors.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
-import { isCoreLeader, isLiveLeader, waitUntil } from '../rpc/leadership.ts';
+import { isLiveLeader } from '../rpc/leadership.ts';
 import type { Proposer } from '../rpc/proposer.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
 /**
- * Brings to an end what was begun, and hands leadership to another voter, so that nobody has to wait for an election.
- * Takes an election timeout at most; that it did not succeed is no reason to stay.
+ * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election. Takes
+ * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
  */
 export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.context;
-  const budget = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
+  const deadline = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
-      await handOver(runtime, budget);
+      await transferLeadership(runtime, deadline);
     }
-    await proposer.drain(budget);
+    await proposer.drain(deadline);
     if (runtime.metrics().pendingProposals > 0) {
-      // The next leader commits them, or not.
-      await new Wait(runtime, budget.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
+      // The next leader either commits or overwrites them.
+      await new Wait(runtime, deadline.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
     }
   } catch (error) {
-    logger.warn({ nodeId, error }, 'the node leaves before it handed over all that it led');
+    logger.warn({ nodeId, error }, 'shutting down before the leadership transfer or pending proposals have finished');
   }
 }
 
-async function handOver(runtime: Runtime, budget: Deadline): Promise<void> {
-  // What was proposed before is appended in this turn; a transfer would refuse it.
+async function transferLeadership(runtime: Runtime, deadline: Deadline): Promise<void> {
+  // Queued proposals are appended in the current tick. A transfer that started first would reject them.
   await new Promise<void>((resolve) => runtime.context.timers.scheduleImmediate(resolve));
   runtime.assertRunning();
   if (runtime.status.isTransferring) {
-    await transferred(runtime, budget);
+    await waitForNextLeader(runtime, deadline);
   } else if (hasSuccessor(runtime)) {
-    await runtime.group.changes.transfer(runtime.drains.preferredSuccessor(), budget.rest);
+    await runtime.group.changes.transfer(runtime.coordinator.preferredSuccessor(), deadline.rest);
   } else {
-    await new Wait(runtime, budget.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
+    await new Wait(runtime, deadline.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
   }
 }
 
-/** Somebody hands over already: what waits for the next leader must not be left behind. */
-async function transferred(runtime: Runtime, budget: Deadline): Promise<void> {
+/** Waits for a transfer that is already in progress, so that pending proposals can be forwarded to the next leader. */
+async function waitForNextLeader(runtime: Runtime, deadline: Deadline): Promise<void> {
   const isOver = ({ state, currentLeader }: RaftMetrics): boolean => state !== 'leader' && currentLeader !== null;
-  await new Wait(runtime, budget.rest).metrics(isOver, 'the next leader');
+  await new Wait(runtime, deadline.rest).metrics(isOver, 'the next leader');
 }
 
 function hasSuccessor(runtime: Runtime): boolean {
@@ -54,57 +54,30 @@ function hasSuccessor(runtime: Runtime): boolean {
   return voterIds(membership.membership).some((voter) => voter !== id && replication?.get(voter)?.isReachable === true);
 }
 
-/** Makes a node one that the others can do without, before its process is stopped. */
-
-const WAITS_FOR = 'the others to do without this node: a majority of them must answer and have caught up';
-
-/** Resolves when the leader, another node by then, says that this one may be stopped. */
-export async function drain(runtime: Runtime, budget: Deadline): Promise<void> {
-  const { drains } = runtime;
-  const { status, context } = runtime;
-  const { configs } = status.membership.membership;
-  if (configs.every((voters) => voters.length === 1 && voters[0] === context.nodeId)) {
-    const message = `node ${context.nodeId} is the only voter: writes stop when it does. Add others before, or shut it down`;
-    throw new MembershipError(message);
+/**
+ * Resolves when the leader has given this node permission to stop. A draining leader first loses its leadership through
+ * its election priority; see `planTransfer`.
+ */
+export async function drain(runtime: Runtime, deadline: Deadline): Promise<void> {
+  const { reporter } = runtime;
+  const { nodeId, membership } = runtime.status;
+  if (voterIds(membership.membership).every((id) => id === nodeId)) {
+    throw new MembershipError(
+      `cannot drain node ${nodeId}: it is the only voter. Add other voters first, or shut it down`,
+    );
   }
-  drains.announce();
+  const isGranted = (): boolean => reporter.drain === 'granted';
+  reporter.requestDrain();
   try {
-    while (!drains.isSafe) {
-      if (isCoreLeader(runtime)) {
-        await transferForDrain(runtime, budget);
-      } else {
-        drains.begin();
-        await new Wait(runtime, budget.rest).metrics(() => drains.isSafe || isCoreLeader(runtime), WAITS_FOR);
-      }
-    }
+    await new Wait(runtime, deadline.rest).metrics(
+      isGranted,
+      'permission to stop: the other voters must form a healthy quorum',
+    );
   } catch (error) {
-    // The yes may have come at the last moment.
-    if (!drains.isSafe) {
-      drains.cancel();
+    // The permission may have arrived at the last moment, and cannot be withdrawn.
+    if (!isGranted()) {
+      reporter.cancelDrain();
       throw error;
     }
-  }
-}
-
-/** Not before the others are well: whoever leads next must be able to go on without this node. */
-async function transferForDrain(runtime: Runtime, budget: Deadline): Promise<void> {
-  const { drains } = runtime;
-  const { group } = runtime;
-  await new Wait(runtime, budget.rest).metrics(() => !isCoreLeader(runtime) || drains.successor() !== null, WAITS_FOR);
-  const successor = drains.successor();
-  if (successor === null) {
-    return;
-  }
-  try {
-    await group.changes.transfer(successor, budget.rest);
-  } catch (error) {
-    // It did not take over in time, or somebody else hands over: the next attempt sees how things are.
-    if (!ConsensusError.is(error) || !['TRANSFER', 'NOT_LEADER', 'BUSY'].includes(error.code)) {
-      throw error;
-    }
-    await waitUntil(runtime, () => false, {
-      signal: budget.signal,
-      timeoutMs: runtime.context.config.heartbeatIntervalMs,
-    });
   }
 }

@@ -1,23 +1,26 @@
-/** Whose store this is, and which cluster it joined. */
+/** The identity of this node's store and cluster, and the check that a connection is meant for it. */
 
 import { hasTakenOver } from '../base/cluster-id.ts';
 import { PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
+import type { Random } from '../ports/clock.ts';
 import type { LogStore, StoreIdentity } from '../ports/log-store.ts';
 import { type BootstrapInfo, type Envelope, type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from '../ports/network.ts';
 
-type IdentityPorts = Pick<RuntimeParts, 'logStore' | 'random'>;
+export interface IdentityDeps {
+  readonly logStore: LogStore;
+  readonly random: Random;
+}
 
-/** A store that a cluster knows this node by, other than the one it runs with. */
+/** A store under which a cluster knows this node, other than the one it runs with. */
 export interface EarlierStore {
   readonly instanceId: string;
   readonly clusterId: string;
 }
 
 export class Identity {
-  /** What this node tells peers that wait, as it does, for their first membership. */
+  /** Set while `bootstrapIfNeeded` waits for the first membership; included in handshake responses. */
   founding: BootstrapInfo | null = null;
   readonly #logStore: LogStore;
   readonly #onFailure: (error: unknown) => void;
@@ -26,7 +29,7 @@ export class Identity {
   #local: LocalIdentity;
   #earlierStore: EarlierStore | null = null;
 
-  constructor({ logStore, random }: IdentityPorts, stored: StoreIdentity, onFailure: (error: unknown) => void) {
+  constructor({ logStore, random }: IdentityDeps, stored: StoreIdentity, onFailure: (error: unknown) => void) {
     this.#logStore = logStore;
     this.#startId = random.uniqueId();
     this.#stored = stored;
@@ -34,12 +37,12 @@ export class Identity {
     this.#onFailure = onFailure;
   }
 
-  /** The same object until it changes. */
+  /** Returns the same object until the identity changes. */
   get local(): LocalIdentity {
     return this.#local;
   }
 
-  /** What this node was before it lost its data, as a member of its cluster told it since the process started. */
+  /** The store that this node had before it lost its data, if a member has named it since the process started. */
   get earlierStore(): EarlierStore | null {
     return this.#earlierStore;
   }
@@ -48,7 +51,7 @@ export class Identity {
     this.#earlierStore = store;
   }
 
-  /** Makes this node part of a cluster, once. Resolves when that is durable; a node that can't write it must not go on. */
+  /** Sets the cluster ID unless there is one, and resolves when it is durable. A failed write stops the node. */
   async join(clusterId: string): Promise<void> {
     if (this.#stored.clusterId !== null) {
       return;
@@ -64,28 +67,26 @@ export class Identity {
   }
 
   /**
-   * Takes over the cluster id of a peer. Nobody waits: the store keeps the order of writes, so whatever this node
-   * promises to that peer is durable only after its identity is.
+   * Adopts a peer's cluster ID without waiting. The store preserves the order of writes, so any vote or entry for that
+   * peer becomes durable only after the ID.
    */
   adopt(clusterId: string): void {
     this.join(clusterId).catch(() => undefined);
   }
 }
 
-/** Decides whether a message is meant for this node. */
-
 /**
- * A wrong address, a recycled one, a wiped or a copied store: each would let a node take part in a cluster that counts
- * on something else. A node without a cluster belongs to whoever means its very store: only a member of a cluster that
- * has it as member knows which one that is.
+ * Checks that a connection is meant for this node, store and cluster. Otherwise a wrong or reused address, or a wiped
+ * store, would let this node vote and acknowledge in place of another. A node without a cluster accepts any sender that
+ * names its store, because only a cluster to which it was added knows that instance ID.
  * @throws PeerRefusedError
  */
 export function checkEnvelope(envelope: Envelope, local: LocalIdentity, membership: Membership): void {
   checkVersion(envelope);
   const { nodeId, instanceId, clusterId } = local;
-  // Before all else: a restored node has the id or the address of a lost one, but never its store.
+  // Checked first: a restored node may have the ID or the address of a lost one, but never its store.
   if (clusterId !== null && envelope.clusterId !== null && hasTakenOver(clusterId, envelope.clusterId)) {
-    throw superseded(envelope.from, nodeId, { own: clusterId, other: envelope.clusterId });
+    throw supersededError(envelope.from, nodeId, { own: clusterId, other: envelope.clusterId });
   }
   if (envelope.to !== nodeId) {
     throw new PeerRefusedError(
@@ -93,28 +94,28 @@ export function checkEnvelope(envelope: Envelope, local: LocalIdentity, membersh
       `this is node ${nodeId}, not node ${envelope.to}: correct the address of node ${envelope.to}`,
     );
   }
-  // Before the store: that of a stranger differs too, and says nothing about the member that was meant.
+  // Checked before the store: a node of another cluster also has another store, but that does not indicate data loss.
   if (clusterId !== null && envelope.clusterId !== null && envelope.clusterId !== clusterId) {
     throw new PeerRefusedError(
       'cluster',
       `node ${nodeId} belongs to cluster ${clusterId}, not to ${envelope.clusterId}: if the address of node ${nodeId} leads ` +
-        `to another cluster's node, correct that; if the member itself has these data, give it its own back, or remove it ` +
-        'from the cluster and add it as new with an empty store',
+        `to another cluster's node, correct it; if the member runs on the wrong data, restore its data directory, or remove ` +
+        'it from the cluster and add it as new with an empty store',
     );
   }
   if (envelope.toInstanceId !== instanceId) {
     const otherCause = `If it has its data, the address of node ${nodeId} leads to another process: correct only that`;
     throw new PeerRefusedError(
       'instance',
-      `${wrongInstance(nodeId, envelope.toInstanceId, instanceId)}. ${otherCause}`,
+      `${wrongInstanceMessage(nodeId, envelope.toInstanceId, instanceId)}. ${otherCause}`,
     );
   }
   if (clusterId !== null && envelope.clusterId === null) {
-    throw stranger(envelope, local, membership);
+    throw senderWithoutClusterError(envelope, local, membership);
   }
 }
 
-/** Does a member of a cluster mean the store that this node had before it got its new one? */
+/** Returns true if a cluster addresses this node, which has no cluster, under a store that it no longer has. */
 export function isForEarlierStore(envelope: Envelope, { nodeId, instanceId, clusterId }: LocalIdentity): boolean {
   const isOther = envelope.to === nodeId && envelope.toInstanceId !== instanceId;
   return isOther && clusterId === null && envelope.clusterId !== null;
@@ -126,47 +127,46 @@ function checkVersion({ from, protocolMin, protocolMax }: Envelope): void {
   }
   throw new PeerRefusedError(
     'version',
-    `protocol version mismatch: node ${from} speaks ${protocolMin}-${protocolMax}, this node ${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
+    `protocol version mismatch: node ${from} supports ${protocolMin}-${protocolMax}, this node ${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
   );
 }
 
-/** One that this cluster has taken over must be told: both may take writes, and look well to whoever asks only one. */
-function superseded(
+/** The superseded cluster must find out, because both clusters may accept writes and each looks healthy on its own. */
+function supersededError(
   from: NodeId,
   nodeId: NodeId,
   { own, other }: { readonly own: string; readonly other: string },
 ): Error {
   return new PeerRefusedError(
     'superseded',
-    `cluster ${other} was given up, but node ${from} goes on with it: node ${nodeId} has its data in cluster ${own} since a ` +
-      `recovery or a restore, and what either takes now the other lacks. Stop node ${from} and remove its data before it joins ` +
-      `again; if its cluster is the one to keep, stop node ${nodeId} and remove it from there`,
+    `cluster ${other} was superseded, but node ${from} still runs it: a recovery or restore moved its data to cluster ${own} ` +
+      `of node ${nodeId}, and each now lacks the other's writes. Stop node ${from} and remove its data before it joins ` +
+      `again; to keep its cluster instead, stop node ${nodeId} and remove it from that cluster`,
   );
 }
 
 /**
- * A store without a cluster: a new one, or that of a member that lost its data.
+ * The error for a sender without a cluster: a new node, or a member that lost its data.
  *
- * Of a sender that belongs to the cluster nothing is asked. Its store may differ from the one this node knows because it
- * was removed and added again, and a node that was away meanwhile can only learn that from such a leader. Nobody counts
- * for more than they are by asking: votes and acknowledgements are answers, and every question names the store it is
- * for.
+ * The store of a sender that belongs to this cluster is not checked. The sender may have been removed and added again,
+ * and a node that was down meanwhile can learn that only from it. This is safe, because votes and acknowledgements are
+ * responses, and every request names the store that it is meant for.
  */
-function stranger(
+function senderWithoutClusterError(
   { from, fromInstanceId }: Envelope,
   { nodeId, clusterId }: LocalIdentity,
   { nodes }: Membership,
 ): Error {
   const known = nodes.get(from)?.instanceId;
   if (known !== undefined && known !== fromInstanceId) {
-    return new PeerRefusedError('instance', wrongInstance(from, known, fromInstanceId));
+    return new PeerRefusedError('instance', wrongInstanceMessage(from, known, fromInstanceId));
   }
   return new PeerRefusedError('cluster', `node ${from} belongs to no cluster yet, node ${nodeId} to ${clusterId}`);
 }
 
-function wrongInstance(nodeId: NodeId, expected: string, actual: string): string {
+function wrongInstanceMessage(nodeId: NodeId, expected: string, actual: string): string {
   return (
-    `node ${nodeId} was added with store ${expected}, but runs with store ${actual}: its data was lost or exchanged. ` +
-    `Remove node ${nodeId} from the cluster and add it as new, or give it its own data back`
+    `node ${nodeId} was added with store ${expected}, but runs with store ${actual}: its data was lost or replaced. ` +
+    `Remove node ${nodeId} from the cluster and add it as new, or restore its data directory`
   );
 }

@@ -1,4 +1,4 @@
-/** A node that asks by itself to become a member, wherever the cluster has its leader. */
+/** Lets a node add itself to an existing cluster as a learner. */
 
 import { ConsensusError, type PeerRefusedError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -6,7 +6,7 @@ import type { Runtime } from '../engine/runtime.ts';
 import { waitUntil } from '../rpc/leadership.ts';
 import type { AddLearnerOptions } from './members.ts';
 
-/** The cluster, as a node sees it that is no member yet: a `ConsensusClient`. */
+/** The methods of `ConsensusClient` that a joining node uses. */
 export interface JoinClient {
   status(): Promise<{ readonly members: readonly { readonly id: NodeId; readonly contactAgeMs: number | null }[] }>;
   addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions): Promise<void>;
@@ -14,53 +14,53 @@ export interface JoinClient {
 }
 
 /**
- * A member under this node's id whose store is another one and that nobody has heard for so long is what this node was
- * before it lost its data. Another process that only has the same id by mistake is heard.
+ * A member with this node's ID and another store is removed once it has been unreachable for this long: it is this node
+ * from before it lost its data. A process that was given the same ID by mistake would still respond to the leader.
  */
-const FORMER_SELF_SILENT_MS = 60_000;
+const OLD_MEMBER_TIMEOUT_MS = 60_000;
 
 export interface JoinOptions extends Pick<AddLearnerOptions, 'metadata' | 'signal'> {
   /** Default 60,000. */
-  readonly formerSelfSilentMs?: number;
+  readonly oldMemberTimeoutMs?: number;
 }
 
 /**
- * Resolves when the cluster has this node as a member, as a learner if it was none. Asks again and again, as the cluster
- * may not be there yet.
- * @throws StoppedError, FatalError when the node stops before
+ * Resolves when this node is a member, adding it as a learner if necessary. Retries without limit, because the cluster
+ * may not exist yet.
+ * @throws StoppedError or FatalError if the node stops first
  */
 export async function joinCluster(
   runtime: Runtime,
-  door: JoinClient,
-  { metadata, signal, formerSelfSilentMs = FORMER_SELF_SILENT_MS }: JoinOptions = {},
+  client: JoinClient,
+  { metadata, signal, oldMemberTimeoutMs = OLD_MEMBER_TIMEOUT_MS }: JoinOptions = {},
 ): Promise<void> {
   const { nodeId, address, config, logger } = runtime.context;
-  let said = '';
-  let isAwaited = false;
+  let lastReason = '';
+  let hasWaited = false;
   for (;;) {
     runtime.assertRunning();
     try {
-      const { members } = await door.status();
+      const { members } = await client.status();
       const isKnown = members.some(({ id }) => id === nodeId);
       if (isKnown && isMember(runtime)) {
         return;
       }
-      if (isKnown && !isAwaited) {
-        // The leader may be about to tell it so.
-        isAwaited = true;
+      if (isKnown && !hasWaited) {
+        // The leader may be about to replicate the membership to this node.
+        hasWaited = true;
         await waitUntil(runtime, () => isMember(runtime), { signal, timeoutMs: config.electionTimeoutMaxMs });
         continue;
       }
-      await door.addLearner(nodeId, address, { blocking: false, metadata });
+      await client.addLearner(nodeId, address, { blocking: false, metadata });
       return;
     } catch (error) {
       runtime.assertRunning();
-      const why = await letGo(runtime, door, error, formerSelfSilentMs);
-      if (why !== said) {
-        said = why;
+      const reason = await removeOldMembership(runtime, client, error, oldMemberTimeoutMs);
+      if (reason !== lastReason) {
+        lastReason = reason;
         logger.info(
           { nodeId, code: ConsensusError.is(error) ? error.code : null },
-          `node ${nodeId} asks the cluster to take it, and waits: ${why}`,
+          `node ${nodeId} is waiting to join the cluster: ${reason}`,
         );
       }
     }
@@ -68,28 +68,36 @@ export async function joinCluster(
   }
 }
 
-/** Its own membership names the store that it has. */
+/** Returns true if this node's own membership lists it with its current store. */
 function isMember({ status, context }: Runtime): boolean {
   return status.membership.membership.nodes.get(context.nodeId)?.instanceId === context.identity.local.instanceId;
 }
 
-/** Has the cluster remove what this node was before it lost its data, if that is what stands in the way. Says why to wait. */
-async function letGo(runtime: Runtime, door: JoinClient, error: unknown, silentMs: number): Promise<string> {
+/**
+ * Removes this node's old membership if that caused the error and the old member is gone. Returns the reason for
+ * waiting.
+ */
+async function removeOldMembership(
+  runtime: Runtime,
+  client: JoinClient,
+  error: unknown,
+  timeoutMs: number,
+): Promise<string> {
   const message = error instanceof Error ? error.message : String(error);
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;
   }
   const { nodeId } = runtime.context;
   try {
-    const { members } = await door.status();
+    const { members } = await client.status();
     const contactAgeMs = members.find(({ id }) => id === nodeId)?.contactAgeMs ?? 0;
-    if (contactAgeMs < silentMs) {
-      return `a member with its id and another store was heard within ${silentMs} ms: if this node lost its data, that is the wait; else give each node its own id`;
+    if (contactAgeMs < timeoutMs) {
+      return `a member with the same ID and another store responded within the last ${timeoutMs} ms: if this node lost its data, wait for that time to pass; otherwise give each node its own ID`;
     }
-    const why = `node ${nodeId} lost its data: it has the cluster remove what it was, and joins as new`;
-    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', message: why });
-    await door.removeMember(nodeId);
-    return 'it is removed, and joins as new';
+    const reason = `node ${nodeId} lost its data: removing its old membership in order to join as a new node`;
+    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', message: reason });
+    await client.removeMember(nodeId);
+    return 'its old membership was removed; it joins as a new node next';
   } catch (failure) {
     return failure instanceof Error ? failure.message : message;
   }

@@ -1,4 +1,4 @@
-/** Changes of the membership, with all that makes them safe to call. */
+/** Adds and removes members: verifies new nodes, submits the change, and waits for learners to catch up. */
 
 import { checkNodeId, checkNodeIds } from '../base/arguments.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
@@ -20,24 +20,23 @@ import { CHANGE_OPTIONS, type ChangeMembershipOptions } from '../node/raft-calls
 import { Wait } from '../node/wait.ts';
 import { isCoreLeader, notLeaderError, waitUntil } from '../rpc/leadership.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
-import { faultTolerance } from './cluster-view.ts';
-import { verifyCandidate } from './handshake.ts';
 import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } from './node-info.ts';
-
-/** Waits until a new learner holds about as much as its leader. */
+import { faultTolerance } from './policies.ts';
+import { verifyCandidate } from './verify-candidate.ts';
 
 /**
- * In rounds (thesis §4.2.1): each replicates what the leader holds at its start. The learner has caught up when a round
- * took less than an election timeout: it could be waited for that long if it became a voter now.
- * @throws TimeoutError saying how far it came; it stays a learner and goes on catching up
+ * Waits until a learner has caught up, in rounds (thesis §4.2.1). Each round replicates what the leader had at its
+ * start. The learner has caught up once a round takes less than an election timeout, so promoting it cannot stall
+ * writes for longer.
+ * @throws TimeoutError with the progress so far; the node remains a learner and continues to catch up
  */
-export async function catchUp(runtime: Runtime, learner: NodeId, budget: Deadline): Promise<void> {
+export async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
   const { clock, config } = runtime.context;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
   const hasCaughtUp = ({ replication, lastLogIndex }: RaftMetrics): boolean => {
     const status = replication?.get(learner);
-    // No leader any more, or no member any more: nothing to wait for.
+    // This node is no longer the leader, or the learner was removed.
     if (status === undefined) {
       return true;
     }
@@ -53,27 +52,31 @@ export async function catchUp(runtime: Runtime, learner: NodeId, budget: Deadlin
     return status.matchIndex >= targetIndex;
   };
   try {
-    const metrics = await new Wait(runtime, budget.rest).metrics(hasCaughtUp, `learner ${learner} to catch up`);
+    const metrics = await new Wait(runtime, deadline.rest).metrics(hasCaughtUp, `learner ${learner} to catch up`);
     if (metrics.replication?.has(learner) !== true) {
-      throw interrupted(runtime, metrics, learner);
+      throw catchUpInterruptedError(runtime, metrics, learner);
     }
   } catch (error) {
     if (!(error instanceof TimeoutError)) {
-      throw budget.afterChange(error, `node ${learner} is a learner now`);
+      throw deadline.afterChange(error, `node ${learner} is a learner now`);
     }
-    throw tooSlow(runtime.metrics(), learner, budget.timeoutMs);
+    throw catchUpTimeoutError(runtime.metrics(), learner, deadline.timeoutMs);
   }
 }
 
-function tooSlow({ replication, lastLogIndex }: RaftMetrics, learner: NodeId, timeoutMs: number): TimeoutError {
+function catchUpTimeoutError(
+  { replication, lastLogIndex }: RaftMetrics,
+  learner: NodeId,
+  timeoutMs: number,
+): TimeoutError {
   const status = replication?.get(learner);
   const reach = status?.isReachable === false ? ', and is not reachable' : '';
   const progress = `it holds ${status?.matchIndex ?? 0} of ${lastLogIndex} entries${reach}`;
-  const outcome = `${progress}; it is a learner now and goes on catching up: wait for it in the metrics, or remove it`;
+  const outcome = `${progress}; it is a learner now and continues to catch up: wait for it in the metrics, or remove it`;
   return new TimeoutError(`catching up of node ${learner}`, timeoutMs, outcome);
 }
 
-function interrupted(runtime: Runtime, { replication }: RaftMetrics, learner: NodeId): Error {
+function catchUpInterruptedError(runtime: Runtime, { replication }: RaftMetrics, learner: NodeId): Error {
   if (replication !== null) {
     return new MembershipError(`node ${learner} was removed while it was catching up`);
   }
@@ -82,11 +85,13 @@ function interrupted(runtime: Runtime, { replication }: RaftMetrics, learner: No
   return new IndeterminateError(reason, { leaderId, leaderNode });
 }
 
+/** The options of `addVoter`. */
 export interface AddMemberOptions extends CallOptions {
-  /** The application's own data about the node, kept in the membership. Default: what is known, or `null`. */
+  /** The application's own data about the node, stored in the membership. Default: its current metadata, or `null`. */
   readonly metadata?: JsonValue | undefined;
 }
 
+/** The options of `addLearner`. */
 export interface AddLearnerOptions extends AddMemberOptions {
   /** Wait until the learner has caught up. Default true. */
   readonly blocking?: boolean | undefined;
@@ -94,6 +99,8 @@ export interface AddLearnerOptions extends AddMemberOptions {
 
 const ADD_MEMBER_OPTIONS: OptionNames<AddMemberOptions> = { ...CALL_OPTIONS, metadata: true };
 const ADD_LEARNER_OPTIONS: OptionNames<AddLearnerOptions> = { ...ADD_MEMBER_OPTIONS, blocking: 'flag?' };
+
+/** The options of `removeMember`. */
 export interface RemoveMemberOptions extends CallOptions, Pick<ChangeManner, 'force'> {}
 
 const REMOVE_OPTIONS: OptionNames<RemoveMemberOptions> = { ...CALL_OPTIONS, force: 'flag?' };
@@ -112,26 +119,26 @@ export class Members {
     options: AddLearnerOptions,
     metadata?: JsonValue,
   ): Promise<StoredMembership> {
-    const budget = this.#budget(options, ADD_LEARNER_OPTIONS);
+    const deadline = this.#deadline(options, ADD_LEARNER_OPTIONS);
     const node = { nodeId, address, metadata: options.metadata ?? metadata };
-    return await this.#addLearner(node, options.blocking ?? true, budget);
+    return await this.#addLearner(node, options.blocking ?? true, deadline);
   }
 
-  /** The vote is given in one change that the leader plans itself: concurrent calls don't undo each other. */
+  /** The promotion is relative to the leader's current voters, so concurrent calls do not undo each other. */
   async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions): Promise<void> {
-    const budget = this.#budget(options, ADD_MEMBER_OPTIONS);
-    await this.#addLearner({ nodeId, address, metadata: options.metadata }, true, budget);
+    const deadline = this.#deadline(options, ADD_MEMBER_OPTIONS);
+    await this.#addLearner({ nodeId, address, metadata: options.metadata }, true, deadline);
     try {
-      await this.#change(budget, () => ({ type: 'add-voter-ids', ids: [nodeId] }));
+      await this.#change(deadline, () => ({ type: 'add-voter-ids', ids: [nodeId] }));
     } catch (error) {
-      throw budget.afterChange(error, `node ${nodeId} is a learner now`);
+      throw deadline.afterChange(error, `node ${nodeId} is a learner now`);
     }
   }
 
   async replaceVoters(ids: readonly NodeId[], options: ChangeMembershipOptions): Promise<void> {
-    const budget = this.#budget(options, CHANGE_OPTIONS);
+    const deadline = this.#deadline(options, CHANGE_OPTIONS);
     checkNodeIds(ids);
-    await this.#change(budget, () => ({ type: 'replace-all-voters', ids }), options);
+    await this.#change(deadline, () => ({ type: 'replace-all-voters', ids }), options);
   }
 
   async remove(nodeId: NodeId, options: RemoveMemberOptions): Promise<void> {
@@ -147,61 +154,49 @@ export class Members {
       const members = [...membership.nodes.keys()].join(', ');
       throw new MembershipError(`node ${nodeId} is not a member; the members are ${members}`);
     };
-    await this.#change(this.#budget(options, REMOVE_OPTIONS), makeChange, { force: options.force });
+    await this.#change(this.#deadline(options, REMOVE_OPTIONS), makeChange, { force: options.force });
   }
 
   async #addLearner(
     { nodeId, address, metadata }: { nodeId: NodeId; address: string; metadata: JsonValue | undefined },
     isBlocking: boolean,
-    budget: Deadline,
+    deadline: Deadline,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
     checkNode(runtime.context.network, nodeId, address);
     checkedMetadata(metadata ?? null);
     this.#requireLeader();
-    const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, budget);
-    const stored = await this.#change(budget, () => {
+    const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, deadline);
+    const stored = await this.#change(deadline, () => {
       const known = runtime.status.membership.membership.nodes.get(nodeId);
       const node = basicNode({ addr: address, metadata: metadata ?? known?.metadata }, instanceId);
-      // The node itself said that it is the known member: it may have moved to another address.
+      // The handshake has proved that this is the known member, possibly at a new address.
       return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
     });
     if (isBlocking && nodeId !== runtime.context.nodeId) {
-      await catchUp(runtime, nodeId, budget);
+      await catchUp(runtime, nodeId, deadline);
     }
     return stored;
   }
 
-  /**
-   * While another change is under way nothing is appended: this one waits for its turn. So it does for members whose
-   * answers may only be late.
-   */
+  /** Submits a change, and retries it while another change is in progress. */
   async #change(
-    budget: Deadline,
+    deadline: Deadline,
     makeChange: () => MembershipChange,
     manner: ChangeManner = {},
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    const { clock, config } = runtime.context;
-    const patientUntilMs = clock.nowMs() + config.electionTimeoutMaxMs;
-    let isForAnswers = false;
-    const mayRetry = (error: unknown): boolean => {
-      isForAnswers = error instanceof MembershipError && error.rejection?.code === 'no-majority';
-      if (isForAnswers) {
-        return clock.nowMs() < patientUntilMs;
-      }
-      return ConsensusError.is(error) && error.code === 'CHANGE_IN_PROGRESS';
-    };
-    // A node that leads no more says so at once, and does not do it when it leads again.
-    const hasNews = (): boolean => !isCoreLeader(runtime) || (!isForAnswers && !runtime.status.isChanging);
+    const shouldRetry = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'CHANGE_IN_PROGRESS';
+    // A node that loses leadership fails the call at once, so that the change is not made in a later term.
+    const isRetryDue = (): boolean => !isCoreLeader(runtime) || !runtime.status.isChanging;
     const pause = ({ signal, remainingMs }: Deadline): Promise<boolean> =>
-      waitUntil(runtime, hasNews, {
+      waitUntil(runtime, isRetryDue, {
         signal,
         timeoutMs: Math.min(remainingMs, runtime.context.config.heartbeatIntervalMs),
       });
-    const stored = await retry(budget, { shouldRetry: mayRetry, pause }, async () => {
+    const stored = await retry(deadline, { shouldRetry, pause }, async () => {
       this.#requireLeader();
-      return await runtime.group.changes.changeMembership(makeChange(), manner, budget.rest);
+      return await runtime.group.changes.changeMembership(makeChange(), manner, deadline.rest);
     });
     warnIfNoFaultTolerance(runtime);
     return stored;
@@ -213,42 +208,38 @@ export class Members {
     }
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
+  #deadline(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
     const { clock, config } = this.#runtime.context;
     return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }
 }
 
 /**
- * Members as users write them, with the store that each node has: a member without one could lose its disk, come back
- * empty, and count as if it still held what it had acknowledged.
- */
-
-/**
- * The change as the leader plans it. Nothing is written meanwhile.
- * @throws NotLeaderError, before anybody is asked
- * @throws MembershipError, UnreachableError, PeerRefusedError
+ * Adds to a change the instance ID of each node that it names. Without the ID, a member could lose its disk, return
+ * empty, and still be counted as holding the entries that it acknowledged. Writes nothing.
+ * @throws NotLeaderError before any node is contacted
+ * @throws MembershipError, UnreachableError or PeerRefusedError for a node that cannot be added
  */
 export async function resolveInstanceIds(
   runtime: Runtime,
   change: MembershipChange<NodeInfo>,
-  budget: Deadline,
+  deadline: Deadline,
 ): Promise<MembershipChange> {
   switch (change.type) {
     case 'add-voters':
     case 'add-nodes': {
       const known = membersOf(runtime);
-      // The node of a member stays as it is: there is nothing to ask.
-      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, budget, (id) => known.get(id)) };
+      // These changes leave an existing member as it is, so it needs no handshake.
+      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, deadline, (id) => known.get(id)) };
     }
     case 'set-nodes':
     case 'replace-all-nodes': {
       const known = membersOf(runtime);
       const same = (id: NodeId, { addr }: NodeInfo) => (known.get(id)?.addr === addr ? known.get(id) : undefined);
-      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, budget, same) };
+      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, deadline, same) };
     }
     case 'batch': {
-      const changes = await Promise.all(change.changes.map((part) => resolveInstanceIds(runtime, part, budget)));
+      const changes = await Promise.all(change.changes.map((part) => resolveInstanceIds(runtime, part, deadline)));
       return { type: 'batch', changes };
     }
     default:
@@ -258,11 +249,13 @@ export async function resolveInstanceIds(
 
 type Known = (id: NodeId, info: NodeInfo) => BasicNode | undefined;
 
-/** Asks all of them at once, but for this node and those that are `known`. */
+/**
+ * Determines the instance IDs concurrently, by a handshake with every node except this one and those that are `known`.
+ */
 export async function resolveNodes(
   runtime: Runtime,
   nodes: ReadonlyMap<NodeId, NodeInfo>,
-  budget: Deadline,
+  deadline: Deadline,
   known: Known = () => undefined,
 ): Promise<ReadonlyMap<NodeId, BasicNode>> {
   for (const [nodeId, { addr }] of nodes) {
@@ -273,7 +266,7 @@ export async function resolveNodes(
     const { instanceId } =
       nodeId === runtime.context.nodeId
         ? runtime.context.identity.local
-        : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, budget)));
+        : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, deadline)));
     return [nodeId, basicNode(info, instanceId)];
   });
   return new Map(await Promise.all(named));
@@ -296,15 +289,15 @@ function checkInfo(runtime: Runtime, nodeId: NodeId, addr: string): void {
   }
 }
 
-/** A word to whoever changed the voters when none of them may fail any more. */
-
-export function warnIfNoFaultTolerance(runtime: Runtime): void {
-  const { nodeId, logger, config } = runtime.context;
-  const metrics = runtime.metrics();
-  const voters = metrics.membership.membership.configs.at(-1) ?? [];
-  const spare = faultTolerance(metrics, config);
-  if (spare === null || voters.length === 1 || spare > 0) {
-    return;
+/** Logs a warning after a membership change if the failure of one more voter would stall writes. */
+export function warnIfNoFaultTolerance({ context, coordinator }: Runtime): void {
+  const { nodeId, logger } = context;
+  const view = coordinator.view();
+  const voters = view?.membership.membership.configs.at(-1) ?? [];
+  if (view !== null && voters.length > 1 && faultTolerance(view) <= 0) {
+    logger.warn(
+      { nodeId, voters },
+      'the cluster cannot tolerate another voter failure: add a voter, or repair unhealthy ones',
+    );
   }
-  logger.warn({ nodeId, voters }, 'no further voter may fail: add one, or repair those that do not answer');
 }

@@ -1,4 +1,5 @@
-/** Members as users write them. */
+/** Validates the descriptions of members and membership changes that an application passes in. */
+
 import { checkNodeId, checkNodeIds, checkObject } from '../base/arguments.ts';
 import { describeValue } from '../base/errors.ts';
 import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
@@ -7,42 +8,41 @@ import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, MembershipChange } from '../core/membership/membership.ts';
 import type { Network } from '../ports/network.ts';
 
-/** What an application says of a node: it becomes part of the log, and must come back from there as it went in. */
-
-/** It is in every snapshot, and in every entry that changes a member. */
+/** Metadata is stored in every snapshot and in every membership entry. */
 const METADATA_LENGTH_MAX = 64 * 1024;
 
 /**
- * A copy, made of the text that is stored.
- * @throws TypeError naming the place of what is no JSON, RangeError when it is longer than 64 KiB
+ * Returns a copy that has passed through JSON, so that it equals what other nodes read from the log.
+ * @throws TypeError with the path of a value that is not JSON
+ * @throws RangeError if the JSON is longer than 64 KiB
  */
 export function checkedMetadata(metadata: JsonValue): JsonValue {
   checkJson(metadata, 'metadata', []);
-  const text = JSON.stringify(metadata);
-  if (text.length > METADATA_LENGTH_MAX) {
-    throw new RangeError(`metadata has ${text.length} characters as JSON, more than ${METADATA_LENGTH_MAX}`);
+  const json = JSON.stringify(metadata);
+  if (json.length > METADATA_LENGTH_MAX) {
+    throw new RangeError(`metadata has ${json.length} characters as JSON, more than ${METADATA_LENGTH_MAX}`);
   }
-  return JSON.parse(text);
+  return JSON.parse(json);
 }
 
-function checkJson(value: unknown, place: string, above: readonly unknown[]): void {
+function checkJson(value: unknown, path: string, ancestors: readonly unknown[]): void {
   if (value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)) {
     return;
   }
-  if (above.includes(value)) {
-    throw new TypeError(`${place} contains itself: it is no JSON value`);
+  if (ancestors.includes(value)) {
+    throw new TypeError(`${path} contains itself: it is not a JSON value`);
   }
   if (Array.isArray(value)) {
-    // Not `forEach`, which passes over holes.
+    // `forEach` would skip holes.
     for (const [position, item] of value.entries()) {
-      checkJson(item, `${place}[${position}]`, [...above, value]);
+      checkJson(item, `${path}[${position}]`, [...ancestors, value]);
     }
   } else if (isPlainObject(value)) {
     for (const [name, item] of Object.entries(value)) {
-      checkJson(item, `${place}.${name}`, [...above, value]);
+      checkJson(item, `${path}.${name}`, [...ancestors, value]);
     }
   } else {
-    throw new TypeError(`${place} is ${describeValue(value)}, which is no JSON value`);
+    throw new TypeError(`${path} is ${describeValue(value)}, which is not a JSON value`);
   }
 }
 
@@ -54,7 +54,7 @@ function isPlainObject(value: unknown): value is object {
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-/** Where a member lives. Its store is not for the user to name: the node itself is asked. */
+/** Describes a member. Its instance ID is not included, because the leader obtains that from the node itself. */
 export interface NodeInfo {
   /** `host:port` of the node's Raft endpoint. */
   readonly addr: string;
@@ -68,10 +68,10 @@ export function basicNode({ addr, metadata }: NodeInfo, instanceId: string): Bas
   return frozen({ addr, instanceId, metadata: checkedMetadata(metadata ?? null) });
 }
 
-/** Why nobody could reach a node at this address; `null` when its form is right. */
+/** Returns the rule that an address violates, or `null` if it is well-formed. */
 export function addressProblem(network: AddressRules, address: unknown): string | null {
   if (typeof address !== 'string' || address === '') {
-    return 'must be a text that is not empty, such as 127.0.0.1:9000';
+    return 'must be a non-empty string, such as 127.0.0.1:9000';
   }
   return /\s/.test(address) ? 'must not contain white space' : network.addressProblem(address);
 }
@@ -85,17 +85,17 @@ export function checkNode(network: AddressRules, nodeId: NodeId, address: string
   }
 }
 
-/** `instanceId`: nodes may be given as the membership shows them; the store is asked again. */
+/** `instanceId` is accepted and ignored, so that nodes can be passed as the membership lists them. */
 const INFO_NAMES: OptionNames<NodeInfo & Pick<BasicNode, 'instanceId'>> = {
   addr: true,
   metadata: true,
   instanceId: true,
 };
 
-/** @throws TypeError, RangeError for what is no description of nodes at all; their addresses are looked at later */
+/** @throws TypeError or RangeError if the value is malformed. Addresses are checked later. */
 export function checkNodeInfos(nodes: ReadonlyMap<NodeId, NodeInfo>): void {
   if (!(nodes instanceof Map)) {
-    throw new TypeError(`nodes are given as a Map from ids to { addr, metadata }, not as ${describeValue(nodes)}`);
+    throw new TypeError(`nodes must be a Map from IDs to { addr, metadata }, not ${describeValue(nodes)}`);
   }
   for (const [id, info] of nodes) {
     checkNodeId(id);
@@ -109,10 +109,8 @@ export function checkNodeInfo(info: NodeInfo): void {
   checkedMetadata(info.metadata ?? null);
 }
 
-/** Is this a change of the membership at all? Whether it is possible is for the leader to say. */
-
-/** What each change says besides its type. */
-const PARTS: { readonly [Type in MembershipChange['type']]: 'ids' | 'nodes' | 'changes' } = {
+/** The field that each type of change has besides `type`. */
+const CHANGE_FIELDS: { readonly [Type in MembershipChange['type']]: 'ids' | 'nodes' | 'changes' } = {
   'add-voter-ids': 'ids',
   'add-voters': 'nodes',
   'remove-voters': 'ids',
@@ -124,17 +122,17 @@ const PARTS: { readonly [Type in MembershipChange['type']]: 'ids' | 'nodes' | 'c
   batch: 'changes',
 };
 
-/** @throws TypeError, RangeError */
+/** @throws TypeError or RangeError if the change is malformed. The leader decides whether it is possible. */
 export function checkChange(change: MembershipChange<NodeInfo>): void {
-  checkObject('a change of the membership', change);
+  checkObject('a membership change', change);
   const { type } = change;
-  if (!Object.hasOwn(PARTS, type)) {
-    const types = Object.keys(PARTS).join(', ');
+  if (!Object.hasOwn(CHANGE_FIELDS, type)) {
+    const types = Object.keys(CHANGE_FIELDS).join(', ');
     throw new TypeError(
-      `the type of a change is one of ${types}, not ${describeValue(type)}; to name all voters, give their ids as an array`,
+      `the type of a change must be one of ${types}, not ${describeValue(type)}; to replace all voters, pass an array of their IDs`,
     );
   }
-  checkOptionNames(`the change '${type}'`, change as object, { type: true, [PARTS[type]]: true });
+  checkOptionNames(`the change '${type}'`, change as object, { type: true, [CHANGE_FIELDS[type]]: true });
   if ('ids' in change) {
     checkNodeIds(change.ids);
   } else if ('nodes' in change) {
@@ -146,7 +144,7 @@ export function checkChange(change: MembershipChange<NodeInfo>): void {
 
 function checkChanges(changes: readonly MembershipChange<NodeInfo>[]): void {
   if (!Array.isArray(changes)) {
-    throw new TypeError(`changes are given as an array, not as ${describeValue(changes)}`);
+    throw new TypeError(`changes must be an array, not ${describeValue(changes)}`);
   }
   for (const part of changes) {
     checkChange(part);

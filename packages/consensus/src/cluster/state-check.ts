@@ -1,51 +1,207 @@
 /**
- * Finds a node whose state is not that of the others, although it applied the same entries: an `apply` that depends on
- * more than its arguments, a release of Node.js that computes differently, damaged memory.
+ * Detects a node whose state differs from the others' although it applied the same entries. Typical causes are an
+ * `apply` that depends on more than its arguments, a Node.js release that computes differently, and corrupt memory.
  *
- * All nodes build snapshots after the same entries. Each tells the leader the checksum of what it wrote, and asks again
- * until a majority is known to agree on one. A node that stands against that majority is not ready, sends no snapshot,
- * hands over if it leads, and has its state replaced by the leader's. Without a majority nobody can say who is right:
- * that is an event, and changes nothing.
+ * All nodes build snapshots at the same indexes and include the checksum in their `NodeReport`. The leader responds with
+ * the checksum on which a majority agrees. A node that disagrees with the majority is not ready, sends no snapshots,
+ * gives up leadership (see `electionPriority`), and has its state replaced by the leader's. Without a majority it is
+ * unknown which state is correct, so the leader only emits a `states-differ` event.
  */
 
-import { withTimeout } from '../base/deadline.ts';
-import {
-  compareLogIds,
-  isSameLogId,
-  type LogId,
-  type LogIndex,
-  NO_LOG_ID,
-  type NodeId,
-  type Term,
-} from '../core/ids.ts';
-import type { Membership, StoredMembership } from '../core/membership/membership.ts';
+import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
+import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
-import type { RuntimeParts } from '../engine/runtime-parts.ts';
-import type { TimerHandle } from '../ports/clock.ts';
-import type { PeerConnection } from '../ports/network.ts';
-import type { StateChecksum } from '../ports/state-machine.ts';
-import { callPeer, type RequestOf, type ResponseOf } from '../rpc/methods.ts';
-import type { SnapshotSender } from '../snapshot/snapshot-sender.ts';
+import type { SnapshotStore } from '../ports/snapshot-store.ts';
+import type { StateChecksum, StateMachine } from '../ports/state-machine.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
+import type { ClusterView } from './cluster-view.ts';
+import type { NodeReport } from './node-report.ts';
 
-/** Whose state is right, if anybody can tell. */
+/** Under load, a node may have built further snapshots by the time it learns the majority's checksum. */
+const RETAINED_CHECKSUMS = 8;
+
+export interface StateCheckDeps {
+  readonly nodeId: NodeId;
+  readonly group: Group;
+  readonly events: Events;
+  readonly health: Health;
+  readonly snapshotStore: SnapshotStore;
+  readonly stateMachine: Pick<StateMachine<unknown, unknown>, 'checksumOf'>;
+  /** Sends this leader's state to a member whose own has diverged. */
+  readonly sendState: (to: NodeId) => void;
+  /** Called when `checksum` or `divergedFrom` has changed. */
+  readonly onChange: () => void;
+}
+
+export class StateCheck {
+  readonly #deps: StateCheckDeps;
+  /** This node's latest checksums, oldest first. */
+  #checksums: readonly StateChecksum[] = [];
+  /** The latest position at which this node agreed with the majority. */
+  #agreedAt: LogId = NO_LOG_ID;
+  #divergedFrom: StateChecksum | null = null;
+  /** For a member that reported before a majority existed, and whose next report is about a newer snapshot. */
+  #lastMajority: StateChecksum | null = null;
+  /** The position and node count of the last `states-differ` event. */
+  #lastEvent: { readonly index: LogIndex; readonly nodeCount: number } = { index: 0, nodeCount: 0 };
+  /** The last stored snapshot that was read in order to recompute its checksum. */
+  #verifiedSnapshotId: string | null = null;
+
+  constructor(deps: StateCheckDeps) {
+    this.#deps = deps;
+  }
+
+  /** See `NodeReport.checksum`. */
+  get checksum(): StateChecksum | null {
+    return this.#divergedFrom === null ? (this.#checksums.at(-1) ?? null) : null;
+  }
+
+  /** See `NodeReport.divergedFrom`. */
+  get divergedFrom(): StateChecksum | null {
+    return this.#divergedFrom;
+  }
+
+  /** Records the checksum of a snapshot at an index at which all nodes build one. */
+  onBuilt(checksum: StateChecksum): void {
+    this.#checksums = [...this.#checksums, checksum].slice(-RETAINED_CHECKSUMS);
+    this.#deps.onChange();
+  }
+
+  /** Called after a leader's snapshot has replaced this node's state. */
+  onReplaced(): void {
+    this.#checksums = [];
+    if (this.#divergedFrom !== null) {
+      this.#divergedFrom = null;
+      this.#deps.group.applyQueue.isStateWrong = false;
+      this.#deps.health.withdraw('STATE_DIVERGED');
+    }
+    this.#deps.onChange();
+  }
+
+  /** Compares the majority's checksum with this node's at the same position, if it has one. */
+  compareWith(majority: StateChecksum | null): void {
+    const own = majority === null ? undefined : this.#comparableTo(majority);
+    if (majority === null || own === undefined || this.#divergedFrom !== null) {
+      return;
+    }
+    if (own.value === majority.value) {
+      this.#noteAgreement(own.at);
+      return;
+    }
+    const { nodeId, group, health, onChange } = this.#deps;
+    this.#divergedFrom = majority;
+    group.applyQueue.isStateWrong = true;
+    const history =
+      this.#agreedAt.index === 0 ? 'was never compared before' : `last matched after ${format(this.#agreedAt)}`;
+    health.state(
+      'STATE_DIVERGED',
+      `the state of node ${nodeId} after entry ${format(own.at)} differs from the majority's (checksum ${own.value} ` +
+        `instead of ${majority.value}); it ${history}. The leader's state will replace it. Check that apply depends only ` +
+        'on its arguments, and that all nodes run the same releases of Node.js and of your program',
+    );
+    onChange();
+  }
+
+  /** On the leader: compares its own latest checksum with those that the members have reported. */
+  compareOwn(view: ClusterView): void {
+    const { checksum } = this;
+    if (checksum !== null) {
+      this.compareWith(this.#majorityAt(checksum.at, view));
+    }
+  }
+
+  /** On the leader: repairs a diverged member, or returns the majority's checksum for the sender to compare with. */
+  handleReport(from: NodeId, { checksum, divergedFrom }: NodeReport, view: ClusterView): StateChecksum | null {
+    if (checksum !== null) {
+      const majority = this.#majorityAt(checksum.at, view);
+      this.compareWith(majority);
+      return majority ?? this.#lastMajority;
+    }
+    if (divergedFrom === null || this.#divergedFrom !== null) {
+      return null;
+    }
+    if (this.#mayRepair(from, divergedFrom, view)) {
+      this.#deps.sendState(from);
+    } else {
+      // The member repeats its report. If the snapshot cannot be read, the next comparison decides.
+      this.#verifyStoredSnapshot(divergedFrom).catch(() => undefined);
+    }
+    return null;
+  }
+
+  /** Returns true if this leader's state may replace that of a member which disagreed with `majority`. */
+  #mayRepair(diverged: NodeId, majority: StateChecksum, view: ClusterView): boolean {
+    const own = this.#comparableTo(majority);
+    if (own?.value === majority.value) {
+      // Also vouches for this leader towards members that diverged earlier; that majority may never report again.
+      this.#noteAgreement(majority.at);
+    }
+    if (compareLogIds(this.#agreedAt, majority.at) >= 0) {
+      return true;
+    }
+    return own === undefined && mayRepairUnverified(view, diverged, majority.at);
+  }
+
+  /** The stored snapshot can prove this node correct, but never incorrect, because another node may have built it. */
+  async #verifyStoredSnapshot({ at, method, value }: StateChecksum): Promise<void> {
+    const { snapshotStore, stateMachine } = this.#deps;
+    const reader = await snapshotStore.latest();
+    if (reader === null) {
+      return;
+    }
+    try {
+      const { meta, codecId } = reader.snapshot;
+      if (isSameLogId(meta.lastLogId, at) && meta.id !== this.#verifiedSnapshotId) {
+        this.#verifiedSnapshotId = meta.id;
+        const own = await stateMachine.checksumOf?.(codecId, reader.chunks(0));
+        if (own?.method === method && own.value === value) {
+          this.#noteAgreement(at);
+        }
+      }
+    } finally {
+      await reader.close();
+    }
+  }
+
+  #comparableTo({ at, method }: StateChecksum): StateChecksum | undefined {
+    return this.#checksums.findLast((own) => isSameLogId(own.at, at) && own.method === method);
+  }
+
+  #noteAgreement(at: LogId): void {
+    if (compareLogIds(at, this.#agreedAt) > 0) {
+      this.#agreedAt = at;
+    }
+  }
+
+  #majorityAt(at: LogId, { members, membership }: ClusterView): StateChecksum | null {
+    const checksums = new Map(members.flatMap(({ id, report }) => (report?.checksum ? [[id, report.checksum]] : [])));
+    const { majority, differing } = findMajority(checksums, at, membership.membership);
+    const { index, nodeCount } = this.#lastEvent;
+    if (at.index > index ? differing.size > 0 : at.index === index && differing.size > nodeCount) {
+      this.#lastEvent = { index: at.index, nodeCount: differing.size };
+      this.#deps.events.emit({ type: 'states-differ', at, checksums: differing });
+    }
+    this.#lastMajority = majority ?? this.#lastMajority;
+    return majority;
+  }
+}
 
 export interface Comparison {
-  /** What more than half of the voters have, and of all who were compared; at least two. `null` when nothing is. */
+  /** The checksum shared by a quorum of voters, by more than half of the compared nodes, and by at least two. */
   readonly majority: StateChecksum | null;
-  /** The checksums after that entry, if they are not all the same. */
+  /** The nodes' checksum values if they are not all equal; otherwise empty. */
   readonly differing: ReadonlyMap<NodeId, string>;
 }
 
-/** Only what was computed in the same way is compared: releases may differ in that while a cluster is upgraded. */
+/** Compares only checksums that were computed by the same method, which may change during a rolling upgrade. */
 export function findMajority(
-  known: ReadonlyMap<NodeId, StateChecksum>,
+  checksums: ReadonlyMap<NodeId, StateChecksum>,
   at: LogId,
   { configs, nodes }: Membership,
 ): Comparison {
-  const compared = [...known].filter(([id, checksum]) => nodes.has(id) && isSameLogId(checksum.at, at));
+  const compared = [...checksums].filter(([id, checksum]) => nodes.has(id) && isSameLogId(checksum.at, at));
   let majority: StateChecksum | null = null;
   const differing = new Map<NodeId, string>();
   for (const [id, checksum] of compared) {
@@ -54,242 +210,30 @@ export function findMajority(
     if (agreeing.length < comparable.length) {
       differing.set(id, checksum.value);
     }
-    if (areEnough(agreeing, configs) && 2 * agreeing.length > compared.length) {
+    if (isMajority(agreeing, configs) && 2 * agreeing.length > compared.length) {
       majority = checksum;
     }
   }
   return { majority, differing };
 }
 
-/** Could the other members be a majority? Those that know their state to be wrong take no part in a comparison. */
-export function canAgreeWithout(isWrong: (id: NodeId) => boolean, { configs, nodes }: Membership): boolean {
-  const others = [...nodes.keys()].filter((id) => !isWrong(id));
-  return areEnough(others, configs);
+/**
+ * Decides on a repair by a leader that has no checksum at `at`, for example after a restart. The leader is correct if
+ * no majority could have formed without it, which is always so with three voters. And if too few members remain for any
+ * future majority, a state that may be correct is better than one that is known to be wrong.
+ */
+function mayRepairUnverified({ leaderId, members, membership }: ClusterView, diverged: NodeId, at: LogId): boolean {
+  const { configs } = membership.membership;
+  const others = members.map(({ id }) => id).filter((id) => id !== leaderId && id !== diverged);
+  const wasInMajority = membership.logId.index <= at.index && !isMajority(others, configs);
+  const notDiverged = members.filter(({ report }) => !report?.divergedFrom).map(({ id }) => id);
+  return wasInMajority || !isMajority(notDiverged, configs);
 }
 
-/** Must this node have been in the majority that `wrong` stood against after entry `at`? With three voters it must. */
-export function wasNeeded(
-  { nodeId, wrong, at }: { readonly nodeId: NodeId; readonly wrong: NodeId; readonly at: LogId },
-  { logId, membership }: StoredMembership,
-): boolean {
-  return logId.index <= at.index && !canAgreeWithout((id) => id === nodeId || id === wrong, membership);
-}
-
-function areEnough(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {
+function isMajority(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {
   return agreeing.length >= 2 && isQuorum(configs, (id) => agreeing.includes(id));
 }
 
-export interface StateCheckParts
-  extends Pick<RuntimeParts, 'nodeId' | 'timers' | 'config' | 'snapshotStore' | 'stateMachine'> {
-  readonly group: Group;
-  readonly events: Events;
-  readonly health: Health;
-  readonly sender: () => SnapshotSender;
-  readonly connection: (peer: NodeId) => PeerConnection | null;
-  readonly stopSignal: AbortSignal;
-}
-
-export class StateCheck {
-  readonly #parts: StateCheckParts;
-  /** The newest one of each member, as far as this node was told while it led, and its own. */
-  readonly #known = new Map<NodeId, StateChecksum>();
-  /** Whoever asks before there is a majority hears of it with its next question, which is about a newer snapshot. */
-  #lastMajority: StateChecksum | null = null;
-  #ownBefore: StateChecksum | undefined;
-  /** Members that said their state is wrong, and in which of this node's terms as leader. */
-  readonly #wanting = new Map<NodeId, Term>();
-  /** The last position at which this node was part of the majority. */
-  #agreedAt: LogId = NO_LOG_ID;
-  /** What the majority had where this node had something else. */
-  #wrongSince: StateChecksum | null = null;
-  /** The last difference that was told, and of how many nodes. */
-  #told: { readonly index: LogIndex; readonly nodes: number } = { index: 0, nodes: 0 };
-  /** The last snapshot that was read for its checksum. */
-  #recalledId: string | null = null;
-  #timer: TimerHandle | null = null;
-
-  constructor(parts: StateCheckParts) {
-    this.#parts = parts;
-  }
-
-  get #isWrong(): boolean {
-    return this.#wrongSince !== null;
-  }
-
-  /** A snapshot was built after an entry after which all nodes build one. */
-  onBuilt(own: StateChecksum): void {
-    this.#ownBefore = this.#known.get(this.#parts.nodeId);
-    this.#known.set(this.#parts.nodeId, own);
-    this.#goOn();
-  }
-
-  /** The state was replaced by that of a leader. */
-  onReplaced(): void {
-    this.#known.delete(this.#parts.nodeId);
-    this.#ownBefore = undefined;
-    if (this.#wrongSince === null) {
-      return;
-    }
-    this.#wrongSince = null;
-    this.#parts.group.applyQueue.isStateWrong = false;
-    this.#parts.health.withdraw('STATE_DIVERGED');
-  }
-
-  /** Another member asks this node, as leader. */
-  answer(from: NodeId, request: RequestOf<'compareState'>): ResponseOf<'compareState'> {
-    const { group, sender } = this.#parts;
-    const { role, term } = group.status;
-    if (role !== 'leader') {
-      return { majority: null };
-    }
-    if (request.isDiverged) {
-      this.#wanting.set(from, term);
-      if (this.#mayGiveState(from, request.checksum)) {
-        sender().sendState(from, term);
-      } else {
-        // It asks again, and if the snapshot can't be read the next comparison tells.
-        this.#recall(request.checksum).catch(() => undefined);
-      }
-      return { majority: null };
-    }
-    this.#wanting.delete(from);
-    this.#known.set(from, request.checksum);
-    const majority = this.#majorityAt(request.checksum.at);
-    const own = this.#known.get(this.#parts.nodeId);
-    if (majority !== null && own !== undefined) {
-      this.#judge(own, majority);
-    }
-    return { majority: majority ?? this.#lastMajority };
-  }
-
-  stop(): void {
-    this.#timer?.cancel();
-  }
-
-  /** Asks the leader, and again after a while, until nothing is open. */
-  #goOn(): void {
-    this.stop();
-    const { timers, config, stopSignal } = this.#parts;
-    if (stopSignal.aborted || !this.#isOpen()) {
-      return;
-    }
-    this.#timer = timers.setTimer(config.electionTimeoutMaxMs, () => this.#goOn());
-    // Nobody answers, or not in time: the timer is set already.
-    this.#ask().catch(() => undefined);
-  }
-
-  #isOpen(): boolean {
-    const own = this.#known.get(this.#parts.nodeId);
-    return this.#isWrong || (own !== undefined && compareLogIds(own.at, this.#agreedAt) > 0);
-  }
-
-  async #ask(): Promise<void> {
-    const { nodeId, group, timers, config, connection, stopSignal } = this.#parts;
-    const { leaderId } = group.status;
-    const own = this.#known.get(nodeId);
-    const timeoutMs = config.rpcTimeoutMs;
-    if (leaderId === nodeId) {
-      if (this.#isWrong) {
-        await group.changes.transfer(null, { timeoutMs, signal: stopSignal });
-      } else if (own !== undefined) {
-        this.#judge(own, this.#majorityAt(own.at));
-      }
-      return;
-    }
-    const line = leaderId === null ? null : connection(leaderId);
-    const checksum = this.#wrongSince ?? own;
-    if (line === null || checksum === undefined) {
-      return;
-    }
-    await withTimeout(timers, { timeoutMs, signal: stopSignal }, async (signal) => {
-      const request = { checksum, isDiverged: this.#isWrong };
-      const { majority } = await callPeer(line, 'compareState', request, { signal, timeoutMs });
-      this.#judge(checksum, majority);
-      this.#judge(this.#ownBefore ?? checksum, majority);
-    });
-  }
-
-  /** `own` may be older than what this node has by now: what was true of it then is still worth knowing. */
-  #judge(own: StateChecksum, majority: StateChecksum | null): void {
-    if (majority === null || this.#isWrong || !isSameLogId(own.at, majority.at) || own.method !== majority.method) {
-      return;
-    }
-    if (own.value === majority.value) {
-      if (compareLogIds(own.at, this.#agreedAt) > 0) {
-        this.#agreedAt = own.at;
-      }
-      return;
-    }
-    this.#wrongSince = majority;
-    const { nodeId, group, health } = this.#parts;
-    group.applyQueue.isStateWrong = true;
-    const message =
-      `the state of node ${nodeId} after entry ${textOf(own.at)} is not that of a majority (${own.value} instead of ` +
-      `${majority.value}); it ${this.#agreedAt.index === 0 ? 'was never compared before' : `still was after ${textOf(this.#agreedAt)}`}. ` +
-      'It is being replaced by that of the leader. Look for what apply uses besides its arguments, and for different ' +
-      'releases of Node.js or of your program';
-    health.state('STATE_DIVERGED', message);
-    this.#goOn();
-  }
-
-  /**
-   * Has this node been part of the majority there, or after it? A restart forgets that, but it may have been needed
-   * for one. Where no majority is left for the next comparison, a state that may be right is better than a wrong one.
-   */
-  #mayGiveState(wrong: NodeId, { at, method, value }: StateChecksum): boolean {
-    if (this.#isWrong) {
-      return false;
-    }
-    if (compareLogIds(this.#agreedAt, at) >= 0) {
-      return true;
-    }
-    const { nodeId, term, membership } = this.#parts.group.status;
-    const own = this.#known.get(nodeId);
-    if (own !== undefined && isSameLogId(own.at, at) && own.method === method) {
-      // Remembered for others, whose states went wrong earlier: the majority may not be heard again.
-      this.#agreedAt = own.value === value ? at : this.#agreedAt;
-      return own.value === value;
-    }
-    const isWanting = (id: NodeId): boolean => this.#wanting.get(id) === term;
-    return wasNeeded({ nodeId, wrong, at }, membership) || !canAgreeWithout(isWanting, membership.membership);
-  }
-
-  /** The stored snapshot may still show that this node was right. It never shows the opposite: another may have built it. */
-  async #recall({ at, method, value }: StateChecksum): Promise<void> {
-    const { snapshotStore, stateMachine } = this.#parts;
-    const reader = await snapshotStore.latest();
-    try {
-      if (reader === null || !isSameLogId(reader.snapshot.meta.lastLogId, at)) {
-        return;
-      }
-      const { meta, codecId } = reader.snapshot;
-      if (meta.id === this.#recalledId) {
-        return;
-      }
-      this.#recalledId = meta.id;
-      const own = await stateMachine.checksumOf?.(codecId, reader.chunks(0));
-      if (own?.method === method && own.value === value && compareLogIds(at, this.#agreedAt) > 0) {
-        this.#agreedAt = at;
-      }
-    } finally {
-      await reader?.close();
-    }
-  }
-
-  #majorityAt(at: LogId): StateChecksum | null {
-    const { group, events } = this.#parts;
-    const { membership } = group.status.membership;
-    const { majority, differing } = findMajority(this.#known, at, membership);
-    const { index, nodes } = this.#told;
-    if (at.index > index ? differing.size > 0 : at.index === index && differing.size > nodes) {
-      this.#told = { index: at.index, nodes: differing.size };
-      events.emit({ type: 'states-differ', at, checksums: differing });
-    }
-    this.#lastMajority = majority ?? this.#lastMajority;
-    return majority;
-  }
-}
-
-function textOf({ term, index }: LogId): string {
+function format({ term, index }: LogId): string {
   return `${term}:${index}`;
 }

@@ -1,43 +1,45 @@
-/** Looks for what a node can't feel itself: a hanging disk, a slow state machine, a blocked event loop. */
+/** Detects a hanging disk, a slow state machine and a blocked event loop. Its timer also drives all periodic checks. */
+
 import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
 
-export interface WatchdogParts {
+export interface WatchdogDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly observer: Observer;
-  /** How often to look; also what counts as slow, ms. */
+  /** The time between two ticks. An operation that takes longer counts as slow. */
   readonly intervalMs: number;
-  /** A write older than this costs the leadership, ms. */
+  /** `onDiskHang` is called while a log write has been in flight for longer than this. */
   readonly diskHangMs: number;
-  /** A write that is not answered for so long will never be, ms. */
+  /** `onDiskLost` is called once a log write has been in flight for this long. */
   readonly diskLostMs: number;
-  /** When the oldest write under way was started, monotonic ms; `null` when there is none. */
+  /** The start of the oldest log write in flight, in monotonic ms; `null` if there is none. */
   readonly oldestWriteMs: () => number | null;
+  /** The start of the apply in progress, in monotonic ms; `null` if there is none. */
   readonly applyStartedMs: () => number | null;
-  /** Every interval, for whoever else has to look. */
-  readonly onLook: () => void;
+  /** Runs the other periodic checks. */
+  readonly onTick: () => void;
   readonly onSlow: (what: 'disk' | 'apply' | 'event-loop', ms: number) => void;
   readonly onDiskHang: () => void;
   readonly onDiskLost: (ms: number) => void;
 }
 
 export class Watchdog {
-  readonly #parts: WatchdogParts;
+  readonly #deps: WatchdogDeps;
   #timer: TimerHandle | null = null;
   #dueMs = 0;
   #oldestWriteMs: number | null = null;
-  /** How long this node has been waiting for that write while it was awake: a process may stand still for hours. */
+  /** The age of that write, counted in ticks so that time in which the process was suspended is excluded. */
   #waitedMs = 0;
 
-  constructor(parts: WatchdogParts) {
-    this.#parts = parts;
+  constructor(deps: WatchdogDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    const { clock, timers, intervalMs } = this.#parts;
+    const { clock, timers, intervalMs } = this.#deps;
     this.#dueMs = clock.nowMs() + intervalMs;
-    this.#timer = timers.setTimer(intervalMs, () => this.#look());
+    this.#timer = timers.setTimer(intervalMs, () => this.#tick());
   }
 
   stop(): void {
@@ -45,12 +47,12 @@ export class Watchdog {
     this.#timer = null;
   }
 
-  #look(): void {
+  #tick(): void {
     if (this.#timer === null) {
       return;
     }
-    const { clock, observer, intervalMs, diskHangMs, oldestWriteMs, applyStartedMs, onLook, onSlow, onDiskHang } =
-      this.#parts;
+    const { clock, observer, intervalMs, diskHangMs, oldestWriteMs, applyStartedMs, onTick, onSlow, onDiskHang } =
+      this.#deps;
     const nowMs = clock.nowMs();
     const lateMs = Math.max(0, nowMs - this.#dueMs);
     observer.record('event-loop.late.ms', lateMs);
@@ -64,17 +66,17 @@ export class Watchdog {
     if (writeMs > diskHangMs) {
       onDiskHang();
     }
-    this.#lookForLostWrite(oldestWriteMs());
+    this.#checkWriteTimeout(oldestWriteMs());
     const applyMs = nowMs - (applyStartedMs() ?? nowMs);
     if (applyMs > intervalMs) {
       onSlow('apply', applyMs);
     }
-    onLook();
+    onTick();
     this.start();
   }
 
-  #lookForLostWrite(oldestWriteMs: number | null): void {
-    const { intervalMs, diskLostMs, onDiskLost } = this.#parts;
+  #checkWriteTimeout(oldestWriteMs: number | null): void {
+    const { intervalMs, diskLostMs, onDiskLost } = this.#deps;
     const isSame = oldestWriteMs !== null && oldestWriteMs === this.#oldestWriteMs;
     this.#oldestWriteMs = oldestWriteMs;
     this.#waitedMs = isSame ? this.#waitedMs + intervalMs : 0;

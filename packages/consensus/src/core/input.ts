@@ -1,4 +1,5 @@
 /** The inputs of the core: messages, requests, timer ticks and I/O completions. */
+
 import type { LogId, LogIndex, NodeId } from './ids.ts';
 import type { BasicNode, MembershipChange } from './membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from './message.ts';
@@ -93,5 +94,7 @@ export type Input =
   | { readonly type: 'accept-log-loss' }
   /** An operator accepts the wall clock jump that this leader is holding back. */
   | { readonly type: 'accept-clock-jump' }
+  /** While set, this node's election timeout is longer than that of any node without it, so that the others win. */
+  | { readonly type: 'defer-elections'; readonly isDeferred: boolean }
   /** Enables or disables timers, heartbeats and elections (openraft's `RuntimeConfigHandle`). */
   | { readonly type: 'switch'; readonly tick: boolean; readonly heartbeat: boolean; readonly elect: boolean };

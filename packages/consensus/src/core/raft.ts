@@ -1,7 +1,7 @@
 /** The entry point of the algorithm. The runtime passes inputs to `RaftCore` and executes the returned effects. */
 
 import type { Effect } from './effect.ts';
-import { advanceChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
+import { advanceChange, confirmChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
 import {
   finishInstallation,
   handleSnapshotBuilt,
@@ -50,6 +50,7 @@ type ControlInput = Extract<
       | 'heartbeat'
       | 'step-down'
       | 'switch'
+      | 'defer-elections'
       | 'purge'
       | 'accept-log-loss'
       | 'accept-clock-jump';
@@ -227,8 +228,10 @@ export class RaftCore {
     if (leader === null) {
       return;
     }
+    confirmChange(core, leader);
     while (commitAcknowledged(core, leader)) {
       advanceChange(core, leader);
+      confirmChange(core, leader);
     }
     advanceTransfer(core, leader);
     leader = this.#leader();
@@ -347,6 +350,9 @@ export class RaftCore {
         break;
       case 'switch':
         handleSwitch(core, input);
+        break;
+      case 'defer-elections':
+        core.state.isElectionDeferred = input.isDeferred;
         break;
       case 'purge':
         purge(core, input.upToIndex);

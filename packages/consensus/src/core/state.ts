@@ -104,6 +104,8 @@ export interface CoreState {
   tickEnabled: boolean;
   heartbeatEnabled: boolean;
   electEnabled: boolean;
+  /** Adds `electionTimeoutMaxMs` to the election timeout. */
+  isElectionDeferred: boolean;
 }
 
 /** A leadership transfer in progress (thesis §3.10). */
@@ -170,6 +172,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     tickEnabled: options.enableTick,
     heartbeatEnabled: options.enableHeartbeat,
     electEnabled: options.enableElect,
+    isElectionDeferred: false,
   };
 }
 

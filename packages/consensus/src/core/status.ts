@@ -1,4 +1,5 @@
 /** Read-only views of the core's state, for the rest of the library. */
+
 import { type LogId, type LogIndex, logId, type NodeId, type Term } from './ids.ts';
 import type { Leader } from './leader/leader.ts';
 import type { ProgressState } from './leader/progress.ts';
@@ -32,6 +33,8 @@ export class Status {
   readonly isChanging: boolean;
   /** True while this node is transferring leadership. */
   readonly isTransferring: boolean;
+  /** The latest heartbeat round that this leader has started; 0 on other nodes. */
+  readonly heartbeatRound: number;
   /** True if the leader has found the point at which this node's log matches its own. */
   readonly isMatched: boolean;
   /** The commit index that a leader last sent; 0 before any. */
@@ -59,7 +62,11 @@ export class Status {
     this.committedMembership = membership.committed;
     this.blankIndex = role.name === 'leader' ? role.leader.blankIndex : null;
     this.isChanging =
-      this.blankIndex !== null && (membership.effective !== membership.committed || commitIndex < this.blankIndex);
+      role.name === 'leader' &&
+      (membership.effective !== membership.committed ||
+        commitIndex < role.leader.blankIndex ||
+        role.leader.unconfirmedChange !== null);
+    this.heartbeatRound = role.name === 'leader' ? role.leader.rounds.current : 0;
     this.isTransferring = state.transfer !== null;
     this.isMatched = state.isMatched;
     this.leaderCommitIndex = state.leaderCommitIndex;
@@ -82,6 +89,8 @@ export interface PeerStatus {
   readonly state: ProgressState;
   /** When the peer last responded, in monotonic milliseconds. */
   readonly contactMs: number;
+  /** The latest heartbeat round to which it has responded. */
+  readonly ackedRound: number;
   readonly isMember: boolean;
   /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
   readonly isRecovering: boolean;
@@ -89,8 +98,8 @@ export interface PeerStatus {
 
 export function peersOf(leader: Leader | null): ReadonlyMap<NodeId, PeerStatus> {
   const peers = new Map<NodeId, PeerStatus>();
-  for (const [peer, { matchIndex, state, contactMs, removedAt, isRecovering }] of leader?.progress ?? []) {
-    peers.set(peer, { matchIndex, state, contactMs, isMember: removedAt === null, isRecovering });
+  for (const [peer, { matchIndex, state, contactMs, ackedRound, removedAt, isRecovering }] of leader?.progress ?? []) {
+    peers.set(peer, { matchIndex, state, contactMs, ackedRound, isMember: removedAt === null, isRecovering });
   }
   return peers;
 }

@@ -1,16 +1,15 @@
 /**
  * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
  */
-
 import { CheckedCodec } from '../apply/checked-codec.ts';
 import { ResultCodec } from '../apply/result-codec.ts';
 import { SessionStateMachine } from '../apply/session-state-machine.ts';
 import { callAll } from '../base/call-all.ts';
 import { type ConsensusError, fatalError, StoppedError } from '../base/errors.ts';
-import type { DiskRoom } from '../cluster/disk-space.ts';
-import type { Drains } from '../cluster/drains.ts';
+import type { Coordinator } from '../cluster/coordinator.ts';
 import { Identity } from '../cluster/identity.ts';
 import type { MovedMembers } from '../cluster/moved-members.ts';
+import type { Reporter } from '../cluster/reporter.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
@@ -43,8 +42,8 @@ export class Runtime {
   readonly server: RpcServer;
   readonly snapshots: Snapshots;
   readonly movedMembers: MovedMembers;
-  readonly drains: Drains;
-  readonly diskRoom: DiskRoom;
+  readonly reporter: Reporter;
+  readonly coordinator: Coordinator;
   readonly #components: Components;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
@@ -83,8 +82,8 @@ export class Runtime {
     this.server = components.server;
     this.snapshots = components.snapshots;
     this.movedMembers = components.movedMembers;
-    this.drains = components.drains;
-    this.diskRoom = components.diskRoom;
+    this.reporter = components.reporter;
+    this.coordinator = components.coordinator;
   }
 
   /** The error that stopped this node, or `null` while it is running. */
@@ -144,8 +143,8 @@ export class Runtime {
         instanceId: identity.instanceId,
         hint: () => this.leaderHint(),
         check: (payload) => {
-          const { diskRoom, peers } = this.#components;
-          diskRoom.check();
+          const { coordinator, peers } = this.#components;
+          coordinator.checkDiskSpace();
           stateMachine.checkVersionAccepted(payload);
           codec.check(peers.requireFitting(payload));
         },
@@ -185,7 +184,7 @@ export class Runtime {
 
   /** Applies the entries that are known to be committed, then starts the timers. */
   async #run(): Promise<void> {
-    const { router, applier, ticker, watchdog, copiedStore } = this.#components;
+    const { router, applier, ticker, watchdog } = this.#components;
     const { index } = this.status.committed;
     router.syncPeers();
     applier.commit(index);
@@ -193,14 +192,13 @@ export class Runtime {
     this.assertRunning();
     ticker.arm(this.group.core.deadlineMs);
     watchdog.start();
-    copiedStore.start();
   }
 
   #stop(error: ConsensusError): void {
     const { events, waiters } = this.context;
-    const { peers, applier, snapshots, persister, scheduler, ticker, watchdog, copiedStore } = this.#components;
+    const { peers, applier, snapshots, persister, scheduler, ticker, watchdog } = this.#components;
     this.#stopped = error;
-    for (const timed of [scheduler, ticker, watchdog, copiedStore]) {
+    for (const timed of [scheduler, ticker, watchdog]) {
       timed.stop();
     }
     this.#stopping.abort(error);

@@ -16,23 +16,13 @@
 
 import { Applier } from '../apply/applier.ts';
 import { callAll } from '../base/call-all.ts';
+import { BackgroundTask } from '../cluster/background-task.ts';
+import { Coordinator } from '../cluster/coordinator.ts';
 import { CopiedStore } from '../cluster/copied-store.ts';
-import { DiskRoom } from '../cluster/disk-space.ts';
-import { Drains } from '../cluster/drains.ts';
-import {
-  CatchingUp,
-  checkClockSkew,
-  checkLossMark,
-  LeaderConnectionCheck,
-  RejectedClaims,
-  reportDivergedLog,
-  SlowDisk,
-  StalledLog,
-} from '../cluster/health-checks.ts';
+import { DiskSpace } from '../cluster/disk-space.ts';
+import { HealthChecks } from '../cluster/health-checks.ts';
 import { MovedMembers } from '../cluster/moved-members.ts';
-import { applyTimeMs, SlowApply } from '../cluster/slow-apply.ts';
-import { SlowLeader } from '../cluster/slow-leader.ts';
-import { VersionSwitch } from '../cluster/version-switch.ts';
+import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import type { NodeId } from '../core/ids.ts';
 import { FailedRequest } from '../ports/apply-function.ts';
@@ -41,7 +31,7 @@ import { Forwarder } from '../rpc/forwarder.ts';
 import { Inbound } from '../rpc/inbound.ts';
 import { leaderHandlers } from '../rpc/leader-handlers.ts';
 import { RpcServer } from '../rpc/server.ts';
-import { type FoundSnapshot, Snapshots } from '../snapshot/snapshots.ts';
+import { type FoundSnapshot, Snapshots, type SnapshotsDeps } from '../snapshot/snapshots.ts';
 import { EventLog } from '../telemetry/event-log.ts';
 import type { NodeContext } from './context.ts';
 import { EffectRouter } from './effect-router.ts';
@@ -56,9 +46,8 @@ export interface Components {
   readonly inbound: InboundHandler;
   readonly movedMembers: MovedMembers;
   readonly copiedStore: CopiedStore;
-  readonly drains: Drains;
   readonly persister: Persister;
-  readonly diskRoom: DiskRoom;
+  readonly diskSpace: DiskSpace;
   readonly scheduler: StepScheduler;
   readonly ticker: Ticker;
   readonly watchdog: Watchdog;
@@ -69,6 +58,8 @@ export interface Components {
   readonly snapshots: Snapshots;
   readonly forwarder: Forwarder;
   readonly server: RpcServer;
+  readonly reporter: Reporter;
+  readonly coordinator: Coordinator;
 }
 
 /** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
@@ -78,14 +69,28 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   const peers = createPeers(context, movedMembers, () => snapshots);
   const connection = (peer: NodeId): PeerConnection | null => peers.connection(peer);
   const applier = createApplier(context, () => snapshots);
-  const snapshots: Snapshots = createSnapshots(context, applier, connection, found);
+  const snapshots: Snapshots = createSnapshots(
+    context,
+    { applier, connection, onChecksumChange: () => reporter.flush() },
+    found,
+  );
   const persister = createPersister(context, snapshots, () => router);
   const forwarder = createForwarder(context, movedMembers, connection, () => router.syncPeers());
-  const router: EffectRouter = createRouter(context, { peers, persister, applier, snapshots, forwarder });
-  const { diskRoom, drains, copiedStore } = createClusterServices(context, connection);
-  const server = createServer(context, { movedMembers, snapshots, diskRoom, drains, forwarder });
+  const healthChecks = createHealthChecks(context, { peers, persister });
+  const router: EffectRouter = createRouter(context, healthChecks, { peers, persister, applier, snapshots, forwarder });
+  const copiedStore = createCopiedStore(context);
+  const { diskSpace, reporter, coordinator } = createReporting(context, snapshots, connection);
+  const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder });
   const inbound = createInbound(context, { movedMembers, copiedStore, server });
-  const checks = createChecks(context, { peers, persister, movedMembers, diskRoom, drains, forwarder });
+  const checks = createChecks(context, [
+    healthChecks,
+    forwarder,
+    movedMembers,
+    copiedStore,
+    diskSpace,
+    reporter,
+    coordinator,
+  ]);
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
   const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
   const scheduler = createScheduler(context, { router, ticker, applier, forwarder });
@@ -94,9 +99,8 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     inbound,
     movedMembers,
     copiedStore,
-    drains,
     persister,
-    diskRoom,
+    diskSpace,
     scheduler,
     ticker,
     watchdog,
@@ -105,6 +109,8 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     snapshots,
     forwarder,
     server,
+    reporter,
+    coordinator,
   };
 }
 
@@ -130,11 +136,11 @@ function createScheduler(
 }
 
 function createRouter(
-  { nodeId, observer, group, cache, events, health, switches }: NodeContext,
+  { group, cache, events }: NodeContext,
+  healthChecks: HealthChecks,
   components: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots' | 'forwarder'>,
 ): EffectRouter {
   const { peers, persister, applier, snapshots, forwarder } = components;
-  const rejectedClaims = new RejectedClaims({ nodeId, observer, events });
   return new EffectRouter({
     group,
     cache,
@@ -144,8 +150,8 @@ function createRouter(
     applier,
     snapshots,
     hasCallsTo: (peer) => forwarder.hasCallsTo(peer),
-    onDivergedLog: (effect) => reportDivergedLog({ nodeId, observer, health, switches }, effect),
-    onRejectedClaim: (effect) => rejectedClaims.report(effect),
+    onDivergedLog: (effect) => healthChecks.onDivergedLog(effect),
+    onRejectedClaim: (effect) => healthChecks.onRejectedClaim(effect),
   });
 }
 
@@ -224,11 +230,10 @@ function createApplier(context: NodeContext, snapshots: () => Snapshots): Applie
 
 function createSnapshots(
   context: NodeContext,
-  applier: Applier,
-  connection: ConnectionLookup,
+  { applier, connection, onChecksumChange }: Pick<SnapshotsDeps, 'applier' | 'connection' | 'onChecksumChange'>,
   found: FoundSnapshot,
 ): Snapshots {
-  const { nodeId, config, clock, timers, random, events, health, stopSignal, fail } = context;
+  const { nodeId, config, clock, timers, random, events, health, fail } = context;
   const { group, stateMachine, snapshotStore, logStore, cache } = context;
   return new Snapshots(
     {
@@ -239,7 +244,6 @@ function createSnapshots(
       random,
       events,
       health,
-      stopSignal,
       fail,
       group,
       stateMachine,
@@ -248,6 +252,7 @@ function createSnapshots(
       cache,
       applier,
       connection,
+      onChecksumChange,
     },
     found,
   );
@@ -284,10 +289,10 @@ function createForwarder(
 }
 
 function createServer(
-  { address, config, clock, observer, events, group, responses, stateMachine, switches }: NodeContext,
-  components: Pick<Components, 'movedMembers' | 'snapshots' | 'diskRoom' | 'drains' | 'forwarder'>,
+  { address, config, clock, events, group, responses, stateMachine }: NodeContext,
+  components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder'>,
 ): RpcServer {
-  const { movedMembers, snapshots, diskRoom, drains, forwarder } = components;
+  const { movedMembers, snapshots, coordinator, forwarder } = components;
   return new RpcServer({
     group,
     events,
@@ -304,16 +309,7 @@ function createServer(
         tracing: () => forwarder.tracing,
       }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
-      compareState: (request, { from }) => snapshots.stateCheck.answer(from, request),
-      diskSpace: ({ hasSpace }, { from }) => {
-        diskRoom.onTold(from, hasSpace);
-        return {};
-      },
-      requestStop: ({ wasGranted }, { from }) => ({ isGranted: drains.onAsked(from, wasGranted) }),
-      applyTime: () => ({
-        totalMs: switches.mayLead ? applyTimeMs(observer) : null,
-        appliedIndex: group.applyQueue.applied.index,
-      }),
+      report: (report, { from }) => coordinator.handleReport(from, report),
     },
   });
 }
@@ -361,93 +357,100 @@ function createMovedMembers(context: NodeContext, onMoved: () => void): MovedMem
   });
 }
 
-function createClusterServices(
+function createCopiedStore(context: NodeContext): CopiedStore {
+  const { nodeId, config, clock, timers, network, identity, group, events, health, switches, stopSignal } = context;
+  return new CopiedStore({
+    nodeId,
+    config,
+    clock,
+    timers,
+    network,
+    identity,
+    group,
+    events,
+    health,
+    switches,
+    stopSignal,
+  });
+}
+
+function createHealthChecks(
+  { nodeId, config, clock, observer, events, health, group, switches }: NodeContext,
+  { peers, persister }: Pick<Components, 'peers' | 'persister'>,
+): HealthChecks {
+  return new HealthChecks({
+    nodeId,
+    config,
+    clock,
+    observer,
+    events,
+    health,
+    group,
+    switches,
+    oldestWriteMs: () => persister.oldestWriteMs,
+    lastSendError: (peer) => peers.lastSendError(peer),
+  });
+}
+
+function createReporting(
   context: NodeContext,
+  { stateCheck }: Snapshots,
   connection: ConnectionLookup,
-): Pick<Components, 'diskRoom' | 'drains' | 'copiedStore'> {
-  const { nodeId, config, clock, timers, network, logger, logStore, identity, events, health, stopSignal } = context;
-  const { group, snapshotStore, switches, metrics } = context;
-  return {
-    diskRoom: new DiskRoom({
-      nodeId,
-      config,
-      clock,
-      timers,
-      logger,
-      logStore,
-      snapshotStore,
-      group,
-      health,
-      connection,
-      stopSignal,
-    }),
-    drains: new Drains({ nodeId, config, clock, timers, group, health, switches, connection, metrics, stopSignal }),
-    copiedStore: new CopiedStore({
-      nodeId,
-      config,
-      clock,
-      timers,
-      network,
-      identity,
-      group,
-      events,
-      health,
-      switches,
-      stopSignal,
-    }),
-  };
+): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator'> {
+  const { nodeId, config, clock, timers, logger, observer, logStore, events, health, stopSignal } = context;
+  const { group, stateMachine, snapshotStore, switches, waiters } = context;
+  const diskSpace = new DiskSpace({ nodeId, config, clock, logger, logStore, snapshotStore });
+  const reporter = new Reporter({
+    nodeId,
+    config,
+    clock,
+    timers,
+    stopSignal,
+    group,
+    health,
+    switches,
+    diskSpace,
+    stateCheck,
+    maxVersion: stateMachine.versions.max,
+    applyTimeMs: () => observer.durations.get('apply.ms')?.sumMs ?? 0,
+    connection,
+  });
+  const coordinator = new Coordinator({
+    nodeId,
+    config,
+    clock,
+    logger,
+    events,
+    health,
+    stopSignal,
+    group,
+    waiters,
+    reporter,
+    stateCheck,
+    activeVersion: () => stateMachine.version,
+  });
+  return { diskSpace, reporter, coordinator };
 }
 
-/** A check that the watchdog runs once per heartbeat interval. */
-interface PeriodicCheck {
-  look(): void;
+/** Returns the checks that the watchdog runs once per heartbeat interval, in order. */
+function createChecks(context: NodeContext, ticked: readonly { tick(): void }[]): readonly (() => void)[] {
+  const { nodeId, config, clock, logger, events, health } = context;
+  const eventLog = new EventLog({ nodeId, clock, logger, events, health, electionMs: 2 * config.electionTimeoutMaxMs });
+  return [() => eventLog.look(), createFilesCheck(context), ...ticked.map((each) => () => each.tick())];
 }
 
-function createChecks(
-  context: NodeContext,
-  components: Pick<Components, 'peers' | 'persister' | 'movedMembers' | 'diskRoom' | 'drains' | 'forwarder'>,
-): readonly PeriodicCheck[] {
-  const { nodeId, config, clock, timers, network, logger, observer, events, health, group, stateMachine } = context;
-  const { peers, persister, movedMembers, diskRoom, drains, forwarder } = components;
-  return [
-    new EventLog({ nodeId, clock, logger, events, health, electionMs: 2 * config.electionTimeoutMaxMs }),
-    new StalledLog({ config, clock, group, health, lastSendError: (peer) => peers.lastSendError(peer) }),
-    new SlowLeader({ config, group, events, successor: () => drains.preferredSuccessor() }),
-    new SlowApply({ nodeId, config, clock, timers, observer, group, events, connection: (id) => peers.connection(id) }),
-    new CatchingUp({ config, clock, group, health }),
-    { look: () => checkLossMark({ nodeId, clock, group, health }) },
-    { look: () => checkClockSkew({ nodeId, clock, group, health }) },
-    new SlowDisk({ nodeId, config, clock, health, oldestWriteMs: () => persister.oldestWriteMs }),
-    new VersionSwitch({ nodeId, config, clock, timers, network, logger, stateMachine, group }),
-    { look: () => forwarder.tick() },
-    new LeaderConnectionCheck({ nodeId, config, clock, group, health, forwarder }),
-    movedMembers,
-    diskRoom,
-    createFilesCheck(context),
-    drains,
-  ];
-}
-
-/** Stops the node if its files were removed or replaced. At most one check is in flight. */
-function createFilesCheck({ logStore, snapshotStore, stateMachine, fail }: NodeContext): PeriodicCheck {
+/** Stops the node if its files were removed or replaced. */
+function createFilesCheck({ clock, logStore, snapshotStore, stateMachine, fail }: NodeContext): () => void {
   // A state that is synced in place restarts without a snapshot.
   const snapshots = stateMachine.syncInPlace === undefined ? snapshotStore : null;
-  let isChecking = false;
-  return {
-    look: () => {
-      if (!isChecking) {
-        isChecking = true;
-        Promise.all([logStore.checkFiles?.(), snapshots?.checkFiles?.(), stateMachine.checkFiles()]).then(() => {
-          isChecking = false;
-        }, fail);
-      }
-    },
-  };
+  const task = new BackgroundTask(clock, fail);
+  return () =>
+    task.run(() => Promise.all([logStore.checkFiles?.(), snapshots?.checkFiles?.(), stateMachine.checkFiles()]));
 }
 
 function createWatchdog(
   { config, clock, timers, observer, group, events, waiters, fail }: NodeContext,
-  checks: readonly PeriodicCheck[],
+  checks: readonly (() => void)[],
   { persister, snapshots }: Pick<Components, 'persister' | 'snapshots'>,
 ): Watchdog {
   return new Watchdog({
@@ -459,7 +462,7 @@ function createWatchdog(
     diskLostMs: config.storageTimeoutMs,
     oldestWriteMs: () => persister.oldestWriteMs,
     applyStartedMs: () => group.applyQueue.startedMs,
-    onLook: () => callAll([...checks.map((check) => () => check.look()), () => waiters.onChange()]),
+    onTick: () => callAll([...checks, () => waiters.onChange()]),
     onSlow: (what, ms) =>
       events.emit({ type: 'slow', what: what === 'apply' && snapshots.builder.isBuilding ? 'snapshot' : what, ms }),
     onDiskHang: () => group.stepDown(),

@@ -14,10 +14,10 @@ import type { OptionNames } from '../base/option-names.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
 import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
-import { canStop } from '../cluster/cluster-view.ts';
 import { prepareShutdown } from '../cluster/graceful-shutdown.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import { checkNodeInfo } from '../cluster/node-info.ts';
+import { canStop } from '../cluster/policies.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import { type JsonValue, learnerIds } from '../core/membership/membership.ts';
 import { assertInCluster } from '../engine/group.ts';
@@ -377,12 +377,12 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   canStop(nodeId: NodeId): boolean {
     this.#assertMember();
     checkNodeId(nodeId);
-    const answer = canStop(this.metrics(), this.#runtime.context.config, nodeId);
-    if (answer === null) {
+    const view = this.#runtime.coordinator.view();
+    if (view === null) {
       const { leaderId, leaderNode } = this.#runtime.leaderHint();
       throw new NotLeaderError(this.nodeId, leaderId, leaderNode);
     }
-    return answer;
+    return canStop(view, nodeId);
   }
 
   /**

@@ -64,7 +64,7 @@ export class Trigger {
   }
 
   /**
-   * Hands leadership to `to`, or to the voter that is furthest, if possible one that is not being drained. Resolves when it
+   * Hands leadership to `to`, or to the healthy voter with the highest election priority. Resolves when it
    * leads.
    * @throws NotLeaderError, TransferError, BusyError: this node goes on as before
    * @throws IndeterminateError when the deadline passes before the outcome is known
@@ -74,9 +74,9 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, context, drains } = this.#runtime;
+    const { group, context, coordinator } = this.#runtime;
     await group.changes.transfer(
-      to ?? drains.preferredSuccessor(),
+      to ?? coordinator.preferredSuccessor(),
       timeLimit(options, context.config.proposeTimeoutMs),
     );
   }

@@ -1,7 +1,6 @@
 /** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
 
-import type { TimeLimit } from '../base/deadline.ts';
-import { withTimeout } from '../base/deadline.ts';
+import { type TimeLimit, withTimeout } from '../base/deadline.ts';
 import {
   BusyError,
   ConsensusError,
@@ -54,13 +53,6 @@ interface LeaderCall {
   isSuperseded: boolean;
 }
 
-/** The leader's address, and the times of the first and the last of a series of failed attempts to reach it. */
-interface Unreached {
-  readonly addr: string;
-  readonly firstMs: number;
-  readonly lastMs: number;
-}
-
 export class Forwarder {
   /** `null` unless `traceRequests` is active on this node. */
   tracing: Tracing | null = null;
@@ -73,7 +65,6 @@ export class Forwarder {
   #leaderId: NodeId | null = null;
   #leaderlessSinceMs: number | null = null;
   #lastContactMs: number;
-  #unreached: Unreached | null = null;
 
   constructor(deps: ForwarderDeps) {
     const { clock, timers, calls, proposals, hint } = deps;
@@ -87,11 +78,6 @@ export class Forwarder {
       hint,
       send: (payloads, timeoutMs) => this.call('forward', { payloads }, { timeoutMs }),
     });
-  }
-
-  /** `null` unless calls currently fail to reach the leader. */
-  get unreached(): Unreached | null {
-    return this.#unreached;
   }
 
   /** True while a response from `peer` is outstanding. Its connection must stay open, even if it has left the cluster. */
@@ -142,7 +128,6 @@ export class Forwarder {
         }
       }
     });
-    this.#unreached = null;
     try {
       return unwrapResponse(method, response, leaderNode.addr).result;
     } catch (error) {
@@ -204,8 +189,6 @@ export class Forwarder {
     this.#queue.tick();
     if (leaderId !== null && leaderId === this.#leaderId) {
       this.#abortCallsToOthers(leaderId);
-    } else {
-      this.#unreached = null;
     }
     this.#leaderId = leaderId;
   }
@@ -229,10 +212,6 @@ export class Forwarder {
     const hasExpired = call.signal.aborted && !call.isSuperseded;
     // The caller's abort reason may be any error, and says nothing about the request.
     const code = ConsensusError.is(error) && !(hasExpired && error === call.signal.reason) ? error.code : null;
-    if (code === 'UNREACHABLE' && call.leaderId === this.#leaderId) {
-      const nowMs = this.#deps.clock.nowMs();
-      this.#unreached = { addr: call.addr, firstMs: this.#unreached?.firstMs ?? nowMs, lastMs: nowMs };
-    }
     if (hasExpired && (code === null || code === 'UNREACHABLE')) {
       const isAborted = signal?.aborted === true;
       if (code === 'UNREACHABLE' || METHODS[method].idempotent) {

@@ -1,11 +1,9 @@
 /** The `InboundHandler` of a node: receives handshakes, Raft messages and remote calls from the network adapter. */
-
-import type { ConsensusError } from '../base/errors.ts';
-import { PeerRefusedError } from '../base/errors.ts';
+import { type ConsensusError, PeerRefusedError } from '../base/errors.ts';
 import type { CopiedStore } from '../cluster/copied-store.ts';
-import { callBack } from '../cluster/handshake.ts';
 import { checkEnvelope, isForEarlierStore } from '../cluster/identity.ts';
 import type { MovedMembers } from '../cluster/moved-members.ts';
+import { callBack } from '../cluster/probe.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
@@ -78,7 +76,7 @@ export class Inbound implements InboundHandler {
     // An envelope from this ID to another member can be this node's own, sent to an address that it has taken over.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
     if (isOwnId && envelope.fromInstanceId === local.instanceId) {
-      copiedStore.met('which sent a message to this one');
+      copiedStore.onDetected('which connected to this one');
       throw new PeerRefusedError('instance', `another process runs as node ${local.nodeId} with a copy of its store`);
     }
     if (isClientId(envelope.from) && local.clusterId === null) {

@@ -9,6 +9,12 @@
 import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../base/errors.ts';
 import type { OptionNames } from '../base/option-names.ts';
+import {
+  type NodeReport,
+  nodeReportSchema,
+  type ReportResponse,
+  reportResponseSchema,
+} from '../cluster/node-report.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
 import { fromRemoteFailure, remoteFailure } from '../codec/remote-error.ts';
@@ -18,7 +24,6 @@ import type { JsonValue } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../ports/network.ts';
 import type { SnapshotHeader } from '../ports/snapshot-store.ts';
-import type { StateChecksum } from '../ports/state-machine.ts';
 import type { TraceCarrier } from '../ports/telemetry.ts';
 
 /**
@@ -76,17 +81,8 @@ interface Signatures {
     /** ReadIndex (thesis §6.4). Call only the leader of the current term: it counts the call as a confirmation. */
     readIndex: [Empty, LogId];
     snapshot: [SnapshotChunk, SnapshotResponse];
-    /** Compares the caller's state with the majority's. With `isDiverged`, also requests a snapshot. */
-    compareState: [
-      { readonly checksum: StateChecksum; readonly isDiverged: boolean },
-      { readonly majority: StateChecksum | null },
-    ];
-    /** Reports whether the caller has free disk space. */
-    diskSpace: [{ readonly hasSpace: boolean }, Empty];
-    /** Requests permission to stop. `wasGranted` is true if an earlier leader gave it. */
-    requestStop: [{ readonly wasGranted: boolean }, { readonly isGranted: boolean }];
-    /** The time that the node has spent applying entries; `null` if it must not lead. */
-    applyTime: [Empty, { readonly totalMs: number | null; readonly appliedIndex: LogIndex }];
+    /** A member's periodic report to its leader. A node that is not the leader ignores it. */
+    report: [NodeReport, ReportResponse];
   };
   write: {
     /** Commits and applies one proposal, and returns the encoded result. */
@@ -148,7 +144,6 @@ export interface Method<Name extends MethodName> {
 const empty = is.object<Empty>({});
 const payload = is.bytes;
 const flag = is.optional(is.boolean);
-const checksum = is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string });
 const newMember = { id: is.nodeId, address: is.string, metadata: is.optional(is.json) };
 const membership = is.object<MembershipResult>({ index: is.counter, memberIds: is.array(is.nodeId) });
 const trace = is.matching<TraceCarrier>(
@@ -196,22 +191,7 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     }),
     response: snapshotResponse,
   },
-  compareState: {
-    ...PEER_CONTROL,
-    request: is.object({ checksum, isDiverged: is.boolean }),
-    response: is.object({ majority: is.nullable(checksum) }),
-  },
-  diskSpace: { ...PEER_CONTROL, request: is.object({ hasSpace: is.boolean }), response: empty },
-  requestStop: {
-    ...PEER_CONTROL,
-    request: is.object({ wasGranted: is.boolean }),
-    response: is.object({ isGranted: is.boolean }),
-  },
-  applyTime: {
-    ...PEER_CONTROL,
-    request: empty,
-    response: is.object({ totalMs: is.nullable(is.number), appliedIndex: is.counter }),
-  },
+  report: { ...PEER_CONTROL, request: nodeReportSchema, response: reportResponseSchema },
   propose: {
     access: 'write',
     idempotent: false,

@@ -1,5 +1,4 @@
 /** Connects the snapshot builder, sender and receiver to the group, and reports their outcomes as events and health. */
-
 import type { Applier } from '../apply/applier.ts';
 import type { SnapshotError } from '../base/errors.ts';
 import { StateCheck } from '../cluster/state-check.ts';
@@ -29,7 +28,6 @@ export interface SnapshotsDeps {
   readonly random: Random;
   readonly events: Events;
   readonly health: Health;
-  readonly stopSignal: AbortSignal;
   readonly fail: (error: unknown) => void;
   readonly group: Group;
   readonly stateMachine: StateMachine<unknown, unknown>;
@@ -38,6 +36,8 @@ export interface SnapshotsDeps {
   readonly cache: LogCache;
   readonly applier: Applier;
   readonly connection: (peer: NodeId) => PeerConnection | null;
+  /** Called when the state checksum that this node reports to its leader has changed. */
+  readonly onChecksumChange: () => void;
 }
 
 /** The snapshot and the applied position that the node started with. */
@@ -60,7 +60,7 @@ export class Snapshots {
   #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
 
   constructor(deps: SnapshotsDeps, found: FoundSnapshot) {
-    const { nodeId, config, timers, events, health, stopSignal, group, stateMachine, snapshotStore, connection } = deps;
+    const { nodeId, events, health, group, stateMachine, snapshotStore, onChecksumChange } = deps;
     const lock = new StoreLock();
     this.#deps = deps;
     this.builder = this.#createBuilder(lock, found);
@@ -68,16 +68,13 @@ export class Snapshots {
     this.sender = this.#createSender();
     this.stateCheck = new StateCheck({
       nodeId,
-      config,
-      timers,
       events,
       health,
-      stopSignal,
       group,
       stateMachine,
       snapshotStore,
-      connection,
-      sender: () => this.sender,
+      sendState: (to) => this.sender.sendState(to, group.status.term),
+      onChange: onChecksumChange,
     });
   }
 
@@ -102,7 +99,6 @@ export class Snapshots {
   }
 
   async stop(): Promise<void> {
-    this.stateCheck.stop();
     this.sender.abortAll('the node is stopping');
     await Promise.allSettled([this.receiver.stop(), this.builder.stop()]);
   }

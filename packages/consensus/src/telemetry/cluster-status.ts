@@ -1,8 +1,8 @@
 /** One node's view of the cluster, as JSON-serializable data. */
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
-import { canStop, faultTolerance } from '../cluster/cluster-view.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import { canStop, faultTolerance } from '../cluster/policies.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import type { Raft } from '../node/raft.ts';
@@ -75,6 +75,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const metrics = raft.metrics();
   const { clock, observer, config, address } = runtime.context;
   const { durations, leaderSinceMs } = observer;
+  const view = runtime.coordinator.view();
   return {
     atMs: clock.wallMs(),
     clusterName: config.clusterName,
@@ -90,8 +91,8 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
     appliedIndex: metrics.lastApplied.index,
     snapshotIndex: metrics.snapshot.index,
     health: raft.health(),
-    faultTolerance: faultTolerance(metrics, config),
-    members: membersOf(metrics, config),
+    faultTolerance: view && faultTolerance(view),
+    members: membersOf(metrics, view),
     durations: {
       bucketEndsMs: BUCKET_ENDS_MS,
       counts: Object.fromEntries(SHOWN_DURATIONS.map((name) => [name, durations.get(name)?.counts ?? []])),
@@ -99,7 +100,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   };
 }
 
-function membersOf(metrics: RaftMetrics, config: ConsensusConfig): MemberStatus[] {
+function membersOf(metrics: RaftMetrics, view: ClusterView | null): MemberStatus[] {
   const { id: ownId, replication, lastLogIndex } = metrics;
   const { membership } = metrics.membership;
   return [...membership.nodes].map(([id, { addr }]) => {
@@ -113,7 +114,7 @@ function membersOf(metrics: RaftMetrics, config: ConsensusConfig): MemberStatus[
     const unknown = { lag: null, contactAgeMs: null, isReachable: null };
     const role = roleOf(membership, id);
     const marks = { isRecovering: known?.isRecovering === true, isDrained: metrics.draining.includes(id) };
-    return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: canStop(metrics, config, id) };
+    return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: view && canStop(view, id) };
   });
 }
 

@@ -111,8 +111,8 @@ const LINES: {
   }),
   slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
   'reason-stated': ({ reason: { code, message } }) => ({
-    // These occur at every restart.
-    level: code === 'DRAINING' || code === 'CATCHING_UP' ? 'info' : 'error',
+    // These occur at every restart or upgrade.
+    level: code === 'DRAINING' || code === 'CATCHING_UP' || code === 'VERSION_BLOCKED' ? 'info' : 'error',
     subject: code,
     message,
     fields: { code },

@@ -21,6 +21,7 @@ export const HEALTH_CODES = [
   'DISK_SLOW',
   'NO_SPACE',
   'CLOCK_SKEW',
+  'VERSION_BLOCKED',
 ] as const;
 
 /** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
@@ -35,6 +36,7 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'DISK_SLOW',
   'NO_SPACE',
   'CLOCK_SKEW',
+  'VERSION_BLOCKED',
 ]);
 
 /** A reason why a node is not ready, or a warning. */

@@ -12,6 +12,7 @@ export function sampleNode<Request, Response>(raft: Raft<Request, Response>): No
     health: raft.health(),
     config: raft.config(),
     registry: raft.runtime.context.observer,
+    view: raft.runtime.coordinator.view(),
   };
 }
 

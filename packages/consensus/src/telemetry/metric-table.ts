@@ -2,8 +2,8 @@
  * The definition of every metric: its OpenTelemetry name and the source of its value. The Prometheus names are derived
  * from these. docs/reference/metrics.md lists the same metrics, with their alerts.
  */
-
-import { faultTolerance } from '../cluster/cluster-view.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import { faultTolerance } from '../cluster/policies.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { HEALTH_CODES, type NodeHealth } from './health-reason.ts';
 import type { RaftMetrics } from './metrics.ts';
@@ -15,6 +15,8 @@ export interface NodeSample {
   readonly health: NodeHealth;
   readonly config: ConsensusConfig;
   readonly registry: MetricsRegistry;
+  /** `null` on a node that is not the leader. */
+  readonly view: ClusterView | null;
 }
 
 /** A label value, such as a peer id, and the metric's value for it. The label is `null` if the metric has none. */
@@ -112,7 +114,7 @@ const GAUGES: readonly GaugeSpec[] = [
     type: 'gauge',
     unit: '{voter}',
     description: 'The number of further voter failures that the cluster tolerates. Leader only.',
-    read: ({ metrics, config }) => one(faultTolerance(metrics, config)),
+    read: ({ view }) => one(view && faultTolerance(view)),
   },
   {
     name: 'quorum.contact.age',

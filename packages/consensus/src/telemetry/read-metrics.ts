@@ -7,7 +7,7 @@ import type { Peers } from '../engine/peers.ts';
 import type { Components } from '../engine/wiring.ts';
 import type { RaftMetrics, ReplicationStatus } from './metrics.ts';
 
-export function readMetrics(context: NodeContext, { peers, drains, diskRoom }: Components): RaftMetrics {
+export function readMetrics(context: NodeContext, { peers, coordinator, diskSpace }: Components): RaftMetrics {
   const { group, cache } = context;
   const [nowMs, identity, stopped] = [context.clock.nowMs(), context.identity.local, context.stopped()];
   const { core, status, calls, admission } = group;
@@ -33,13 +33,13 @@ export function readMetrics(context: NodeContext, { peers, drains, diskRoom }: C
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
     clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: context.clock.wallMs() }) : 0,
     replication: stopped === null ? readReplication(core, peers, nowMs) : null,
-    draining: drains.granted,
+    draining: coordinator.drainedIds,
     pendingProposals: calls.requestCount,
     pendingReads: calls.readCount,
     uncommittedBytes: admission.bytes,
     logCacheBytes: cache.bytes,
-    freeDiskBytes: diskRoom.freeBytes,
-    usedDiskBytes: diskRoom.usedBytes,
+    freeDiskBytes: diskSpace.freeBytes,
+    usedDiskBytes: diskSpace.usedBytes,
   };
 }
 

@@ -146,7 +146,7 @@ describe('bootstrapIfNeeded', () => {
       assert.equal(error.problems[0]?.field, 'peers');
     }
     const others = await errorOf(node.bootstrapIfNeeded({ peers: [addressOf(3), addressOf(2)] }));
-    assert.match(String(others), /the address of this node, n1:1, .*; there are n2:1, n3:1$/);
+    assert.match(String(others), /the address of this node, spelled exactly n1:1; the list has n2:1, n3:1$/);
     const call = node.bootstrapIfNeeded.bind(node) as () => Promise<boolean>;
     assert.ok((await errorOf(call())) instanceof ConfigError);
   });
@@ -154,7 +154,7 @@ describe('bootstrapIfNeeded', () => {
   test('waits on a node that starts later until that node is added', async (t) => {
     const cluster = await startFormed(t);
     const late = await cluster.startNode(4);
-    const told = waitsFor(late, /is of a cluster already: add this node there with addVoter\(4, 'n4:1'\)/);
+    const told = waitsFor(late, /belongs to a cluster already: add this node there with addVoter\(4, 'n4:1'\)/);
     const call = begin(cluster, 4, [...PEERS, addressOf(4)]);
     await told;
     await (await cluster.leader([1, 2, 3])).addVoter(4, addressOf(4));
@@ -170,7 +170,7 @@ describe('a node that lost its store', () => {
     const empty = await cluster.startNode(1, { isNew: true });
     const error = await errorOf(begin(cluster, 1));
     assert.ok(error instanceof IdentityError);
-    assert.match(error.message, /its data was lost or exchanged.*removeMember\(1\), then addVoter\(1, 'n1:1'\)/);
+    assert.match(error.message, /its data was lost or replaced.*removeMember\(1\), then addVoter\(1, 'n1:1'\)/);
     assert.ok((await errorOf(empty.bootstrap())) instanceof IdentityError, 'a manual bootstrap fails too');
     assert.deepEqual([empty.isInitialized(), empty.metrics().clusterId], [false, null]);
 

@@ -1,4 +1,4 @@
-/** Members that look after themselves, in virtual time. */
+/** The autopilot, in virtual time. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConfigError } from '../../src/base/errors.ts';
@@ -11,7 +11,7 @@ import { drive, FakeCluster } from '../support/fake-node.ts';
 const OPTIONS: AutopilotOptions = { voters: 3, stableMs: 2000, replaceAfterMs: 10_000 };
 
 class ManagedCluster extends FakeCluster {
-  /** Node 1 alone, or with others, and learners; each of them looks after the members when it leads. */
+  /** Starts the given voters and learners, each with an autopilot. */
   static async start(voters: readonly NodeId[], learners: readonly NodeId[]): Promise<ManagedCluster> {
     const cluster = new ManagedCluster({ ids: voters });
     await cluster.form();
@@ -41,7 +41,7 @@ class ManagedCluster extends FakeCluster {
     return this.leader.runtime.status.committedMembership.membership.configs.flat().sort();
   }
 
-  /** What was done, by whoever led. */
+  /** The changes made by all leaders so far. */
   get changes(): readonly [promoted: NodeId, replaced: NodeId | null][] {
     return [...this.nodes.values()].flatMap((node) =>
       node.eventsOf('members-managed').map(({ promoted, replaced }): [NodeId, NodeId | null] => [promoted, replaced]),
@@ -49,21 +49,23 @@ class ManagedCluster extends FakeCluster {
   }
 }
 
-test('a change that keeps failing is logged once, and retried', async (t) => {
+test('retries a change that keeps failing, and logs the failure once', async (t) => {
   const cluster = await ManagedCluster.start([1], [2, 3]);
   const { logger, group } = cluster.leader.runtime.context;
   const warn = t.mock.method(logger, 'warn');
-  const { mock } = t.mock.method(group.changes, 'changeMembership', () => Promise.reject(new Error('no luck')));
+  const { mock } = t.mock.method(group.changes, 'changeMembership', () =>
+    Promise.reject(new Error('injected failure')),
+  );
   await cluster.time.until(() => mock.callCount() >= 3);
   assert.deepEqual(
     warn.mock.calls.map((call) => call.arguments[1]),
-    ['the autopilot could not change the members, and will retry: Error: no luck'],
+    ['the autopilot could not change the members, and will retry: Error: injected failure'],
   );
   mock.restore();
   await cluster.time.until(() => cluster.voters.length === 3);
 });
 
-test('learners that stay well become voters, until there are enough', async () => {
+test('promotes healthy learners until there are enough voters', async () => {
   const cluster = await ManagedCluster.start([1], [2, 3, 4]);
   await cluster.time.advance(1900);
   assert.deepEqual(cluster.voters, [1]);
@@ -71,11 +73,11 @@ test('learners that stay well become voters, until there are enough', async () =
   await cluster.time.advance(20_000);
   assert.deepEqual(cluster.voters, [1, 2, 3]);
   const [event] = cluster.leader.eventsOf('members-managed');
-  assert.match(event?.reason ?? '', /^learner 2 has been well for 2 s, and 1 of 3 voters are there$/);
+  assert.match(event?.reason ?? '', /^learner 2 has been healthy for 2 s, and the cluster has 1 of 3 voters$/);
   await cluster.close();
 });
 
-test('a voter that is gone is replaced by a learner that is well, and joins again as one', async () => {
+test('replaces a failed voter by a healthy learner, and leaves it a learner when it rejoins', async () => {
   const cluster = await ManagedCluster.start([1, 2, 3], [4]);
   const { time } = cluster;
   const gone = cluster.followers.find(({ id }) => id !== 4)?.id ?? 0;
@@ -96,7 +98,7 @@ test('a voter that is gone is replaced by a learner that is well, and joins agai
   await cluster.close();
 });
 
-test('a learner that comes and goes replaces nobody, and of two that are gone one is replaced after the other', async () => {
+test('promotes no unstable learner, and replaces two failed voters one at a time', async () => {
   const cluster = await ManagedCluster.start([1, 2, 3, 4, 5], [6, 7]);
   const { time, hub } = cluster;
   const gone = cluster.followers
@@ -124,7 +126,7 @@ test('a learner that comes and goes replaces nobody, and of two that are gone on
   await cluster.close();
 });
 
-test('without a number of voters there is nothing to aim at', async () => {
+test('rejects options without a number of voters', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
   const node = new ConsensusNode(new Raft(cluster.node(1).runtime));
   assert.throws(() => startAutopilot(node, {} as AutopilotOptions), ConfigError);

@@ -49,7 +49,11 @@ const REFUSED: readonly (readonly [string, PeerRefusedReason, Partial<Envelope>]
     'superseded',
     { clusterId: 'store-2/old', toInstanceId: 'store-0' },
   ],
-  ['a superseded cluster that addresses another node at this address', 'superseded', { clusterId: 'store-2/old', to: 7 }],
+  [
+    'a superseded cluster that addresses another node at this address',
+    'superseded',
+    { clusterId: 'store-2/old', to: 7 },
+  ],
   ['a cluster that superseded the same predecessor', 'cluster', { clusterId: 'store-3/new after store-2/old' }],
   ['a known sender that lost its data', 'instance', { clusterId: null, fromInstanceId: 'wiped' }],
 ];

@@ -8,20 +8,20 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 const codes = ({ runtime }: FakeNode): readonly string[] =>
   runtime.context.health.read().reasons.map(({ code }) => code);
 
-test('a leader that finds its own store at its address steps down, tells it, and may lead again when it is gone', async () => {
+test('steps down and notifies a copy that responds at its address, and leads again once the copy is gone', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
   const { context, group } = node.runtime;
-  const asked: string[] = [];
+  const probed: string[] = [];
   network.onHandshake = async (addr) => {
-    asked.push(addr);
+    probed.push(addr);
     return { ...network.inbound.identity(), startId: 'another' };
   };
   await time.until(() => codes(node).includes('COPIED_STORE'));
   await time.advance(3 * context.config.electionTimeoutMaxMs);
   assert.equal(group.status.role, 'follower');
-  assert.deepEqual([...new Set(asked)], ['n1:1']);
-  const told = network.connections.find(({ peer }) => peer.nodeId === 1);
-  assert.deepEqual([told?.requests.length, told?.isClosed], [1, true]);
+  assert.deepEqual([...new Set(probed)], ['n1:1']);
+  const notified = network.connections.find(({ peer }) => peer.nodeId === 1);
+  assert.deepEqual([notified?.requests.length, notified?.isClosed], [1, true]);
   network.onHandshake = async (addr) => {
     throw new UnreachableError(addr, 'it was stopped');
   };
@@ -29,7 +29,7 @@ test('a leader that finds its own store at its address steps down, tells it, and
   assert.deepEqual(codes(node), []);
 });
 
-test('a node that its copy writes to refuses it and is not ready, until it hears no more of it', async () => {
+test('rejects connections from a copy, and reports COPIED_STORE until they stop', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
   const { instanceId, clusterId } = network.inbound.identity();
   const versions = { protocolMin: PROTOCOL_MIN, protocolMax: PROTOCOL_MAX };
@@ -40,7 +40,7 @@ test('a node that its copy writes to refuses it and is not ready, until it hears
   assert.equal(node.isLeader, true);
 });
 
-test('a node that got the address of another member meets itself there, and not a copy', async () => {
+test('does not mistake its own connection for a copy after taking over the address of another member', async () => {
   const { node, network } = await new ScriptedPeers().lead();
   const { instanceId, clusterId } = network.inbound.identity();
   const versions = { protocolMin: PROTOCOL_MIN, protocolMax: PROTOCOL_MAX };
@@ -49,16 +49,16 @@ test('a node that got the address of another member meets itself there, and not 
   assert.deepEqual(codes(node), []);
 });
 
-test('a node that finds itself at its address, or another store, says nothing', async () => {
+test('reports nothing if the node itself or an unrelated store responds at its address', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
   const { config } = node.runtime.context;
   for (const other of [{}, { instanceId: 'another store', startId: 'another' }]) {
-    let answers = 0;
+    let responses = 0;
     network.onHandshake = async () => {
-      answers += 1;
+      responses += 1;
       return { ...network.inbound.identity(), ...other };
     };
-    await time.until(() => answers > 1);
+    await time.until(() => responses > 1);
     await time.advance(config.heartbeatIntervalMs);
     assert.deepEqual(codes(node), []);
   }

@@ -6,7 +6,7 @@ import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 const MIN_FREE = 1000;
 
-/** Three nodes whose disks have as much room as `free` says. */
+/** Three nodes whose free disk space is read from `free`. */
 async function makeCluster(): Promise<{ readonly cluster: FakeCluster; readonly free: Map<NodeId, number> }> {
   const cluster = await new FakeCluster({ config: { minFreeDiskBytes: MIN_FREE } }).form();
   const free = new Map<NodeId, number>();
@@ -21,14 +21,14 @@ function healthOf(cluster: FakeCluster, id: NodeId): readonly unknown[] {
   return [ready, ...reasons.map(({ code }) => code)];
 }
 
-test('writes are refused before the disks of a majority are full, reads go on, and writes come back', async () => {
+test('rejects writes but serves reads while no quorum has disk space, and then recovers', async () => {
   const { cluster, free } = await makeCluster();
   const { time, leader } = cluster;
   const [low, other] = cluster.followers.map(({ id }) => id);
   assert.ok(low !== undefined && other !== undefined);
   free.set(low, MIN_FREE - 1);
   await time.advance(1000);
-  // One that is full is no reason to stop the others.
+  // One full disk does not block writes.
   await drive(time, leader.propose('a'));
   assert.deepEqual([healthOf(cluster, low), healthOf(cluster, leader.id)], [[true, 'NO_SPACE'], [true]]);
   free.set(other, 0);
@@ -49,7 +49,7 @@ test('writes are refused before the disks of a majority are full, reads go on, a
 });
 
 for (const lateMs of [100, 3000]) {
-  test(`a message that comes ${lateMs} ms late does not stop the writes again`, async () => {
+  test(`resumes writes after an outdated report that arrives ${lateMs} ms late`, async () => {
     const { cluster, free } = await makeCluster();
     const { time, leader } = cluster;
     for (const { id } of cluster.followers) {
@@ -58,8 +58,8 @@ for (const lateMs of [100, 3000]) {
     await time.advance(1000);
     free.clear();
     await time.advance(lateMs);
-    for (const { id } of cluster.followers) {
-      leader.runtime.diskRoom.onTold(id, false);
+    for (const { id, runtime } of cluster.followers) {
+      await leader.runtime.coordinator.handleReport(id, { ...runtime.reporter.report(), hasDiskSpace: false });
     }
     await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
     await time.advance(leader.runtime.context.config.electionTimeoutMaxMs);
@@ -67,7 +67,7 @@ for (const lateMs of [100, 3000]) {
   });
 }
 
-test('a voter that does not answer has no room for anybody', async () => {
+test('does not count the disk space of an unreachable voter', async () => {
   const { cluster, free } = await makeCluster();
   const { time, leader } = cluster;
   const [dead, low] = cluster.followers;
@@ -78,11 +78,10 @@ test('a voter that does not answer has no room for anybody', async () => {
   free.set(low.id, 0);
   await time.advance(1000);
   await assert.rejects(leader.propose('b'), { code: 'NO_SPACE' });
-  // Without any quorum there is another reason why nothing is committed.
   assert.deepEqual(leader.runtime.context.health.read().reasons.length, 1);
 });
 
-test('a new leader hears of full disks too', async () => {
+test('rejects writes on a new leader too', async () => {
   const { cluster, free } = await makeCluster();
   const { time, leader } = cluster;
   for (const { id } of cluster.nodes.values()) {
@@ -98,19 +97,19 @@ test('a new leader hears of full disks too', async () => {
   await assert.rejects(next.propose('b'), { code: 'NO_SPACE' });
 });
 
-test('a volume that does not say how much room it has stops nothing', async () => {
+test('accepts writes while the measurement of free space hangs', async () => {
   const { cluster } = await makeCluster();
   const { time, leader } = cluster;
   for (const { logStore } of cluster.nodes.values()) {
     logStore.freeBytes = () => new Promise(() => undefined);
   }
   await time.advance(1000);
-  const answer = watch(leader.propose('a'));
+  const proposal = watch(leader.propose('a'));
   await time.runTurns();
-  assert.equal(answer.status(), 'fulfilled');
+  assert.equal(proposal.status(), 'fulfilled');
 });
 
-test('what the stores take on the disk is told, a while after the start', async () => {
+test('reports used disk space ten seconds after the start', async () => {
   const { cluster } = await makeCluster();
   const { time, leader } = cluster;
   assert.equal(leader.runtime.metrics().usedDiskBytes, null);
@@ -129,5 +128,5 @@ test('logs once, and reports free space as unknown, while the disk cannot be mea
     warn.mock.calls.map((call) => call.arguments[1]),
     [`node ${leader.id} cannot measure its disk space: Error: EIO`],
   );
-  assert.equal(leader.runtime.diskRoom.freeBytes, null);
+  assert.equal(leader.runtime.metrics().freeDiskBytes, null);
 });

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { appendRequest, entriesOf } from '../support/core-kit.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
-test('a node whose leader contradicts what is committed is not ready, says why, and leads no more', async () => {
+test('reports LOG_DIVERGED and stops campaigning when a leader contradicts a committed entry', async () => {
   const peers = await new ScriptedPeers().lead();
   const { node, time } = peers;
   const { health } = node.runtime.context;

@@ -1,4 +1,4 @@
-/** Nodes that are about to be stopped, one after the other. */
+/** Draining nodes for a rolling restart. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Deadline } from '../../src/base/deadline.ts';
@@ -9,7 +9,7 @@ import { Raft } from '../../src/node/raft.ts';
 import { startCluster } from '../support/cluster.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
-test('a leader that is drained hands over, leads no more, and may then be stopped', async (t) => {
+test('transfers leadership away from a draining leader, which can then be stopped', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   await cluster.node(1).drain();
   const next = await cluster.leader([2, 3]);
@@ -21,7 +21,7 @@ test('a leader that is drained hands over, leads no more, and may then be stoppe
     ['DRAINING'],
   );
   assert.deepEqual(next.metrics().draining, [1]);
-  // It still takes part: whoever asks it is served.
+  // A drained node still serves requests.
   await cluster.node(1).propose({ key: 'a', value: 1 });
   await cluster.stop(1);
   await next.propose({ key: 'a', value: 2 });
@@ -30,7 +30,7 @@ test('a leader that is drained hands over, leads no more, and may then be stoppe
   assert.deepEqual(again.health(), { ready: true, reasons: [] });
 });
 
-test('three nodes that are all told to restart do so one after the other, and writes go on', async () => {
+test('grants three concurrent drains one at a time, so that writes continue', async () => {
   const cluster = await new FakeCluster().form();
   const { time } = cluster;
   const down = new Set<NodeId>();
@@ -57,7 +57,7 @@ test('three nodes that are all told to restart do so one after the other, and wr
   await cluster.close();
 });
 
-test('a node that the others need goes on as before when its time is over', async () => {
+test('times out and restores readiness if the quorum needs the node', async () => {
   const cluster = await new FakeCluster().form();
   const { time, leader } = cluster;
   const [follower, other] = cluster.followers;
@@ -70,14 +70,14 @@ test('a node that the others need goes on as before when its time is over', asyn
     assert.equal(runtime.context.health.read().ready, false);
     await time.advance(5000);
     assert.ok(drained.result?.status === 'rejected' && drained.result.reason instanceof TimeoutError);
-    assert.match(drained.result.reason.message, /a majority of them must answer/);
+    assert.match(drained.result.reason.message, /the other voters must form a healthy quorum/);
     assert.deepEqual(runtime.context.health.read(), { ready: true, reasons: [] });
   }
   await drive(time, leader.propose('a'));
   await cluster.close();
 });
 
-/** Node 1 leads, and this one may be stopped. */
+/** Node 1 is the leader, and node `id` is drained. */
 async function withDrained(id: NodeId): Promise<FakeCluster> {
   const cluster = await new FakeCluster().form();
   const drained = watch(startDrain(cluster, id));
@@ -93,7 +93,7 @@ function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<void> {
 const transfer = (cluster: FakeCluster, to: NodeId | null): Promise<void> =>
   drive(cluster.time, new Raft(cluster.leader.runtime).trigger().transferLeadership(to));
 
-test('a node that is being drained leads when no other one can', async () => {
+test('elects a draining node if no other voter can win', async () => {
   const cluster = await new FakeCluster().form();
   await cluster.node(3).shutdown();
   await drive(cluster.time, cluster.leader.propose('unknown to node 3'));
@@ -109,14 +109,14 @@ test('a node that is being drained leads when no other one can', async () => {
   await cluster.close();
 });
 
-test('leadership is not handed to a node that may be stopped', async () => {
+test('does not choose a drained node as the target of a transfer', async () => {
   const cluster = await withDrained(2);
   await transfer(cluster, null);
   assert.equal(cluster.leader, cluster.node(3));
   await cluster.close();
 });
 
-test('a node that may be stopped, and is made to lead, counts as stopped and hands back', async () => {
+test('counts a drained node as stopped even if it is made leader, and transfers leadership back', async () => {
   const cluster = await withDrained(2);
   await transfer(cluster, 2);
   const other = watch(startDrain(cluster, 3));
@@ -126,7 +126,7 @@ test('a node that may be stopped, and is made to lead, counts as stopped and han
   await cluster.close();
 });
 
-test('what one leader has granted holds under the next, whoever asks that one first', async () => {
+test('honours a drain that the previous leader granted', async () => {
   const cluster = await withDrained(3);
   await transfer(cluster, 2);
   const other = watch(startDrain(cluster, 1));
@@ -137,7 +137,7 @@ test('what one leader has granted holds under the next, whoever asks that one fi
   await cluster.close();
 });
 
-test('the only voter is told that writes would stop', async (t) => {
+test('rejects a drain of the only voter', async (t) => {
   const cluster = await startCluster(t, { ids: [1], learners: [2] });
   await assert.rejects(cluster.node(1).drain(), MembershipError);
   await cluster.node(2).drain();

@@ -1,4 +1,4 @@
-/** What a node says of its health when it does not keep up. */
+/** The health that a node reports while it is behind. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
@@ -6,13 +6,13 @@ import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 const codesOf = ({ runtime }: FakeNode): readonly string[] =>
   runtime.context.health.read().reasons.map(({ code }) => code);
 
-test('a follower whose state is old is not ready until it has caught up', async () => {
+test('reports CATCHING_UP on a follower until it has applied the committed entries', async () => {
   const cluster = await new FakeCluster().form();
   const follower = cluster.node(2);
   follower.stateMachine.gate.hold('apply');
   await drive(cluster.time, cluster.leader.propose('a'));
   await cluster.time.advance(300);
-  assert.deepEqual(codesOf(follower), [], 'a busy moment');
+  assert.deepEqual(codesOf(follower), [], 'a short delay is tolerated');
   await cluster.time.advance(1000);
   assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
   follower.stateMachine.gate.release();
@@ -21,7 +21,7 @@ test('a follower whose state is old is not ready until it has caught up', async 
   await cluster.close();
 });
 
-test('a node that comes back far behind says so as soon as it hears of that, not when it has the entries', async () => {
+test('reports CATCHING_UP after a restart as soon as the commit index is known, before the entries arrive', async () => {
   const cluster = await new FakeCluster().form();
   const { time, leader } = cluster;
   await cluster.node(2).shutdown();
@@ -36,7 +36,7 @@ test('a node that comes back far behind says so as soon as it hears of that, not
 });
 
 for (const outage of ['a restart', 'a partition'] as const) {
-  test(`a follower that needs a snapshot after ${outage} is not ready until it has installed it`, async () => {
+  test(`reports a follower as not ready after ${outage} until it has installed the snapshot`, async () => {
     const cluster = await new FakeCluster({ config: { snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 } }).form();
     const { time, leader, hub } = cluster;
     hub.isolate(cluster.node(2).runtime.context.address);
@@ -64,7 +64,7 @@ for (const outage of ['a restart', 'a partition'] as const) {
   });
 }
 
-test('neither a new leader nor its follower is ready before it has applied an entry of the new term', async () => {
+test('reports a new leader and its follower as not ready until they have applied an entry of the new term', async () => {
   const cluster = await new FakeCluster().form();
   const nodes = [cluster.node(2), cluster.node(3)];
   for (const { stateMachine } of nodes) {
@@ -82,13 +82,13 @@ test('neither a new leader nor its follower is ready before it has applied an en
   await cluster.close();
 });
 
-test('a disk that stays slow is a warning, until it is fast again', async () => {
+test('reports the warning DISK_SLOW while log writes stay slow', async () => {
   const cluster = await new FakeCluster().form();
   const follower = cluster.node(2);
   follower.logStore.gate.hold('append');
   await drive(cluster.time, cluster.leader.propose('a'));
   await cluster.time.advance(1000);
-  assert.deepEqual(codesOf(follower), [], 'a busy moment');
+  assert.deepEqual(codesOf(follower), [], 'a short delay is tolerated');
   await cluster.time.advance(5000);
   assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
   const { history } = follower.runtime.context.observer;

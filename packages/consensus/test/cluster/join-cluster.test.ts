@@ -7,7 +7,7 @@ import { startNode } from '../../src/index.ts';
 import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
 
 /** Provides the client's methods by calling a node directly. */
-function doorAt(node: KvNode): JoinClient {
+function clientOf(node: KvNode): JoinClient {
   return {
     status: async () => {
       const { replication, membership } = node.metrics();
@@ -21,12 +21,12 @@ function doorAt(node: KvNode): JoinClient {
 
 test('adds a new node as a learner, and leaves an existing member unchanged', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
-  const door = doorAt(cluster.node(1));
-  await joinCluster(cluster.node(3).raft.runtime, door);
+  const client = clientOf(cluster.node(1));
+  await joinCluster(cluster.node(3).raft.runtime, client);
   await cluster.node(3).wait().appliedIndexAtLeast(3);
   assert.deepEqual([cluster.node(1).voterIds(), cluster.node(1).learnerIds()], [[1, 2], [3]]);
   const { lastLogIndex } = cluster.node(1).metrics();
-  await joinCluster(cluster.node(2).raft.runtime, door);
+  await joinCluster(cluster.node(2).raft.runtime, client);
   assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex);
 });
 
@@ -34,17 +34,17 @@ test('replaces the old membership of a node that lost its data, once that member
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   const leader = cluster.node(1);
   const removed: number[] = [];
-  const door = doorAt(leader);
+  const client = clientOf(leader);
   const watched: JoinClient = {
-    ...door,
+    ...client,
     removeMember: async (id) => {
       removed.push(leader.metrics().replication?.get(id)?.contactAgeMs ?? 0);
-      await door.removeMember(id);
+      await client.removeMember(id);
     },
   };
   await cluster.stop(3);
   const node = await cluster.startNode(3, { isNew: true });
-  await joinCluster(node.raft.runtime, watched, { formerSelfSilentMs: 1000 });
+  await joinCluster(node.raft.runtime, watched, { oldMemberTimeoutMs: 1000 });
   assert.ok(removed.length === 1 && (removed[0] ?? 0) >= 1000);
   await node.wait().appliedIndexAtLeast(5);
   assert.deepEqual([leader.voterIds(), leader.learnerIds()], [[1, 2], [3]]);
@@ -52,7 +52,7 @@ test('replaces the old membership of a node that lost its data, once that member
 
 test('makes the second of two nodes with the same ID wait, and logs why', async (t) => {
   const peers = await freeAddresses(3);
-  const told = Promise.withResolvers<void>();
+  const logged = Promise.withResolvers<void>();
   const stop = new AbortController();
   const start = async (id: number, address = '') => {
     const node = await startNode({
@@ -63,7 +63,7 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
       signal: stop.signal,
       logger: {
         ...SILENT,
-        info: (_fields, message) => message.includes('give each node its own id') && told.resolve(),
+        info: (_fields, message) => message.includes('give each node its own ID') && logged.resolve(),
       },
       config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 },
       initialState: () => ({}),
@@ -75,7 +75,7 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
   const leader = await start(1, peers[0]);
   await start(2, peers[1]);
   const twin = start(2, peers[2]);
-  await told.promise;
+  await logged.promise;
   assert.equal(leader.metrics().membership.membership.nodes.get(2)?.addr, peers[1]);
   stop.abort();
   await assert.rejects(twin, { name: 'AbortError' });

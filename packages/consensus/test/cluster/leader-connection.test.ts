@@ -4,7 +4,7 @@ import { UnreachableError } from '../../src/base/errors.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
-test('a follower that hears its leader, but cannot call it, is not ready until it can again', async () => {
+test('reports LEADER_UNREACHABLE while a follower receives heartbeats but cannot call the leader', async () => {
   let isBlocked = true;
   const wrap = (network: Network): Network => {
     const connect = network.connect.bind(network);

@@ -106,7 +106,7 @@ describe('adding members', () => {
     cluster.hang(2);
     const error = await failureOf(cluster.node(1).addVoter(2, addressOf(2), { timeoutMs: 50 }));
     assert.ok(error instanceof UnreachableError);
-    assert.match(error.message, /nobody answered within 50 ms/);
+    assert.match(error.message, /no response within 50 ms/);
     const abort = new AbortController();
     const aborted = failureOf(cluster.node(1).addVoter(2, addressOf(2), { signal: abort.signal }));
     const reason = new Error('not needed any more');
@@ -140,7 +140,7 @@ describe('adding members', () => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3] });
     const node = cluster.node(1);
     await cluster.node(3).bootstrap();
-    await assertRefused(node.addVoter(4, addressOf(2)), 'node', /node 2 answers at n2:1, not node 4/);
+    await assertRefused(node.addVoter(4, addressOf(2)), 'node', /node 2 responds at n2:1, not node 4/);
     await assertRefused(node.addVoter(3, addressOf(3)), 'cluster', /belongs to cluster .* already/);
     assert.equal(node.metrics().lastLogIndex, 2);
     assert.deepEqual(cluster.node(3).allMemberIds(), [3]);
@@ -153,7 +153,11 @@ describe('adding members', () => {
     const network = here.hub.network(addressOf(2));
     await network.open(there.node(2).raft.inbound);
     t.after(() => network.close());
-    await assertRefused(here.node(1).addVoter(2, addressOf(2)), 'cluster', /cluster name 'other', this node of 'test'/);
+    await assertRefused(
+      here.node(1).addVoter(2, addressOf(2)),
+      'cluster',
+      /cluster name 'other', but this node has 'test'/,
+    );
   });
 
   test('forwards changes to the leader, and fails if there is no leader', async (t) => {
@@ -234,12 +238,13 @@ describe('removing members', () => {
       config: { electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000 },
       logger: { ...SILENT, warn: (_fields, message) => void warnings.push(message) },
     });
-    const isTold = (): boolean => warnings.some((message) => message.startsWith('no further voter may fail: add one'));
+    const hasWarned = (): boolean =>
+      warnings.some((message) => message.startsWith('the cluster cannot tolerate another voter failure'));
     warnings.length = 0;
     await cluster.node(1).removeMember(4);
-    assert.equal(isTold(), false);
+    assert.equal(hasWarned(), false);
     await cluster.node(1).removeMember(3);
-    assert.equal(isTold(), true);
+    assert.equal(hasWarned(), true);
   });
 
   test('rejects the removal of a live voter if the rest would have no quorum, unless forced', async (t) => {
@@ -335,7 +340,7 @@ describe('a lost store', () => {
     assert.ok(event.type === 'peer-refused' && event.peer === 2);
     assert.match(
       event.error.message,
-      /its data was lost or exchanged. Remove node 2 from the cluster and add it as new/,
+      /its data was lost or replaced. Remove node 2 from the cluster and add it as new/,
     );
     await assertRefused(node.addVoter(2, addressOf(2)), 'instance', /call removeMember\(2\) and add it as new/);
     assert.deepEqual([empty.metrics().lastLogIndex, empty.metrics().clusterId], [0, null]);

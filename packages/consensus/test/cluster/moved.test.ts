@@ -1,11 +1,12 @@
 /** Members that restart with their data at new addresses find each other, and no other node takes their place. */
-import { type Cluster, SILENT, startCluster, writeMany } from '../support/cluster.ts';
-import { type NodeId } from '../../src/core/ids.ts';
-import { ScriptedPeers } from '../support/scripted-peers.ts';
-import { UnreachableError } from '../../src/base/errors.ts';
-import { basicNode, drive } from '../support/fake-node.ts';
-import { describe, test } from 'node:test';
+
 import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { UnreachableError } from '../../src/base/errors.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { type Cluster, SILENT, startCluster, writeMany } from '../support/cluster.ts';
+import { basicNode, drive } from '../support/fake-node.ts';
+import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const newAddress = (id: NodeId): string => `moved-${id}:1`;
 const PEERS = [1, 2, 3].map(newAddress);
@@ -128,7 +129,7 @@ describe('members that moved', () => {
     await cluster.node(1).propose({ key: 'k', value: 1 });
     assert.deepEqual(addressesOf(cluster, 2), ['n1:1', 'n2:1']);
     assert.ok(
-      warnings.some((text) => /^node 2 can't reach node 1 at moved-1:1/.test(text)),
+      warnings.some((text) => /^node 2 cannot reach node 1 at moved-1:1/.test(text)),
       warnings.join(),
     );
   });

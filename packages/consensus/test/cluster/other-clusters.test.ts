@@ -23,7 +23,7 @@ test('detects a second cluster with the same name through the peer list, as afte
     assert.equal(await node.bootstrapIfNeeded({ peers: ['n1:1', 'n2:1'] }), false);
   }
   for (const refusal of refusals) {
-    assert.match(await refusal, /there are two clusters 'test'.*Decide which one is to stay/);
+    assert.match(await refusal, /there are two clusters 'test'.*Decide which one to keep/);
   }
 });
 
@@ -37,7 +37,7 @@ test('reports NOT_MEMBER on a node that was removed while it was down, and recov
   const node = cluster.node(3);
   const reason = (): string | undefined => node.health().reasons.find(({ code }) => code === 'NOT_MEMBER')?.message;
   await node.wait().metrics(() => reason() !== undefined, 'the node to learn that it was removed');
-  assert.match(reason() ?? '', /the cluster has the members 1, 2, as node [12] at n[12]:1 says/);
+  assert.match(reason() ?? '', /the cluster has the members 1, 2, according to node [12] at n[12]:1/);
   await cluster.node(2).addVoter(3, 'n3:1');
   await node.wait().metrics(() => node.health().ready, 'the node to serve again');
 });

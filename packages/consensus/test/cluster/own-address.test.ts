@@ -51,7 +51,7 @@ describe('a node with a wrong own address', () => {
     const node = cluster.node(1);
     await node.bootstrap();
     const { lastLogIndex } = node.metrics();
-    const message = /^node 2 can't reach node 1 at n1:1: .*Correct that address/;
+    const message = /^node 2 cannot reach node 1 at n1:1: .*Correct that address/;
     await assert.rejects(node.addVoter(2, addressOf(2)), (error) => isRefusal(error, message));
     await assert.rejects(node.addLearner(2, addressOf(2)), (error) => isRefusal(error, message));
     const nodes = new Map([[2, { addr: addressOf(2) }]]);
@@ -65,7 +65,7 @@ describe('a node with a wrong own address', () => {
     const cluster = await startMistyped(t);
     await cluster.startNode(4, { address: addressOf(1) });
     await cluster.node(1).bootstrap();
-    const message = /^node 2 can't reach node 1 at n1:1: node 4 of cluster name 'test' answers\./;
+    const message = /^node 2 cannot reach node 1 at n1:1: node 4 with cluster name 'test' responds there\./;
     await assert.rejects(cluster.node(1).addVoter(2, addressOf(2)), (error) => isRefusal(error, message));
   });
 
@@ -73,7 +73,7 @@ describe('a node with a wrong own address', () => {
     const cluster = await startMistyped(t);
     const first = cluster.node(1);
     const nodes = new Map([1, 2, 3].map((id) => [id, { addr: addressOf(id) }]));
-    await assert.rejects(first.raft.initialize(nodes), (error) => isRefusal(error, /^node [23] can't reach node 1/));
+    await assert.rejects(first.raft.initialize(nodes), (error) => isRefusal(error, /^node [23] cannot reach node 1/));
     // A node listens there, so the others get a response from every address.
     await cluster.startNode(4, { address: addressOf(1) });
     const peers = [1, 2, 3].map(addressOf);
@@ -81,7 +81,7 @@ describe('a node with a wrong own address', () => {
     const calls = [1, 2, 3].map((id) => cluster.node(id).bootstrapIfNeeded({ peers, signal: abort.signal }));
     const ended = Promise.allSettled(calls);
     for await (const event of first.events()) {
-      if (event.type === 'waiting' && event.for.some((reason) => /^node 2 can't reach node 1/.test(reason))) {
+      if (event.type === 'waiting' && event.for.some((reason) => /^node 2 cannot reach node 1/.test(reason))) {
         break;
       }
     }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { drive, FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
 
-/** Every write of this node takes so long, however many there are. */
+/** Delays every log write of this node by `delayMs`, regardless of its size. */
 function slowDown({ logStore }: FakeNode, { time }: FakeCluster, delayMs: number): void {
   const append = logStore.append.bind(logStore);
   logStore.append = async (entries) => {
@@ -11,7 +11,7 @@ function slowDown({ logStore }: FakeNode, { time }: FakeCluster, delayMs: number
   };
 }
 
-/** Proposes at a steady pace, and tells who led in the end. */
+/** Proposes at a constant rate, and returns the final leader and the number of failed proposals. */
 async function load(
   cluster: FakeCluster,
   forMs: number,
@@ -25,17 +25,17 @@ async function load(
   return { leaderId: cluster.leader.id, lost: calls.filter(({ status }) => status() !== 'fulfilled').length };
 }
 
-test('a leader whose disk stays behind those of the others hands over, and a healthy one does not', async () => {
+test('transfers leadership only if the disk of the leader stays slower than the others', async () => {
   const cluster = await new FakeCluster().form();
   const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
   assert.deepEqual(await load(cluster, 11 * electionTimeoutMaxMs), { leaderId: 1, lost: 0 });
   slowDown(cluster.leader, cluster, 120);
-  assert.equal((await load(cluster, 5 * electionTimeoutMaxMs)).leaderId, 1, 'a busy moment');
+  assert.equal((await load(cluster, 5 * electionTimeoutMaxMs)).leaderId, 1, 'a short delay is tolerated');
   assert.notEqual((await load(cluster, 11 * electionTimeoutMaxMs)).leaderId, 1);
   await cluster.close();
 });
 
-test('a leader whose disk catches up now and then, while requests are refused, hands over too', async () => {
+test('transfers leadership even if the slow disk catches up between bursts', async () => {
   const cluster = await new FakeCluster().form();
   const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
   slowDown(cluster.leader, cluster, 120);
@@ -46,7 +46,7 @@ test('a leader whose disk catches up now and then, while requests are refused, h
   await cluster.close();
 });
 
-test('a leader whose disk is as slow as all others leads on', async () => {
+test('keeps the leader if all disks are equally slow', async () => {
   const cluster = await new FakeCluster().form();
   for (const node of cluster.nodes.values()) {
     slowDown(node, cluster, 120);
@@ -62,7 +62,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
   { costsMs: [9, 7, 7], leaderId: 1 },
   { costsMs: [3, 0, 0], leaderId: 1 },
 ]) {
-  test(`where the nodes apply for ${costsMs} of 10 ms${mayLead ? '' : ' and 3 must not lead'}, node ${leaderId} leads in the end`, async () => {
+  test(`ends with leader ${leaderId} if the nodes spend ${costsMs} of every 10 ms applying${mayLead ? '' : ' and node 3 must not lead'}`, async () => {
     const cluster = await new FakeCluster().form();
     cluster.node(3).runtime.context.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
@@ -78,7 +78,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
   });
 }
 
-test('what others commit without the disk of the leader counts against its limit', async () => {
+test('counts entries that are committed but not durable on the leader against maxUncommittedBytes', async () => {
   const cluster = await new FakeCluster({ config: { maxUncommittedBytes: 10_000, maxRequestBytes: 1000 } }).form();
   const { time, leader } = cluster;
   const write = () => drive(time, leader.propose('x'.repeat(900)));

@@ -23,22 +23,30 @@ function compare({ voters, learners, states }: Case) {
 }
 
 const CASES: Readonly<Record<string, readonly [Case, string | null, readonly NodeId[]]>> = {
-  'two of three': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'y' } }, 'x', [1, 2, 3]],
-  'all who were compared': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x' } }, 'x', []],
-  'nobody, of two who differ': [{ voters: [1, 2], states: { 1: 'x', 2: 'y' } }, null, [1, 2]],
-  'nobody, as long as only one is known': [{ voters: [1], states: { 1: 'x' } }, null, []],
-  'nobody, of one voter and one learner': [{ voters: [1], learners: [2], states: { 1: 'x', 2: 'y' } }, null, [1, 2]],
-  'not learners against their only voter': [
+  'the value that two of three voters share': [
+    { voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'y' } },
+    'x',
+    [1, 2, 3],
+  ],
+  'the value that all compared voters share': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x' } }, 'x', []],
+  'no majority if two voters differ': [{ voters: [1, 2], states: { 1: 'x', 2: 'y' } }, null, [1, 2]],
+  'no majority from a single checksum': [{ voters: [1], states: { 1: 'x' } }, null, []],
+  'no majority if the only voter and a learner differ': [
+    { voters: [1], learners: [2], states: { 1: 'x', 2: 'y' } },
+    null,
+    [1, 2],
+  ],
+  'no majority of learners against the only voter': [
     { voters: [1], learners: [2, 3], states: { 1: 'x', 2: 'y', 3: 'y' } },
     null,
     [1, 2, 3],
   ],
-  'voters, of whom a learner differs': [
+  'the value of the voters if a learner differs': [
     { voters: [1, 2], learners: [3], states: { 1: 'x', 2: 'x', 3: 'y' } },
     'x',
     [1, 2, 3],
   ],
-  'of both configs during a change': [
+  'no majority unless both joint configurations agree': [
     {
       voters: [
         [1, 2, 3],
@@ -49,13 +57,21 @@ const CASES: Readonly<Record<string, readonly [Case, string | null, readonly Nod
     null,
     [],
   ],
-  'nobody who is no member': [{ voters: [1, 2], states: { 1: 'x', 7: 'x' } }, null, []],
-  'only what was computed alike': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'new' } }, 'x', []],
-  'only what is of the same entry': [{ voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'later' } }, 'x', []],
+  'no majority that depends on a non-member': [{ voters: [1, 2], states: { 1: 'x', 7: 'x' } }, null, []],
+  'a majority only among checksums of the same method': [
+    { voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'new' } },
+    'x',
+    [],
+  ],
+  'a majority only among checksums at the same entry': [
+    { voters: [1, 2, 3], states: { 1: 'x', 2: 'x', 3: 'later' } },
+    'x',
+    [],
+  ],
 };
 
 for (const [name, [given, majority, differing]] of Object.entries(CASES)) {
-  test(`the majority is ${name}`, () => {
+  test(`finds ${name}`, () => {
     assert.deepEqual(compare(given), { majority, differing });
   });
 }

@@ -1,4 +1,5 @@
-/** A state that went its own way is found, and replaced. */
+/** A diverged state is detected and replaced. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -11,7 +12,7 @@ async function formed(ids: readonly NodeId[]): Promise<FakeCluster> {
   return await new FakeCluster({ ids, config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 2 } }).form();
 }
 
-/** Up to the next entry after which all build a snapshot; the first two are not requests. */
+/** Proposes up to the next index at which all nodes build a snapshot. The first two entries are not requests. */
 async function writeMany(cluster: FakeCluster, text: string): Promise<void> {
   const { time, leader } = cluster;
   do {
@@ -19,7 +20,7 @@ async function writeMany(cluster: FakeCluster, text: string): Promise<void> {
   } while (leader.runtime.appliedLogId.index % 10 !== 0);
 }
 
-/** What the node said of its state, also if it is right again by now. */
+/** Returns the node's STATE_DIVERGED message, even if its state has been repaired since. */
 async function foundWrong({ time }: FakeCluster, node: FakeNode): Promise<string> {
   await time.until(() => node.eventsOf('reason-stated').length > 0);
   const [event] = node.eventsOf('reason-stated');
@@ -32,7 +33,7 @@ async function converged({ time, nodes, leader }: FakeCluster): Promise<void> {
   await time.until(() => [...nodes.values()].every(({ stateMachine }) => stateMachine.state.join() === state.join()));
 }
 
-test('a follower whose state differs is found, is not ready, and gets that of the leader', async () => {
+test('detects a diverged follower, and replaces its state with that of the leader', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time } = cluster;
   await writeMany(cluster, 'a');
@@ -41,7 +42,7 @@ test('a follower whose state differs is found, is not ready, and gets that of th
   await time.advance(2000);
   wrong.stateMachine.state[3] = 'bit flip';
   await writeMany(cluster, 'b');
-  assert.match(await foundWrong(cluster, wrong), /after entry \d+:20 .*still was after \d+:10/);
+  assert.match(await foundWrong(cluster, wrong), /after entry \d+:20 .*last matched after \d+:10/);
   const differ = cluster.leader.eventsOf('states-differ').at(-1);
   assert.deepEqual([differ?.at.index, differ?.checksums.size], [20, 3]);
   await time.until(() => codes(wrong).length === 0);
@@ -56,7 +57,7 @@ test('a follower whose state differs is found, is not ready, and gets that of th
   await cluster.close();
 });
 
-test('a wrong follower that always asks before there is a majority is found while writes go on', async () => {
+test('detects a diverged follower that always reports before a majority exists', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time } = cluster;
   const [wrong, slow] = cluster.followers;
@@ -75,7 +76,7 @@ test('a wrong follower that always asks before there is a majority is found whil
   await cluster.close();
 });
 
-test('reads that must be right wait until a wrong state was replaced', async () => {
+test('delays linearizable reads until a diverged state is replaced', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time } = cluster;
   const [wrong] = cluster.followers;
@@ -95,15 +96,15 @@ test('reads that must be right wait until a wrong state was replaced', async () 
 
 interface Restart {
   readonly ids: readonly NodeId[];
-  /** Those that vote in the end. */
+  /** The voters after the comparison. */
   readonly voters?: readonly NodeId[];
-  /** Is the leader's snapshot still the one that was compared? */
+  /** True if the leader's stored snapshot is still the one that was compared. */
   readonly hasSnapshot: boolean;
-  /** Does that snapshot have another checksum than the majority's? */
+  /** True if that snapshot's checksum differs from the majority's. */
   readonly isWrong?: boolean;
 }
 
-/** Node 2 knows that it is wrong, and node 1, which alone may lead, has forgotten how the comparison ended. */
+/** Node 2 knows that it has diverged. Node 1, the only node that may lead, has restarted and lost the result. */
 async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }: Restart): Promise<FakeCluster> {
   const cluster = await formed(ids);
   const { time, leader } = cluster;
@@ -136,11 +137,15 @@ const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
 
 for (const [why, restart] of Object.entries({
-  'whose snapshot shows that it was right (simulator seed 262789904)': { ids: FIVE, voters: THREE, hasSnapshot: true },
-  'without which there was no majority': { ids: THREE, hasSnapshot: false },
-  'for which no comparison could vouch, with two voters': { ids: THREE, voters: [1, 2], hasSnapshot: false },
+  'has a snapshot that matches the majority (simulator seed 262789904)': {
+    ids: FIVE,
+    voters: THREE,
+    hasSnapshot: true,
+  },
+  'must have been part of the majority': { ids: THREE, hasSnapshot: false },
+  'is one of two voters, so that no majority can form': { ids: THREE, voters: [1, 2], hasSnapshot: false },
 })) {
-  test(`a wrong state is replaced at once by that of a restarted leader ${why}`, async () => {
+  test(`repairs a diverged state at once if the restarted leader ${why}`, async () => {
     const cluster = await wrongBesideRestartedLeader(restart);
     await cluster.time.until(() => codes(cluster.node(2)).length === 0);
     await cluster.time.until(
@@ -152,9 +157,9 @@ for (const [why, restart] of Object.entries({
 
 for (const [why, restart] of Object.entries({
   'has a newer snapshot, and five voters': { ids: FIVE, hasSnapshot: false },
-  'has a newer snapshot, and other voters than then': { ids: FIVE, voters: THREE, hasSnapshot: false },
+  'has a newer snapshot, and the voters have changed': { ids: FIVE, voters: THREE, hasSnapshot: false },
 })) {
-  test(`a wrong state waits for the next comparison if the restarted leader ${why}`, async () => {
+  test(`delays the repair until the next comparison if the restarted leader ${why}`, async () => {
     const cluster = await wrongBesideRestartedLeader(restart);
     await cluster.time.advance(5000);
     assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
@@ -165,10 +170,8 @@ for (const [why, restart] of Object.entries({
   });
 }
 
-test('a leader that one wrong node has shown to be right repairs another, too (simulator seed 314867)', async (t) => {
+test('repairs one diverged node after the report of another has verified the leader (simulator seed 314867)', async () => {
   const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: false });
-  const { stateCheck } = cluster.leader.runtime.snapshots;
-  const asked = t.mock.method(stateCheck, 'answer');
   const late = [4, 5].map((id) => cluster.node(id).snapshotStore.gate);
   for (const gate of late) {
     gate.hold('create');
@@ -176,10 +179,14 @@ test('a leader that one wrong node has shown to be right repairs another, too (s
   await writeMany(cluster, 'b');
   await cluster.time.advance(2000);
   assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
-  const right = asked.mock.calls.findLast(({ arguments: [from] }) => from === 3)?.arguments[1];
-  assert.equal(right?.checksum.at.index, 20);
-  // As from a node that an earlier leader told what the majority had.
-  stateCheck.answer(3, { ...right, isDiverged: true });
+  const report = cluster.node(3).runtime.reporter.report();
+  assert.equal(report.checksum?.at.index, 20);
+  // Simulates a node that learned the majority's checksum from an earlier leader.
+  await cluster.leader.runtime.coordinator.handleReport(3, {
+    ...report,
+    checksum: null,
+    divergedFrom: report.checksum,
+  });
   await cluster.time.until(() => codes(cluster.node(2)).length === 0);
   for (const gate of late) {
     gate.release();
@@ -188,7 +195,7 @@ test('a leader that one wrong node has shown to be right repairs another, too (s
   await cluster.close();
 });
 
-test('a restarted leader whose snapshot is not that of the majority gives its state to nobody', async () => {
+test('repairs no node if the snapshot of the restarted leader differs from the majority', async () => {
   const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
   await cluster.time.advance(10_000);
   assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
@@ -196,7 +203,7 @@ test('a restarted leader whose snapshot is not that of the majority gives its st
   await cluster.close();
 });
 
-test('a leader whose state differs hands over, sends no snapshot, and gets the state of the next one', async () => {
+test('transfers leadership away from a diverged leader, and replaces its state', async () => {
   const cluster = await formed([1, 2, 3]);
   const { time, leader: wrong } = cluster;
   wrong.stateMachine.state[0] = 'bit flip';
@@ -209,7 +216,7 @@ test('a leader whose state differs hands over, sends no snapshot, and gets the s
   await cluster.close();
 });
 
-test('two nodes that differ cause an event: nobody can say which is right', async () => {
+test('only emits an event if the states of two voters differ', async () => {
   const cluster = await formed([1, 2]);
   const { time } = cluster;
   cluster.leader.stateMachine.state[0] = 'bit flip';

@@ -25,7 +25,7 @@ function makeKit() {
     diskLostMs: 2000,
     oldestWriteMs: () => kit.writeMs,
     applyStartedMs: () => kit.applyMs,
-    onLook: () => undefined,
+    onTick: () => undefined,
     onSlow: (what, ms) => kit.slow.push(`${what} ${ms}`),
     onDiskHang: () => kit.hangs.push(time.nowMs()),
     onDiskLost: (ms) => kit.lost.push(ms),
@@ -34,14 +34,14 @@ function makeKit() {
   return Object.assign(kit, { watchdog });
 }
 
-test('a healthy node is not reported', async () => {
+test('reports nothing on a healthy node', async () => {
   const { time, slow, hangs, observer } = makeKit();
   await time.advance(1000);
   assert.deepEqual([slow, hangs], [[], []]);
   assert.equal(observer.values.get('event-loop.late.ms')?.length, 20);
 });
 
-test('a write that takes longer than an interval is reported as long as it lasts', async () => {
+test('reports a write that takes longer than an interval until it finishes', async () => {
   const kit = makeKit();
   kit.writeMs = 0;
   await kit.time.advance(150);
@@ -50,7 +50,7 @@ test('a write that takes longer than an interval is reported as long as it lasts
   assert.deepEqual([kit.slow, kit.hangs], [['disk 100', 'disk 150'], []]);
 });
 
-test('a write that hangs for an election timeout is a hang', async () => {
+test('reports a hang when a write is pending for an election timeout', async () => {
   const kit = makeKit();
   kit.writeMs = 0;
   await kit.time.advance(600);
@@ -59,7 +59,7 @@ test('a write that hangs for an election timeout is a hang', async () => {
   assert.deepEqual(kit.hangs, [650, 700]);
 });
 
-test('a write that hangs for the timeout of the storage is lost, but not for the time in which nobody looked', async () => {
+test('times out a write after storageTimeoutMs, not counting time in which the process was suspended', async () => {
   const kit = makeKit();
   kit.writeMs = 0;
   kit.time.spend(60_000);
@@ -69,14 +69,14 @@ test('a write that hangs for the timeout of the storage is lost, but not for the
   assert.equal(kit.lost[0], 2000);
 });
 
-test('an apply that takes longer than an interval is reported', async () => {
+test('reports an apply that takes longer than an interval', async () => {
   const kit = makeKit();
   kit.applyMs = 20;
   await kit.time.advance(100);
   assert.deepEqual(kit.slow, ['apply 80']);
 });
 
-test('a loop that stalls for longer than an interval is reported', async () => {
+test('reports an event loop that stalls for longer than an interval', async () => {
   const kit = makeKit();
   kit.time.spend(50 + 51);
   await kit.time.runTurns();
@@ -85,7 +85,7 @@ test('a loop that stalls for longer than an interval is reported', async () => {
   assert.equal(kit.slow.length, 1);
 });
 
-test('after stop it looks no more', async () => {
+test('runs no checks after stop', async () => {
   const kit = makeKit();
   kit.watchdog.stop();
   kit.writeMs = 0;

@@ -106,7 +106,7 @@ describe('a request larger than what arrives at the other members', () => {
     await leader.wait().metrics(() => codesOf(leader).includes('LOG_STALLED'), 'the leader to say what is wrong');
     const { ready, reasons } = leader.health();
     assert.equal(ready, false);
-    assert.match(reasons[0]?.message ?? '', /nodes 2, 3 don't acknowledge entry \d+; .* larger than maxFrameBytes/);
+    assert.match(reasons[0]?.message ?? '', /nodes 2, 3 do not acknowledge entry \d+; .* larger than maxFrameBytes/);
     await cluster.stop(1);
     await proposal;
   });

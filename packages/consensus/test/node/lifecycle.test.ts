@@ -191,7 +191,7 @@ describe('bootstrap', () => {
     const node = cluster.node(1);
     const error = await failureOf(node.bootstrap({ timeoutMs: 100 }));
     assert.ok(error instanceof TimeoutError);
-    assert.match(error.message, /bootstrap .* the cluster is formed and this node goes on electing itself/);
+    assert.match(error.message, /bootstrap .* the cluster is formed and this node continues its election/);
     assert.equal(node.isInitialized(), true);
     const abort = new AbortController();
     const aborted = failureOf(node.bootstrap({ signal: abort.signal }));
@@ -199,7 +199,7 @@ describe('bootstrap', () => {
     setImmediate(() => abort.abort());
     const interrupted = await aborted;
     assert.ok(interrupted instanceof IndeterminateError);
-    assert.match(interrupted.message, /the cluster is formed and this node goes on electing itself/);
+    assert.match(interrupted.message, /the cluster is formed and this node continues its election/);
     gate.open();
     await again;
     assert.equal(await node.propose({ key: 'a', value: 1 }), null);

@@ -60,7 +60,7 @@ describe('recoverQuorum', () => {
     assert.equal(revived.state().get('after'), undefined);
 
     // Both sides report the conflict until an operator resolves it.
-    assert.match((await rejection)?.message ?? '', /was given up, but node [12] goes on with it.*Stop node [12]/);
+    assert.match((await rejection)?.message ?? '', /was superseded, but node [12] still runs it.*Stop node [12]/);
     const leader = revived.node.isLeader() ? revived.node : other.node;
     const isSuperseded = (): boolean => leader.health().reasons.some(({ code }) => code === 'SUPERSEDED');
     await leader.wait(5000).metrics(isSuperseded, 'the leader to report SUPERSEDED');

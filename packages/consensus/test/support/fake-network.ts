@@ -71,6 +71,10 @@ export class FakeConnection implements PeerConnection {
       const response = await this.onSnapshot(decodeRequest('snapshot', request.body), options);
       return response.type === 'ok' || response.type === 'failed' ? response : ok('snapshot', response);
     }
+    // Members send reports periodically, whatever a test does.
+    if (request.method === 'report') {
+      return ok('report', { isDrainGranted: false, majority: null });
+    }
     this.requests.push(request);
     return await this.onRequest(request, options);
   }

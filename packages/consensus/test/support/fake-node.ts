@@ -144,6 +144,8 @@ export interface FakeClusterOptions {
   readonly ids?: readonly NodeId[];
   readonly config?: Partial<ConsensusConfig>;
   readonly seed?: number;
+  /** Overrides `config` for one node. */
+  readonly configOf?: (id: NodeId) => Partial<ConsensusConfig>;
   /** Wraps a node's network. */
   readonly wrap?: (network: Network, id: NodeId) => Network;
 }
@@ -183,7 +185,8 @@ export class FakeCluster {
   }
 
   async add(id: NodeId): Promise<FakeNode> {
-    const { config = {}, seed = 1 } = this.#options;
+    const { configOf, seed = 1 } = this.#options;
+    const config = { ...this.#options.config, ...configOf?.(id) };
     const node = new FakeNode({ nodeId: id, time: this.time, network: this.#network(id), config, seed });
     this.nodes.set(id, node);
     await node.start();

@@ -21,5 +21,5 @@ test('voters come and go with the machines, and nothing is lost', async () => {
     assert.deepEqual([outcome, message], ['ok', null]);
   }
   assert.ok(changes.some((line) => / for null: /.test(line)));
-  assert.ok(changes.some((line) => / has been silent for /.test(line)));
+  assert.ok(changes.some((line) => / has been unreachable for /.test(line)));
 });

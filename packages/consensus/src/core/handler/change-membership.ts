@@ -6,6 +6,7 @@
 import { membershipEntry } from '../entry.ts';
 import { logId, NO_LOG_ID, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
+import { startRound } from '../leader/heartbeat-round.ts';
 import type { Leader, QueuedChange } from '../leader/leader.ts';
 import { syncProgress } from '../leader/replication.ts';
 import { type BasicNode, isJoint, isVoter, type Membership } from '../membership/membership.ts';
@@ -46,16 +47,19 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
     leader.queuedChanges.push(queued);
     return null;
   }
-  if (membership.effective !== membership.committed || leader.change !== null) {
+  if (membership.effective !== membership.committed || leader.change !== null || leader.unconfirmedChange !== null) {
     return inProgress;
   }
   const plan = planChange(membership.effective.membership, change, retain);
   if (!plan.ok) {
     return plan.rejection;
   }
-  const rejection = needsMajority ? checkResponsiveMajority(core, leader, plan.membership) : null;
-  if (rejection !== null) {
-    return rejection;
+  const changesVoters =
+    plan.membership.configs.at(-1)?.join() !== membership.effective.membership.configs.at(-1)?.join();
+  if (needsMajority && changesVoters) {
+    const deadlineMs = core.time.nowMs + core.options.electionTimeoutMaxMs;
+    leader.unconfirmedChange = { id, membership: plan.membership, round: startRound(core, leader), deadlineMs };
+    return null;
   }
   appendMembership(core, leader, plan.membership);
   leader.change = { id };
@@ -63,28 +67,34 @@ function tryChange(core: Core, leader: Leader, queued: QueuedChange): Membership
 }
 
 /**
- * Rejects a change if the responsive voters would not be a majority of the new voter set. Removing a live voter while
- * others are down can cost the quorum, and without a quorum the change cannot be undone.
+ * Appends a change of the voters once a majority of the new voters has responded to a heartbeat round that started after
+ * the request. Removing a live voter while others are down can cost the quorum, and the change cannot then be undone.
+ * Recent contact is not enough, because a voter that crashed a moment ago has been in contact recently.
  */
-function checkResponsiveMajority(
-  { state, options, time }: Core,
-  leader: Leader,
-  next: Membership,
-): MembershipRejection | null {
-  const voters = next.configs.at(-1) ?? [];
-  if (voters.join() === state.membership.effective.membership.configs.at(-1)?.join()) {
-    return null;
+export function confirmChange(core: Core, leader: Leader): void {
+  if (leader.unconfirmedChange === null) {
+    return;
   }
-  const contactSinceMs = time.nowMs - options.electionTimeoutMinMs;
-  const responsive = voters.filter((id) => {
-    const progress = leader.progress.get(id);
-    // A node that is being added counts as responsive: it has just responded to the request for its instance ID.
-    if (id === state.nodeId || progress === undefined || progress.removedAt !== null) {
-      return true;
-    }
-    return !progress.isUnreachable && progress.contactMs >= contactSinceMs;
+  const { id, membership, round, deadlineMs } = leader.unconfirmedChange;
+  const { nodeId, transfer } = core.state;
+  const voters = membership.configs.at(-1) ?? [];
+  const responsive = voters.filter((voter) => {
+    const progress = leader.progress.get(voter);
+    // A voter that is not a member yet has just responded to the handshake that determined its instance ID.
+    const isNew = progress === undefined || progress.removedAt !== null;
+    return voter === nodeId || isNew || (progress.ackedRound >= round && !progress.isUnreachable);
   });
-  return 2 * responsive.length > voters.length ? null : { code: 'no-majority', voters, responsive };
+  if (transfer !== null) {
+    core.out.add({ type: 'membership-rejected', id, rejection: { code: 'transfer-in-progress', to: transfer.to } });
+  } else if (2 * responsive.length > voters.length) {
+    appendMembership(core, leader, membership);
+    leader.change = { id };
+  } else if (core.time.nowMs >= deadlineMs) {
+    core.out.add({ type: 'membership-rejected', id, rejection: { code: 'no-majority', voters, responsive } });
+  } else {
+    return;
+  }
+  leader.unconfirmedChange = null;
 }
 
 function appendMembership(core: Core, leader: Leader, membership: Membership): void {

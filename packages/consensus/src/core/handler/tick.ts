@@ -44,7 +44,8 @@ function electionDeadlineMs(core: Core): number {
   }
   const { configs } = state.membership.effective.membership;
   const isSoleVoter = state.role.name === 'follower' && isQuorum(configs, (id) => id === state.nodeId);
-  return Math.max(state.electionResetMs + (isSoleVoter ? 0 : state.electionTimeoutMs), state.promisedUntilMs);
+  const timeoutMs = state.electionTimeoutMs + (state.isElectionDeferred ? core.options.electionTimeoutMaxMs : 0);
+  return Math.max(state.electionResetMs + (isSoleVoter ? 0 : timeoutMs), state.promisedUntilMs);
 }
 
 export function handleTick(core: Core): void {

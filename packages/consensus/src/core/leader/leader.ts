@@ -1,6 +1,6 @@
 /** The volatile state of a leader (figure 2). It is discarded when the leader steps down. */
 import type { LogIndex, NodeId, Term } from '../ids.ts';
-import type { MembershipChange } from '../membership/membership.ts';
+import type { Membership, MembershipChange } from '../membership/membership.ts';
 import type { Progress } from './progress.ts';
 
 /** A membership change that waits until the leader has committed its blank entry. */
@@ -58,6 +58,13 @@ export interface Leader {
   change: { readonly id: number | null } | null;
   /** Changes requested before the blank entry was committed; at most `MAX_QUEUED_CHANGES`. */
   readonly queuedChanges: QueuedChange[];
+  /** A change of the voters that is not appended until they respond to heartbeat round `round`; see `confirmChange`. */
+  unconfirmedChange: {
+    readonly id: number;
+    readonly membership: Membership;
+    readonly round: number;
+    readonly deadlineMs: number;
+  } | null;
   /**
    * True once TimeoutNow was sent in this term. The target may then win at any time, so no lease is safe. Never reset.
    */

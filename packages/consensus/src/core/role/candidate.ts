@@ -128,6 +128,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     isNoticeDue: false,
     change: null,
     queuedChanges: [],
+    unconfirmedChange: null,
     isLeaseRevoked: false,
   };
   const { effective } = state.membership;

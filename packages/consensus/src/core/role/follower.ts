@@ -72,7 +72,8 @@ function leaveLeadership(core: Core, leader: Leader, leaderId: NodeId | null): v
   for (const id of leader.reads.drain()) {
     out.add({ type: 'read-rejected', id, rejection: notLeader(core, leaderId) });
   }
-  for (const { id } of leader.queuedChanges.splice(0)) {
+  const unconfirmed = leader.unconfirmedChange === null ? [] : [leader.unconfirmedChange];
+  for (const { id } of [...unconfirmed, ...leader.queuedChanges.splice(0)]) {
     out.add({ type: 'membership-rejected', id, rejection: notLeader(core, leaderId) });
   }
   if (state.transfer !== null && !state.transfer.timeoutNowSent) {

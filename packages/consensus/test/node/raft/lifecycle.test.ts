@@ -121,7 +121,7 @@ describe('first start', () => {
       assert.deepEqual(error.rejection.membership.configs, [[9]]);
     }
     const own = cluster.node(1).raft.initialize(new Map([[1, { addr: '' }]]));
-    await assert.rejects(own, /address must be a text that is not empty/);
+    await assert.rejects(own, /address must be a non-empty string/);
     assertPassive(cluster);
   });
 

@@ -1,0 +1,237 @@
+/** The leader's side of node reports: collects them, evaluates the policies, and executes their decisions. */
+
+import { NoSpaceError } from '../base/errors.ts';
+import { encodeActivation } from '../codec/session-bytes.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { LogIndex, NodeId } from '../core/ids.ts';
+import type { ConditionWaiters } from '../engine/condition-waiters.ts';
+import type { Group } from '../engine/group.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Logger } from '../ports/telemetry.ts';
+import type { Events } from '../telemetry/events.ts';
+import type { Health } from '../telemetry/health.ts';
+import { BackgroundTask } from './background-task.ts';
+import { type ClusterView, type MemberView, ViewTracker } from './cluster-view.ts';
+import type { NodeReport, ReportResponse } from './node-report.ts';
+import {
+  canGrantDrain,
+  electionPriority,
+  findFasterVoter,
+  planTransfer,
+  planVersion,
+  rankSuccessors,
+  votersBlockingWrites,
+} from './policies.ts';
+import type { Reporter } from './reporter.ts';
+import type { StateCheck } from './state-check.ts';
+
+/**
+ * A transfer pauses writes. A leader that is able to serve therefore tolerates being slow for this many election
+ * timeouts, and waits equally long before it repeats a transfer that failed.
+ */
+const OPTIONAL_TRANSFER_TIMEOUTS = 10;
+
+export interface CoordinatorDeps {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly events: Events;
+  readonly health: Health;
+  readonly stopSignal: AbortSignal;
+  readonly group: Group;
+  readonly waiters: ConditionWaiters;
+  readonly reporter: Reporter;
+  readonly stateCheck: StateCheck;
+  /** The request version that the cluster currently applies. */
+  readonly activeVersion: () => number;
+}
+
+export class Coordinator {
+  /** Additional policies, such as the autopilot. The leader calls each of them once per heartbeat interval. */
+  readonly policies: Set<(view: ClusterView) => void> = new Set();
+  readonly #deps: CoordinatorDeps;
+  readonly #tracker: ViewTracker;
+  readonly #transfer: BackgroundTask;
+  readonly #urgentTransfer: BackgroundTask;
+  readonly #activation: BackgroundTask;
+  /** Cached, because `checkDiskSpace` runs for every proposal. */
+  #votersBlockingWrites: readonly NodeId[] = [];
+  #lastCommitIndex: LogIndex = 0;
+  /** Time for which a faster voter existed, minus half the time for which none did. */
+  #slowMs = 0;
+
+  constructor(deps: CoordinatorDeps) {
+    const { config, clock, group, stopSignal, reporter } = deps;
+    this.#deps = deps;
+    this.#tracker = new ViewTracker({ config, clock, group, stopSignal, ownReport: () => reporter.report() });
+    this.#transfer = new BackgroundTask(clock);
+    this.#urgentTransfer = new BackgroundTask(clock);
+    this.#activation = new BackgroundTask(clock);
+  }
+
+  /** The members that have permission to stop; empty on a node that is not the leader. */
+  get drainedIds(): readonly NodeId[] {
+    return this.#tracker.drainedIds;
+  }
+
+  /** Returns `null` on a node that is not the leader. */
+  view(): ClusterView | null {
+    return this.#tracker.view();
+  }
+
+  /** Returns the best target for a transfer that must happen in any case. `null` leaves the choice to the core. */
+  preferredSuccessor(): NodeId | null {
+    const view = this.view();
+    return view === null ? null : (rankSuccessors(view)[0]?.id ?? null);
+  }
+
+  /** @throws NoSpaceError if this node is the leader and too few voters have disk space for more entries */
+  checkDiskSpace(): void {
+    if (this.#votersBlockingWrites.length > 0 && this.#deps.group.core.isLeader) {
+      throw new NoSpaceError(this.#votersBlockingWrites, this.#deps.config.minFreeDiskBytes);
+    }
+  }
+
+  async handleReport(from: NodeId, report: NodeReport): Promise<ReportResponse> {
+    const view = this.#tracker.record(from, report) ? this.view() : null;
+    if (view === null) {
+      return { isDrainGranted: false, majority: null };
+    }
+    this.#updateDiskAlarm(view);
+    const majority = this.#deps.stateCheck.handleReport(from, report, view);
+    const isDrainGranted = report.drain === 'requested' && canGrantDrain(view, from) && (await this.#grantDrain(from));
+    return { isDrainGranted, majority };
+  }
+
+  /** Call once per heartbeat interval, on every node. */
+  tick(): void {
+    const { health, stateCheck } = this.#deps;
+    this.#tracker.tick();
+    const view = this.view();
+    this.#updateDiskAlarm(view);
+    if (view === null) {
+      this.#slowMs = 0;
+      health.withdraw('VERSION_BLOCKED');
+      return;
+    }
+    stateCheck.compareOwn(view);
+    this.#transferByPriority(view);
+    this.#transferIfSlow(view);
+    this.#upgradeVersion(view);
+    for (const policy of this.policies) {
+      policy(view);
+    }
+  }
+
+  /**
+   * A voter that crashed a moment ago still looks healthy, so the view is first confirmed by a new heartbeat round. The
+   * last check and the grant happen in one synchronous step; two concurrent requests cannot count on each other.
+   */
+  async #grantDrain(nodeId: NodeId): Promise<boolean> {
+    const { config, group, waiters } = this.#deps;
+    const { term, heartbeatRound, committed } = group.status;
+    const confirmation = { term, round: heartbeatRound, commitIndex: committed.index };
+    group.post({ type: 'heartbeat' });
+    return await waiters.until(() => {
+      const view = this.#tracker.view(confirmation);
+      const isGranted = view !== null && canGrantDrain(view, nodeId);
+      if (isGranted) {
+        this.#tracker.markDrained(nodeId);
+      }
+      return isGranted;
+    }, config.electionTimeoutMinMs);
+  }
+
+  #updateDiskAlarm(view: ClusterView | null): void {
+    const { nodeId, config, health, reporter } = this.#deps;
+    this.#votersBlockingWrites = view === null ? [] : votersBlockingWrites(view);
+    if (this.#votersBlockingWrites.length > 0) {
+      health.state('NO_SPACE', new NoSpaceError(this.#votersBlockingWrites, config.minFreeDiskBytes).message);
+    } else if (reporter.report().hasDiskSpace) {
+      health.withdraw('NO_SPACE');
+    } else {
+      health.state(
+        'NO_SPACE',
+        `node ${nodeId} has less than ${config.minFreeDiskBytes} bytes free (minFreeDiskBytes) and stops when its disk is full: free up disk space`,
+      );
+    }
+  }
+
+  #transferByPriority(view: ClusterView): void {
+    const { nodeId, config, logger, reporter } = this.#deps;
+    const successor = planTransfer(view, config.electionTimeoutMaxMs);
+    if (successor === null) {
+      return;
+    }
+    const transfer = (): Promise<void> => {
+      logger.info(
+        { nodeId, successor },
+        `transferring leadership to node ${successor}, which has a higher election priority`,
+      );
+      return this.#transferTo(successor);
+    };
+    if (view.leaderReport.isFarBehind) {
+      reporter.suspendPreference();
+    }
+    if (electionPriority(view.leaderReport) < 0) {
+      this.#urgentTransfer.run(transfer);
+    } else {
+      this.#transfer.run(transfer, OPTIONAL_TRANSFER_TIMEOUTS * config.electionTimeoutMaxMs);
+    }
+  }
+
+  #transferIfSlow(view: ClusterView): void {
+    const { config, group, events, reporter } = this.#deps;
+    const { durableIndex, committed } = group.status;
+    const successor = findFasterVoter(view, durableIndex < this.#lastCommitIndex);
+    this.#lastCommitIndex = committed.index;
+    // A slow leader catches up briefly whenever it rejects requests, so such a moment must not reset the count.
+    this.#slowMs = Math.max(0, this.#slowMs + config.heartbeatIntervalMs * (successor === null ? -0.5 : 1));
+    if (
+      successor !== null &&
+      !view.isChanging &&
+      this.#slowMs >= OPTIONAL_TRANSFER_TIMEOUTS * config.electionTimeoutMaxMs
+    ) {
+      events.emit({ type: 'slow', what: 'leader', ms: this.#slowMs });
+      this.#slowMs = 0;
+      reporter.suspendPreference();
+      this.#transfer.run(() => this.#transferTo(successor));
+    }
+  }
+
+  #transferTo(successor: NodeId): Promise<void> {
+    const { config, group } = this.#deps;
+    return group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs });
+  }
+
+  #upgradeVersion(view: ClusterView): void {
+    const { nodeId, config, group, health, logger, activeVersion } = this.#deps;
+    const plan = planVersion(view, activeVersion());
+    // A member that was just added, or that just learned of this leader, has not had time to send its first report.
+    const isKnown = ({ health, report, healthAgeMs }: MemberView): boolean =>
+      report !== null || health === 'unreachable' || healthAgeMs >= config.electionTimeoutMinMs;
+    const blockers = plan.type === 'blocked' ? plan.blockers.filter(isKnown) : [];
+    if (blockers.length > 0) {
+      health.state('VERSION_BLOCKED', versionBlockedMessage(activeVersion(), blockers));
+    } else {
+      health.withdraw('VERSION_BLOCKED');
+    }
+    if (plan.type === 'activate' && !view.isChanging) {
+      const { version } = plan;
+      this.#activation.run(async () => {
+        await group.proposals.add(encodeActivation(version), { timeoutMs: config.proposeTimeoutMs }, (logId) => logId);
+        logger.info({ nodeId, version }, `activated request version ${version}, which all members support`);
+      }, config.electionTimeoutMaxMs);
+    }
+  }
+}
+
+function versionBlockedMessage(version: number, blockers: readonly MemberView[]): string {
+  const causes = blockers.map(({ id, health, report }) =>
+    health === 'unreachable' || report === null
+      ? `node ${id} is unreachable`
+      : `node ${id} supports only up to version ${report.maxVersion}`,
+  );
+  return `the cluster stays at request version ${version} because ${causes.join(', ')}: upgrade, restart or remove these members`;
+}

@@ -1,0 +1,66 @@
+/** The report that a member sends to its leader, and the leader's response. */
+
+import * as is from '../codec/schema.ts';
+import type { LogIndex, Term } from '../core/ids.ts';
+import type { StateChecksum } from '../ports/state-machine.ts';
+
+/** `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes. */
+export type DrainState = 'none' | 'requested' | 'granted';
+
+/**
+ * The facts about a member that replication does not reveal. A report is complete, so the next one corrects any that
+ * was lost, duplicated or delayed.
+ */
+export interface NodeReport {
+  /** Only the leader of this term accepts the report. */
+  readonly term: Term;
+  /** False if less than `minFreeDiskBytes` is free. */
+  readonly hasDiskSpace: boolean;
+  readonly appliedIndex: LogIndex;
+  /** The fraction of recent time that the node spent applying entries. */
+  readonly applyLoad: number;
+  /** True if committed entries have been waiting for more than `electionTimeoutMaxMs` to be applied. */
+  readonly isFarBehind: boolean;
+  /** The highest request version that the node's state machine supports. */
+  readonly maxVersion: number;
+  /** See `ConsensusConfig.leaderPriority`. */
+  readonly leaderPriority: number;
+  /** False if the node must not campaign, for example because of `enableElect: false` or a diverged log. */
+  readonly mayLead: boolean;
+  /** See `ConsensusConfig.autoPromote`. */
+  readonly autoPromote: boolean;
+  readonly drain: DrainState;
+  /** The checksum of the node's latest comparable snapshot; `null` if it has none or its state has diverged. */
+  readonly checksum: StateChecksum | null;
+  /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
+  readonly divergedFrom: StateChecksum | null;
+}
+
+/** The leader's decisions for the sender of a report. */
+export interface ReportResponse {
+  readonly isDrainGranted: boolean;
+  /** The majority's checksum at the reported position, or else the latest one on which a majority agreed. */
+  readonly majority: StateChecksum | null;
+}
+
+const checksum = is.nullable(is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string }));
+
+export const nodeReportSchema: is.Schema<NodeReport> = is.object({
+  term: is.counter,
+  hasDiskSpace: is.boolean,
+  appliedIndex: is.counter,
+  applyLoad: is.number,
+  isFarBehind: is.boolean,
+  maxVersion: is.counter,
+  leaderPriority: is.counter,
+  mayLead: is.boolean,
+  autoPromote: is.boolean,
+  drain: is.oneOf('none', 'requested', 'granted'),
+  checksum,
+  divergedFrom: checksum,
+});
+
+export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
+  isDrainGranted: is.boolean,
+  majority: checksum,
+});

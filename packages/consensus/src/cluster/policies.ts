@@ -1,0 +1,157 @@
+/** The leader's policies: pure functions from a `ClusterView` to a decision. coordinator.ts executes the decisions. */
+
+import { DEFAULT_CONFIG } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import { isVoter } from '../core/membership/membership.ts';
+import type { ClusterView, MemberView } from './cluster-view.ts';
+import type { NodeReport } from './node-report.ts';
+
+/** Returns how many more voters can fail before writes stall. The result is negative if too few are healthy already. */
+export function faultTolerance(view: ClusterView): number {
+  return quorumMargin(view, ({ health }) => health === 'healthy');
+}
+
+/** Returns true if the healthy voters would still form a quorum without this member and those that are drained. */
+export function canStop(view: ClusterView, nodeId: NodeId): boolean {
+  return quorumMargin(view, (member) => member.id !== nodeId && isAvailable(member)) >= 0;
+}
+
+/** Like `canStop`, but does not count a voter without a report: an earlier leader may have allowed that voter to stop. */
+export function canGrantDrain(view: ClusterView, nodeId: NodeId): boolean {
+  const counts = (member: MemberView): boolean => member.id !== nodeId && isAvailable(member) && member.report !== null;
+  return !view.isChanging && quorumMargin(view, counts) >= 0;
+}
+
+/**
+ * Returns the voters whose lack of disk space blocks writes, or an empty list if writes may proceed (etcd's NOSPACE
+ * alarm). A node whose disk is full stops and cannot restart, so the leader rejects writes before that happens to a
+ * quorum. One full disk does not block a cluster that can do without it.
+ */
+export function votersBlockingWrites(view: ClusterView): NodeId[] {
+  const isReachable = ({ health }: MemberView): boolean => health !== 'unreachable';
+  const isFull = ({ report }: MemberView): boolean => report?.hasDiskSpace === false;
+  // Without a reachable quorum nothing commits anyway, and disk space is not the cause.
+  if (quorumMargin(view, isReachable) < 0 || quorumMargin(view, (each) => isReachable(each) && !isFull(each)) >= 0) {
+    return [];
+  }
+  return voters(view)
+    .filter(isFull)
+    .map(({ id }) => id);
+}
+
+export type VersionPlan =
+  | { readonly type: 'none' }
+  | { readonly type: 'activate'; readonly version: number }
+  /** Some members support a newer version, but `blockers` do not, or the leader does not know whether they do. */
+  | { readonly type: 'blocked'; readonly blockers: readonly MemberView[] };
+
+/**
+ * Chooses the highest request version that all members support. Learners count too, because they apply the same
+ * entries. An unreachable member blocks the activation, because it may be restarting with an older release.
+ */
+export function planVersion({ members }: ClusterView, activeVersion: number): VersionPlan {
+  const supported = ({ health, report }: MemberView): number =>
+    health === 'unreachable' || report === null ? activeVersion : report.maxVersion;
+  const blockers = members.filter((member) => supported(member) <= activeVersion);
+  if (blockers.length === members.length) {
+    return { type: 'none' };
+  }
+  if (blockers.length > 0) {
+    return { type: 'blocked', blockers };
+  }
+  return { type: 'activate', version: Math.min(...members.map(supported)) };
+}
+
+/** The election priority of a node that is draining or far behind. It is below every configured priority. */
+const UNAVAILABLE = -1;
+/** The election priority of a node to which the leader never transfers leadership on its own initiative. */
+const INELIGIBLE = -2;
+
+/**
+ * Returns a node's election priority. One rule uses it in two places:
+ *
+ * - A node whose priority is 0 or less waits an additional `electionTimeoutMaxMs` before it campaigns, so any other
+ *   voter that can win does so first. It does campaign eventually, because its log may be the only one that a quorum
+ *   can vote for (§5.4.1).
+ * - A leader transfers leadership to a healthy voter with a higher priority; see `planTransfer`.
+ *
+ * Priority never affects how a node votes, so it cannot affect safety.
+ */
+export function electionPriority({ divergedFrom, drain, isFarBehind, leaderPriority }: NodeReport): number {
+  if (divergedFrom !== null) {
+    return INELIGIBLE;
+  }
+  return drain !== 'none' || isFarBehind ? UNAVAILABLE : leaderPriority;
+}
+
+/** Returns the healthy voters other than the leader, best first: by priority, then log length, then latest contact. */
+export function rankSuccessors(view: ClusterView): MemberView[] {
+  return voters(view)
+    .filter(({ id, health }) => id !== view.leaderId && health === 'healthy')
+    .sort((a, b) => priorityOf(b) - priorityOf(a) || b.matchIndex - a.matchIndex || a.contactAgeMs - b.contactAgeMs);
+}
+
+/**
+ * Returns the voter with a higher priority that should take over, or `null`. A leader whose own priority is positive
+ * serves well enough, so it waits until that voter has been healthy for `stableMs`. Otherwise a preferred node that
+ * crashes repeatedly would cause an election at every restart.
+ */
+export function planTransfer(view: ClusterView, stableMs: number): NodeId | null {
+  const { leaderId, leaderReport } = view;
+  // A drain that cannot succeed must leave the cluster as it was.
+  const isDrainBlocked =
+    leaderReport.drain !== 'none' && leaderReport.divergedFrom === null && !canStop(view, leaderId);
+  if (view.isChanging || isDrainBlocked) {
+    return null;
+  }
+  const ownPriority = electionPriority(leaderReport);
+  // If all nodes are slow, the leader notices first, while the others' reports still look good.
+  const minAppliedIndex = Math.max(view.caughtUpIndex, leaderReport.isFarBehind ? leaderReport.appliedIndex + 1 : 0);
+  const successor = rankSuccessors(view).find(
+    (member) =>
+      priorityOf(member) > ownPriority &&
+      (member.report?.appliedIndex ?? 0) >= minAppliedIndex &&
+      (ownPriority <= 0 || member.healthAgeMs >= stableMs),
+  );
+  return successor?.id ?? null;
+}
+
+/**
+ * Returns a voter that would serve clients faster than the leader does now, or `null`. Responses wait for the leader's
+ * state machine, which waits for the leader's disk. The leader is the bottleneck if a quorum commits entries before its
+ * own disk has them (`isDiskBehind`), or if it spends most of its time applying what a voter applies in less than half
+ * that time. Lag alone proves nothing, because every leader lags under overload.
+ */
+export function findFasterVoter(view: ClusterView, isDiskBehind: boolean): NodeId | null {
+  const ownLoad = view.leaderReport.applyLoad;
+  const isFaster = ({ report }: MemberView): boolean =>
+    report !== null &&
+    report.appliedIndex >= view.caughtUpIndex &&
+    (isDiskBehind || (ownLoad >= 0.5 && report.applyLoad < ownLoad / 2));
+  return rankSuccessors(view).find((member) => priorityOf(member) > 0 && isFaster(member))?.id ?? null;
+}
+
+function priorityOf({ report, isDrained }: MemberView): number {
+  if (report?.mayLead === false) {
+    return INELIGIBLE;
+  }
+  const priority = report === null ? DEFAULT_CONFIG.leaderPriority : electionPriority(report);
+  return isDrained ? Math.min(priority, UNAVAILABLE) : priority;
+}
+
+function isAvailable({ health, isDrained }: MemberView): boolean {
+  return health === 'healthy' && !isDrained;
+}
+
+function voters({ members, membership }: ClusterView): MemberView[] {
+  return members.filter(({ id }) => isVoter(membership.membership, id));
+}
+
+/** Returns by how many the voters that count exceed a majority. In a joint configuration, the smaller margin decides. */
+function quorumMargin({ members, membership }: ClusterView, counts: (member: MemberView) => boolean): number {
+  const margins = membership.membership.configs.map((config) => {
+    const counted = members.filter((member) => config.includes(member.id) && counts(member));
+    return counted.length - (Math.floor(config.length / 2) + 1);
+  });
+  return Math.min(...margins);
+}

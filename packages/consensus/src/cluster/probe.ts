@@ -1,0 +1,70 @@
+/** Finds out through a handshake which node runs at an address. */
+
+import { withTimeout } from '../base/deadline.ts';
+import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Timers } from '../ports/clock.ts';
+import type { HandshakeResponse, Network, Peer } from '../ports/network.ts';
+
+export interface ProbeDeps {
+  readonly network: Network;
+  readonly timers: Timers;
+}
+
+export interface ProbeOptions {
+  readonly signal: AbortSignal | undefined;
+  readonly timeoutMs: number;
+  /** The limit to name in the error, if `timeoutMs` is only what remains of it. */
+  readonly limitMs?: number;
+  /** This node, if the other one must verify that it can connect back before it responds. */
+  readonly caller?: Peer | undefined;
+}
+
+/**
+ * Sends one handshake and returns the response.
+ * @throws UnreachableError if no node responds in time
+ * @throws PeerRefusedError if the node cannot connect back to `caller`
+ * @throws the reason of `signal`
+ */
+export async function probe(
+  { network, timers }: ProbeDeps,
+  address: string,
+  options: ProbeOptions,
+): Promise<HandshakeResponse> {
+  const { timeoutMs, limitMs = timeoutMs, caller } = options;
+  return await withTimeout(timers, options, async (signal) => {
+    try {
+      return await network.handshake(address, { signal, caller });
+    } catch (error) {
+      options.signal?.throwIfAborted();
+      throw signal.aborted
+        ? new UnreachableError(address, `no response within ${Math.ceil(limitMs)} ms`, error)
+        : error;
+    }
+  });
+}
+
+/**
+ * Verifies that this node can connect to the sender of a handshake at its announced address. Without this check, a wrong
+ * address or a one-way firewall would go unnoticed until the first leader change.
+ * @throws PeerRefusedError if no node, or a different one, responds there
+ */
+export async function callBack(
+  deps: ProbeDeps & { readonly nodeId: NodeId; readonly config: ConsensusConfig },
+  caller: Peer,
+  signal: AbortSignal,
+): Promise<void> {
+  // Half the caller's own timeout, so that the caller receives the outcome.
+  const problem = await probe(deps, caller.addr, { signal, timeoutMs: deps.config.rpcTimeoutMs / 2 }).then(
+    ({ nodeId, instanceId, clusterName }) =>
+      instanceId === caller.instanceId ? null : `node ${nodeId} with cluster name '${clusterName}' responds there`,
+    (error: unknown) => (error instanceof Error ? error.message : String(error)),
+  );
+  if (problem !== null) {
+    throw new PeerRefusedError(
+      'address',
+      `node ${deps.nodeId} cannot reach node ${caller.nodeId} at ${caller.addr}: ${problem}. Correct that address, or check the firewall`,
+    );
+  }
+}

@@ -1,0 +1,208 @@
+/** The member's side of node reports: builds this node's report, sends it to the leader, and acts on the response. */
+
+import { withTimeout } from '../base/deadline.ts';
+import { ConsensusError } from '../base/errors.ts';
+import { Lag } from '../base/lag.ts';
+import { type ConsensusConfig, DEFAULT_CONFIG } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Group } from '../engine/group.ts';
+import type { Switches } from '../engine/switches.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { PeerConnection } from '../ports/network.ts';
+import { callPeer } from '../rpc/methods.ts';
+import { catchingUpMessage, type Health } from '../telemetry/health.ts';
+import type { DiskSpace } from './disk-space.ts';
+import type { DrainState, NodeReport, ReportResponse } from './node-report.ts';
+import { electionPriority } from './policies.ts';
+import type { StateCheck } from './state-check.ts';
+
+/** A node that gave up leadership for being slow does not claim it back for this many election timeouts. */
+const SUSPEND_PREFERENCE_TIMEOUTS = 100;
+
+export interface ReporterDeps {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly stopSignal: AbortSignal;
+  readonly group: Group;
+  readonly health: Health;
+  readonly switches: Switches;
+  readonly diskSpace: DiskSpace;
+  readonly stateCheck: StateCheck;
+  readonly maxVersion: number;
+  /** The total time that this process has spent applying entries. */
+  readonly applyTimeMs: () => number;
+  readonly connection: (peer: NodeId) => PeerConnection | null;
+}
+
+export class Reporter {
+  readonly #deps: ReporterDeps;
+  readonly #applyLag = new Lag();
+  #isFarBehind = false;
+  #apply: { readonly load: number; readonly totalMs: number; readonly sampledMs: number };
+  #drain: DrainState = 'none';
+  #preferenceSuspendedUntilMs = Number.NEGATIVE_INFINITY;
+  #isDeferringElections = false;
+  #lastSent: { readonly key: string; readonly sentMs: number } | null = null;
+  /** The time of the first of the consecutive reports that could not reach the leader. */
+  #unreachableSinceMs: number | null = null;
+
+  constructor(deps: ReporterDeps) {
+    this.#deps = deps;
+    this.#apply = { load: 0, totalMs: deps.applyTimeMs(), sampledMs: deps.clock.nowMs() };
+  }
+
+  get drain(): DrainState {
+    return this.#drain;
+  }
+
+  report(): NodeReport {
+    const { config, clock, group, switches, diskSpace, stateCheck, maxVersion } = this.#deps;
+    const isSuspended = clock.nowMs() < this.#preferenceSuspendedUntilMs;
+    return {
+      term: group.status.term,
+      hasDiskSpace: diskSpace.hasSpace,
+      appliedIndex: group.applyQueue.applied.index,
+      applyLoad: this.#apply.load,
+      isFarBehind: this.#isFarBehind,
+      maxVersion,
+      leaderPriority: isSuspended
+        ? Math.min(config.leaderPriority, DEFAULT_CONFIG.leaderPriority)
+        : config.leaderPriority,
+      mayLead: switches.mayLead,
+      autoPromote: config.autoPromote,
+      drain: this.#drain,
+      checksum: stateCheck.checksum,
+      divergedFrom: stateCheck.divergedFrom,
+    };
+  }
+
+  /** Requests permission to stop. From now on the node is not ready, and has a low election priority. */
+  requestDrain(): void {
+    const { nodeId, health } = this.#deps;
+    health.state('DRAINING', `node ${nodeId} is draining: restart its process once the drain has finished`);
+    if (this.#drain === 'none') {
+      this.#drain = 'requested';
+      this.flush();
+    }
+  }
+
+  /** Withdraws a request that has not been granted. */
+  cancelDrain(): void {
+    this.#drain = 'none';
+    this.#deps.health.withdraw('DRAINING');
+    this.flush();
+  }
+
+  /** Caps `leaderPriority` at its default for a while, so that leadership does not return to a slow node at once. */
+  suspendPreference(): void {
+    const { clock, config } = this.#deps;
+    this.#preferenceSuspendedUntilMs = clock.nowMs() + SUSPEND_PREFERENCE_TIMEOUTS * config.electionTimeoutMaxMs;
+  }
+
+  /** Call once per heartbeat interval. */
+  tick(): void {
+    const { clock, config, group } = this.#deps;
+    this.#measureLag();
+    this.#measureLoad();
+    const { nodeId, leaderId, electionResetMs } = group.status;
+    // A leader that sends no heartbeats has probably stopped, which is reported as NO_LEADER.
+    if (leaderId === null || leaderId === nodeId || clock.nowMs() - electionResetMs > config.electionTimeoutMaxMs) {
+      this.#clearUnreachable();
+    }
+    this.flush();
+  }
+
+  /** Applies this node's election priority, and sends its report if that has changed or the last one is getting old. */
+  flush(): void {
+    const { nodeId, config, clock, group } = this.#deps;
+    const report = this.report();
+    const isDeferred = electionPriority(report) <= 0;
+    if (isDeferred !== this.#isDeferringElections) {
+      this.#isDeferringElections = isDeferred;
+      group.post({ type: 'defer-elections', isDeferred });
+    }
+    const { leaderId } = group.status;
+    const connection = leaderId === null || leaderId === nodeId ? null : this.#deps.connection(leaderId);
+    if (connection === null) {
+      return;
+    }
+    // These two fields change with every write, so they do not count as a change.
+    const key = JSON.stringify({ ...report, appliedIndex: 0, applyLoad: 0 });
+    const intervalMs = report.drain === 'requested' ? config.heartbeatIntervalMs : config.electionTimeoutMinMs / 2;
+    const nowMs = clock.nowMs();
+    if (key !== this.#lastSent?.key || nowMs - this.#lastSent.sentMs >= intervalMs) {
+      this.#lastSent = { key, sentMs: nowMs };
+      this.#send(connection, report).catch((error: unknown) => this.#onFailure(report, error));
+    }
+  }
+
+  async #send(connection: PeerConnection, report: NodeReport): Promise<void> {
+    const { config, timers, stopSignal } = this.#deps;
+    const timeoutMs = config.rpcTimeoutMs;
+    const response = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
+      callPeer(connection, 'report', report, { signal, timeoutMs }),
+    );
+    this.#onResponse(report, response);
+  }
+
+  #onResponse({ term }: NodeReport, { isDrainGranted, majority }: ReportResponse): void {
+    const { group, stateCheck } = this.#deps;
+    this.#clearUnreachable();
+    // A newer leader does not know about an earlier leader's permission, and may be counting on this node.
+    if (isDrainGranted && this.#drain === 'requested' && group.status.term === term) {
+      this.#drain = 'granted';
+    }
+    stateCheck.compareWith(majority);
+  }
+
+  /** Each node opens its own connections, so a follower may receive heartbeats and yet be unable to call the leader. */
+  #onFailure({ term }: NodeReport, error: unknown): void {
+    const { nodeId, config, clock, group, health } = this.#deps;
+    if (!ConsensusError.is(error) || error.code !== 'UNREACHABLE' || group.status.term !== term) {
+      return;
+    }
+    this.#lastSent = null;
+    this.#unreachableSinceMs ??= clock.nowMs();
+    const { leaderId, membership } = group.status;
+    const leader = leaderId === null ? undefined : membership.membership.nodes.get(leaderId);
+    if (leader !== undefined && clock.nowMs() - this.#unreachableSinceMs > 2 * config.electionTimeoutMaxMs) {
+      health.state(
+        'LEADER_UNREACHABLE',
+        `node ${nodeId} receives heartbeats from its leader but cannot connect to it at ${leader.addr}: check that address and any firewalls`,
+      );
+    }
+  }
+
+  #clearUnreachable(): void {
+    this.#unreachableSinceMs = null;
+    this.#deps.health.withdraw('LEADER_UNREACHABLE');
+  }
+
+  /** Lag is measured in time rather than entries, because under load thousands of entries are always in flight. */
+  #measureLag(): void {
+    const { nodeId, config, clock, group, health } = this.#deps;
+    const { role, committed, leaderCommitIndex } = group.status;
+    const commitIndex = role === 'leader' ? committed.index : Math.max(committed.index, leaderCommitIndex);
+    const nowMs = clock.nowMs();
+    this.#applyLag.note(nowMs, group.applyQueue.applied.index, commitIndex);
+    this.#isFarBehind = this.#applyLag.ageMs(nowMs) > config.electionTimeoutMaxMs;
+    // A leader stays ready until it has transferred leadership, because no other node can accept its writes.
+    if (this.#isFarBehind && role !== 'leader') {
+      health.state('CATCHING_UP', catchingUpMessage(nodeId));
+    } else {
+      health.withdraw('CATCHING_UP');
+    }
+  }
+
+  /** Updates an exponential moving average over about one election timeout. */
+  #measureLoad(): void {
+    const { config, clock, applyTimeMs } = this.#deps;
+    const { load, totalMs, sampledMs } = this.#apply;
+    const nowMs = clock.nowMs();
+    const windowMs = Math.max(config.electionTimeoutMaxMs, nowMs - sampledMs);
+    const retained = load * (1 - (nowMs - sampledMs) / windowMs);
+    this.#apply = { load: retained + (applyTimeMs() - totalMs) / windowMs, totalMs: applyTimeMs(), sampledMs: nowMs };
+  }
+}

@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ConsensusConfig } from '../../src/config.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
+
+const ELECTION_TIMEOUT_MS = 600;
+
+function form(
+  priorities: Readonly<Record<NodeId, number>>,
+  config: Partial<ConsensusConfig> = {},
+  seed = 1,
+): Promise<FakeCluster> {
+  return new FakeCluster({ config, seed, configOf: (id) => ({ leaderPriority: priorities[id] ?? 1 }) }).form();
+}
+
+function hasLed(cluster: FakeCluster, id: NodeId): boolean {
+  return cluster
+    .node(id)
+    .eventsOf('role-changed')
+    .some(({ role }) => role === 'leader');
+}
+
+/** Node 3 has the whole log, but has not applied its end for more than an election timeout. */
+async function withFarBehindNode(seed: number): Promise<FakeCluster> {
+  const cluster = await form({}, {}, seed);
+  cluster.node(3).stateMachine.gate.hold('apply');
+  await drive(cluster.time, cluster.leader.propose('a'));
+  await cluster.time.advance(2 * ELECTION_TIMEOUT_MS);
+  return cluster;
+}
+
+test('moves leadership to the preferred voter, and back to it after its restart', async () => {
+  const cluster = await form({ 3: 2 });
+  await cluster.elected([3]);
+  await cluster.node(3).shutdown();
+  await drive(cluster.time, (await cluster.elected([1, 2])).propose('a'));
+  await cluster.restart(3);
+  const { term } = (await cluster.elected([3])).runtime.status;
+  await cluster.time.advance(20 * ELECTION_TIMEOUT_MS);
+  assert.deepEqual([cluster.leader.id, cluster.leader.runtime.status.term], [3, term]);
+  await cluster.close();
+});
+
+for (const preVote of [true, false]) {
+  test(`elects a voter with priority 0 if only it has the last write, and then replaces it (preVote: ${preVote})`, async () => {
+    const cluster = await form({ 3: 0 }, { preVote });
+    const { time, hub } = cluster;
+    hub.isolate('n2:1');
+    await drive(time, cluster.leader.propose('only on nodes 1 and 3'));
+    await cluster.node(1).shutdown();
+    hub.heal();
+    await time.advance(8 * ELECTION_TIMEOUT_MS);
+    assert.deepEqual([hasLed(cluster, 3), cluster.leader.id], [true, 2]);
+    assert.deepEqual(cluster.leader.stateMachine.state, ['only on nodes 1 and 3']);
+    await cluster.close();
+  });
+}
+
+test('does not elect a voter with priority 0 if another one can win', async () => {
+  for (let seed = 1; seed <= 8; seed += 1) {
+    const cluster = await form({ 3: 0 }, {}, seed);
+    await cluster.time.advance(ELECTION_TIMEOUT_MS);
+    await cluster.node(1).shutdown();
+    assert.equal((await cluster.elected([2, 3])).id, 2);
+    await cluster.close();
+  }
+});
+
+test('does not elect a voter that is far behind if another one can win', async () => {
+  for (let seed = 1; seed <= 8; seed += 1) {
+    const cluster = await withFarBehindNode(seed);
+    await cluster.node(1).shutdown();
+    assert.equal((await cluster.elected([2, 3])).id, 2);
+    await cluster.close();
+  }
+});
+
+test('replaces a leader that is far behind within an election timeout', async () => {
+  const cluster = await withFarBehindNode(1);
+  cluster.node(2).runtime.context.switches.set('elect', false);
+  await cluster.node(1).shutdown();
+  await cluster.elected([3]);
+  cluster.node(2).runtime.context.switches.set('elect', true);
+  await cluster.time.advance(ELECTION_TIMEOUT_MS);
+  assert.equal(cluster.leader.id, 2);
+  await drive(cluster.time, cluster.leader.propose('b'));
+  await cluster.close();
+});
+
+test('keeps the leader if all nodes are equally far behind', async () => {
+  const cluster = await form({});
+  const { term } = cluster.leader.runtime.status;
+  for (const { stateMachine } of cluster.nodes.values()) {
+    stateMachine.gate.hold('apply');
+  }
+  cluster.leader.propose('a').catch(() => undefined);
+  await cluster.time.advance(5 * ELECTION_TIMEOUT_MS);
+  assert.equal(cluster.leader.runtime.status.term, term);
+  await cluster.close();
+});
+
+test('does not return leadership at once to a preferred voter that fell behind as leader', async () => {
+  const cluster = await form({ 1: 2 });
+  const { gate } = cluster.node(1).stateMachine;
+  gate.hold('apply');
+  cluster.leader.propose('a').catch(() => undefined);
+  await cluster.elected([2, 3]);
+  gate.release();
+  await cluster.time.advance(90 * ELECTION_TIMEOUT_MS);
+  assert.notEqual(cluster.leader.id, 1);
+  await cluster.time.advance(15 * ELECTION_TIMEOUT_MS);
+  assert.equal(cluster.leader.id, 1);
+  await cluster.close();
+});

@@ -1,0 +1,109 @@
+/** Decisions of the leader that depend on the members' reports or on a new heartbeat round. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { NodeId } from '../../src/core/ids.ts';
+import { ConsensusNode } from '../../src/node/consensus-node.ts';
+import { Raft } from '../../src/node/raft.ts';
+import { drive, FakeCluster, watch } from '../support/fake-node.ts';
+
+function publicNode(cluster: FakeCluster, id: NodeId): ConsensusNode<unknown, unknown> {
+  return new ConsensusNode(new Raft(cluster.node(id).runtime));
+}
+
+test('names the learner that blocks a request version, and activates the version once it is removed', async () => {
+  const cluster = await new FakeCluster({ ids: [1] }).form();
+  const { time } = cluster;
+  await cluster.add(2);
+  await drive(time, publicNode(cluster, 1).addLearner(2, 'n2:1'));
+  await cluster.node(1).shutdown();
+  Object.assign(cluster.node(1).stateMachine, { versions: { min: 1, max: 2 } });
+  await cluster.restart(1);
+  const node = publicNode(cluster, 1);
+  const warnings = (): string =>
+    node
+      .health()
+      .reasons.map(({ code, message }) => `${code}: ${message}`)
+      .join();
+  await time.advance(1000);
+  assert.match(warnings(), /^VERSION_BLOCKED: .* version 1 because node 2 supports only up to version 1:/);
+  await cluster.node(2).shutdown();
+  await time.advance(1000);
+  assert.match(warnings(), /^VERSION_BLOCKED: .* because node 2 is unreachable:/);
+  assert.deepEqual([node.health().ready, node.requestVersion()], [true, 1]);
+  await drive(time, node.removeMember(2));
+  await time.advance(200);
+  assert.deepEqual([warnings(), node.requestVersion()], ['', 2]);
+  await cluster.close();
+});
+
+test('rejects the removal of a voter if another voter failed a moment ago', async () => {
+  const cluster = await new FakeCluster().form();
+  const node = publicNode(cluster, 1);
+  cluster.hub.hang('n3:1');
+  const removal = watch(node.removeMember(2));
+  await cluster.time.until(() => removal.result !== null);
+  assert.equal(removal.result?.status === 'rejected' && removal.result.reason.code, 'MEMBERSHIP');
+  assert.deepEqual(node.voterIds(), [1, 2, 3]);
+  await drive(cluster.time, cluster.leader.propose('a'));
+  await cluster.close();
+});
+
+test('rejects a change that waits for its heartbeat round when the leader steps down', async () => {
+  const cluster = await new FakeCluster().form();
+  const { group } = cluster.leader.runtime;
+  cluster.hub.hang('n3:1');
+  const remove = (id: NodeId) =>
+    group.changes.changeMembership({ type: 'remove-voters', ids: [id] }, {}, { timeoutMs: 5000 });
+  const first = remove(2);
+  await assert.rejects(drive(cluster.time, remove(3)), { code: 'CHANGE_IN_PROGRESS' });
+  group.post({ type: 'step-down' });
+  await assert.rejects(drive(cluster.time, first), { code: 'NOT_LEADER' });
+  await cluster.close();
+});
+
+test('does not grant a drain if another voter failed a moment ago', async () => {
+  const cluster = await new FakeCluster().form();
+  await cluster.time.advance(1000);
+  cluster.hub.hang('n3:1');
+  const drained = watch(publicNode(cluster, 2).drain({ timeoutMs: 60_000 }));
+  await cluster.time.advance(3000);
+  assert.equal(drained.status(), 'pending');
+  cluster.hub.heal();
+  await cluster.time.until(() => drained.status() === 'fulfilled');
+  await cluster.close();
+});
+
+test('keeps counting a drained member as stopped when one of its earlier reports arrives late', async () => {
+  const cluster = await new FakeCluster().form();
+  const early = cluster.node(2).runtime.reporter.report();
+  const drained = watch(publicNode(cluster, 2).drain());
+  await cluster.time.until(() => drained.status() === 'fulfilled');
+  await cluster.leader.runtime.coordinator.handleReport(2, early);
+  assert.equal(publicNode(cluster, 1).canStop(3), false);
+  await cluster.close();
+});
+
+test('ignores a report from an earlier term', async () => {
+  const cluster = await new FakeCluster().form();
+  const report = cluster.node(2).runtime.reporter.report();
+  await cluster.leader.runtime.coordinator.handleReport(2, { ...report, term: report.term - 1, drain: 'granted' });
+  assert.deepEqual(cluster.leader.runtime.metrics().draining, []);
+  await cluster.close();
+});
+
+test('counts a member as lagging while it responds but lacks committed entries', async () => {
+  const cluster = await new FakeCluster().form();
+  const { time, leader } = cluster;
+  const healthOf = (): unknown => leader.runtime.coordinator.view()?.members.map(({ health }) => health);
+  cluster.node(2).logStore.gate.hold('append');
+  await drive(time, leader.propose('a'));
+  await time.advance(200);
+  assert.deepEqual(healthOf(), ['healthy', 'healthy', 'healthy']);
+  await time.advance(600);
+  assert.deepEqual(healthOf(), ['healthy', 'lagging', 'healthy']);
+  cluster.node(2).logStore.gate.release();
+  await cluster.node(3).shutdown();
+  await time.advance(400);
+  assert.deepEqual(healthOf(), ['healthy', 'healthy', 'unreachable']);
+  await cluster.close();
+});
