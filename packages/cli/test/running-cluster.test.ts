@@ -126,10 +126,10 @@ describe('the command line on a running cluster', () => {
       members.map(({ id, role }) => `${id} ${role}`).sort(),
       [1, 2, 3, 4].filter((id) => id !== dead).map((id) => `${id} voter`),
     );
-    assert.ok(cluster.logged.some((line) => line.endsWith(`asked this node to remove node ${dead}`)));
+    assert.ok(cluster.logged.some((line) => line.includes(`requested removeMember {"id":${dead}`)));
     const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.context.observer.history);
-    assert.match(timelineOf(cluster.node(follower)), /127.0.0.1 asked this node to remove node/);
-    assert.match(timelineOf(leader), /asked from elsewhere for removeMember/);
+    assert.match(timelineOf(cluster.node(follower)), /127.0.0.1 requested removeMember/);
+    assert.match(timelineOf(leader), /node \d+ requested removeMember/);
   });
 
   test('transfers leadership, drains, builds a snapshot, and watches events', async (t) => {

@@ -156,7 +156,7 @@ describe('the dashboard', () => {
     await page.getByText(`Done: remove node ${leader.nodeId}`).waitFor();
     assert.equal(next.voterCount(), 2);
 
-    await page.getByText(`asked this node to remove node ${leader.nodeId}`).waitFor();
+    await page.getByText(`127.0.0.1 requested removeMember {"id":${leader.nodeId}}`).waitFor();
     const told = await page.getByRole('listitem').allTextContents();
     assert.doesNotMatch(told.join(), /can't form yet.*the members are/, 'not once it has formed');
 

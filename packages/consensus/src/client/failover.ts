@@ -234,7 +234,7 @@ export class Failover {
       const code = ConsensusError.is(error) && error !== signal.reason ? error.code : null;
       progress.isSent &&= code === null || code === 'INDETERMINATE';
       if (signal.aborted) {
-        // An abort after sending is no evidence against the node. The connection stays open for other calls.
+        // An abort after sending does not count against the node. The connection stays open for other calls.
         if (!(progress.isSent && deadline.signal?.aborted === true)) {
           this.#selector.demote(address);
         }

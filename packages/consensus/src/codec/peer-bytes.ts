@@ -159,8 +159,6 @@ function decodeChecksummed<T>(kind: ChecksummedKind, bytes: Uint8Array, read: (r
   return value;
 }
 
-/** What a node tells whoever asks at its address, as sealed bytes. */
-
 /** The size of an empty string. */
 const STRING_BYTES_MIN = 4;
 

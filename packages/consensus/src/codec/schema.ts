@@ -13,8 +13,7 @@
 import { ProtocolError } from '../base/errors.ts';
 import { COUNTER_MAX, isCounter, isNodeId, type LogId, type NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
-import { ByteReader, ByteWriter, protocolErrorIn } from './bytes.ts';
-import { readJson, writeJson } from './membership-bytes.ts';
+import { ByteReader, protocolErrorIn, putU32 } from './bytes.ts';
 
 /** Describes the values of type `T` as they are sent. */
 export interface Schema<T> {
@@ -30,15 +29,22 @@ export interface Schema<T> {
 /** One schema for each field of `T`. */
 export type Fields<T> = { readonly [Name in keyof Required<T>]: Schema<T[Name]> };
 
+const LENGTH_BYTES = 4;
+
 const invalidBody = protocolErrorIn('call body');
 
 /** Encodes a value without validating it: the receiver does that. Binary fields are copied once. */
 export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
   const raw: Uint8Array[] = [];
-  const writer = new ByteWriter(128);
-  // Safe: `write` has replaced everything that is not JSON.
-  writeJson(writer, write(schema, value, raw) as JsonValue);
-  return raw.length === 0 ? writer.finish() : Buffer.concat([writer.finish(), ...raw]);
+  const text = JSON.stringify(write(schema, value, raw));
+  let offset = LENGTH_BYTES + Buffer.byteLength(text);
+  const body = Buffer.allocUnsafe(raw.reduce((sum, field) => sum + field.byteLength, offset));
+  putU32(body, 0, body.write(text, LENGTH_BYTES));
+  for (const field of raw) {
+    body.set(field, offset);
+    offset += field.byteLength;
+  }
+  return body;
 }
 
 /**
@@ -47,7 +53,7 @@ export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
  */
 export function decodeBody<T>(schema: Schema<T>, body: Uint8Array): T {
   const reader = new ByteReader(body, invalidBody);
-  const value = schema.read(readJson(reader), 'body', reader);
+  const value = schema.read(parseJson(reader.bytes()), 'body', reader);
   reader.end();
   return value;
 }
@@ -176,6 +182,14 @@ export function either<A, B>(key: string & keyof A, present: Schema<A>, absent: 
     read: (value, name, raw) => schemaOf(value).read(value, name, raw),
     write: (value, raw) => write(schemaOf(value), value, raw),
   };
+}
+
+function parseJson({ buffer, byteOffset, byteLength }: Uint8Array): unknown {
+  try {
+    return JSON.parse(Buffer.from(buffer, byteOffset, byteLength).toString());
+  } catch (error) {
+    throw invalidBody('malformed JSON', error);
+  }
 }
 
 function or<T, const Empty>(empty: Empty, schema: Schema<T>): Schema<T | Empty> {

@@ -1,4 +1,4 @@
-/** What a node knows about its leader, and how a call waits for the next one. */
+/** Leadership checks, and the retry policy for calls that need a leader. */
 
 import type { Deadline, TimeLimit } from '../base/deadline.ts';
 import { NotLeaderError } from '../base/errors.ts';

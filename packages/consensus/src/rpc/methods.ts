@@ -334,9 +334,11 @@ export function unwrapResponse<Name extends MethodName>(
 
 /** Converts an unknown outcome into `UNREACHABLE` if the method is idempotent, since a retry is then safe. */
 export function callError(method: MethodName, error: unknown, peerAddr: string): unknown {
-  return METHODS[method].idempotent && ConsensusError.is(error) && error.code === 'INDETERMINATE'
-    ? new UnreachableError(peerAddr, `the ${method} call did not complete`, error)
-    : error;
+  if (!(METHODS[method].idempotent && ConsensusError.is(error) && error.code === 'INDETERMINATE')) {
+    return error;
+  }
+  const detail = error.cause instanceof Error ? ` (${error.cause.message})` : '';
+  return new UnreachableError(peerAddr, `the ${method} call did not complete${detail}`, error);
 }
 
 /** True if `error` says that the leader cannot reach the node that `request` adds. Retrying elsewhere would not help. */

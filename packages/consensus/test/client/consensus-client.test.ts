@@ -163,7 +163,7 @@ describe('a client', () => {
     cluster.isolate(2);
     const abort = new AbortController();
     const reading = client.query('a', { signal: abort.signal });
-    const reason = new Error('not needed any more');
+    const reason = new Error('no longer needed');
     setImmediate(() => abort.abort(reason));
     await assert.rejects(reading, reason);
     await assert.rejects(client.propose({ key: 'a', value: 2 }, { timeoutMs: 100 }), IndeterminateError);

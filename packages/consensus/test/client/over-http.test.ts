@@ -55,11 +55,11 @@ describe('a client over HTTP', () => {
     });
     t.after(() => client.close());
     assert.equal(await client.propose('a'), 1);
-    const stranger = new ConsensusClient({ endpoints: [address], tls: { ...own, ca } });
-    t.after(() => stranger.close());
+    const outsider = new ConsensusClient({ endpoints: [address], tls: { ...own, ca } });
+    t.after(() => outsider.close());
     const message = /nothing was changed \(the certificate was issued to node 1 of the cluster "shop"/;
-    await assert.rejects(stranger.propose('b', { timeoutMs: 200 }), { code: 'TIMEOUT', message });
-    await assert.rejects(stranger.query(1, { timeoutMs: 200 }), { code: 'PEER_REFUSED', reason: 'cluster' });
+    await assert.rejects(outsider.propose('b', { timeoutMs: 200 }), { code: 'TIMEOUT', message });
+    await assert.rejects(outsider.query(1, { timeoutMs: 200 }), { code: 'PEER_REFUSED', reason: 'cluster' });
   });
 
   test('rejects an oversized response with a remedy, without retrying', async (t) => {

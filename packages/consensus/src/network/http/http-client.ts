@@ -54,7 +54,7 @@ const STATUS_REASONS: Readonly<Record<number, string>> = {
 };
 
 /** A node responds with its identity or an error. A longer response comes from some other server. */
-const RESPONSE_BYTES_MAX = 64 * 1024;
+const HTTP_RESPONSE_BYTES_MAX = 64 * 1024;
 
 /**
  * Sends one request, and resolves with the response or the upgraded socket.
@@ -128,8 +128,8 @@ async function readResponse(addr: string, response: IncomingMessage): Promise<Ht
   let bytes = 0;
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
-    if (bytes > RESPONSE_BYTES_MAX) {
-      throw new ProtocolError(`${addr} is not a node: its response exceeds ${RESPONSE_BYTES_MAX} bytes`);
+    if (bytes > HTTP_RESPONSE_BYTES_MAX) {
+      throw new ProtocolError(`${addr} is not a node: its response exceeds ${HTTP_RESPONSE_BYTES_MAX} bytes`);
     }
     chunks.push(chunk);
   }
