@@ -16,7 +16,7 @@ declare const wasCertainlyNotDone: (error: unknown) => boolean;
 declare const recorder: HistoryRecorder<KeyValueInput, KeyValueOutput>;
 declare class MyLogStore extends MemLogStore { constructor(directory: string) }
 declare const createMyFixture: () => LogStoreFixture;
-declare const createMyWorld: () => Promise<NetworkWorld>;
+declare const createMyNetworkFixture: () => Promise<NetworkFixture>;
 declare const raft: RaftService;
 declare const app: {
   use(handler: RaftService): void;

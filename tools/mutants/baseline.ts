@@ -1,8 +1,8 @@
 /** Runs the unchanged library on the seeds that were used against mutants: none of them may fail. */
 import { inParallel } from '../shared/in-parallel.ts';
 import { WorkerPool } from '../shared/worker-pool.ts';
+import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
 import { SEED_WORKERS } from '../simulator/cli/run-seeds.ts';
-import type { SeedSummary } from '../simulator/cli/seed-summary.ts';
 import type { SeedCommands } from '../simulator/cli/worker.ts';
 import type { HuntResult } from './hunt.ts';
 import type { SeedOptions } from './mutant.ts';

@@ -1,8 +1,8 @@
 /** Runs one mutant, seed after seed, until a property of the simulator catches it. */
 import { performance } from 'node:perf_hooks';
 import { WorkerPool } from '../shared/worker-pool.ts';
+import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
 import { SEED_WORKERS } from '../simulator/cli/run-seeds.ts';
-import type { SeedSummary } from '../simulator/cli/seed-summary.ts';
 import type { SeedCommands } from '../simulator/cli/worker.ts';
 import { countsAsCaught, type Mutant } from './mutant.ts';
 

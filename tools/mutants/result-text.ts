@@ -1,5 +1,5 @@
 /** The results as text and as JSON. */
-import type { SeedSummary } from '../simulator/cli/seed-summary.ts';
+import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
 import type { BaselineFailure } from './baseline.ts';
 import type { HuntResult } from './hunt.ts';
 

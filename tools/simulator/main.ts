@@ -4,16 +4,16 @@ import { performance } from 'node:perf_hooks';
 import process from 'node:process';
 import { EXIT_CODES as COMMON_CODES, runCommand } from '../shared/command.ts';
 import { replayCommand, reportFailure, shrinkCommand, traceSeed } from './cli/failure-report.ts';
+import { type SeedSummary, summaryOf } from './cli/run-guarded.ts';
 import { runSeeds } from './cli/run-seeds.ts';
-import { type SeedSummary, summaryOf } from './cli/seed-summary.ts';
 import { HELP, parseArguments, type SimArguments } from './cli/sim-arguments.ts';
 
-/** The more certain a failure is a mistake in the library, the lower. */
+/** The more certainly a failure indicates a bug in the library, the lower its code. */
 const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3 } as const;
 
 const PROGRESS_EVERY_MS = 5000;
 
-const say = (text: string): void => console.error(text);
+const print = (text: string): void => console.error(text);
 
 class Session {
   readonly #args: SimArguments;
@@ -22,7 +22,7 @@ class Session {
   #count = 0;
   #virtualMs = 0;
   #undecided = 0;
-  #saidMs = 0;
+  #printedMs = 0;
 
   constructor(args: SimArguments) {
     this.#args = args;
@@ -35,7 +35,7 @@ class Session {
     } else {
       await runSeeds({ ...this.#args, onSeed: (summary) => this.#onSeed(summary) });
     }
-    this.#sayProgress();
+    this.#printProgress();
     const [first] = this.#failures;
     if (first !== undefined) {
       await this.#explain(first);
@@ -49,7 +49,7 @@ class Session {
   async #runTraced(traceFile: string): Promise<void> {
     const { options, from } = this.#args;
     this.#onSeed(summaryOf(await traceSeed({ ...options, seed: from }, traceFile)));
-    say(`the trace is in ${traceFile}`);
+    print(`the trace is in ${traceFile}`);
   }
 
   #onSeed(summary: SeedSummary): boolean {
@@ -60,37 +60,37 @@ class Session {
     }
     if (summary.outcome !== 'ok') {
       this.#failures.push(summary);
-      say(`seed ${summary.seed}: ${summary.outcome}: ${summary.message ?? ''}`);
-      say(`  again: ${replayCommand(this.#args, summary.seed)}`);
+      print(`seed ${summary.seed}: ${summary.outcome}: ${summary.message ?? ''}`);
+      print(`  replay: ${replayCommand(this.#args, summary.seed)}`);
     }
-    if (performance.now() - this.#saidMs > PROGRESS_EVERY_MS) {
-      this.#sayProgress();
+    if (performance.now() - this.#printedMs > PROGRESS_EVERY_MS) {
+      this.#printProgress();
     }
-    return summary.outcome === 'ok' || this.#args.isGoingOn;
+    return summary.outcome === 'ok' || this.#args.keepGoing;
   }
 
-  #sayProgress(): void {
-    this.#saidMs = performance.now();
-    const seconds = (this.#saidMs - this.#startedMs) / 1000;
+  #printProgress(): void {
+    this.#printedMs = performance.now();
+    const seconds = (this.#printedMs - this.#startedMs) / 1000;
     const hours = this.#virtualMs / 3_600_000;
     const rate = this.#count / seconds;
     const undecided = this.#undecided === 0 ? '' : `, ${this.#undecided} undecided`;
-    say(
+    print(
       `${this.#count} of ${this.#args.seeds} seeds, ${rate.toFixed(1)} seeds/s, ${hours.toFixed(2)} virtual hours, ${this.#failures.length} failed${undecided}`,
     );
   }
 
   async #explain({ seed, outcome, property, nodes, faults }: SeedSummary): Promise<void> {
-    say(`\nseed ${seed} failed (${outcome}): ${property ?? ''}; ${nodes} nodes, ${faults} faults`);
-    const { traceFile, scheduleFile, timelineFile, result } = await reportFailure(this.#args, seed, say);
-    say(result.message ?? 'it does not fail any more: something outside of the seed decides');
-    say(`trace:    ${traceFile}`);
-    say(`schedule: ${scheduleFile} (${result.schedule.length} faults)`);
+    print(`\nseed ${seed} failed (${outcome}): ${property ?? ''}; ${nodes} nodes, ${faults} faults`);
+    const { traceFile, scheduleFile, timelineFile, result } = await reportFailure(this.#args, seed, print);
+    print(result.message ?? 'the failure did not reproduce, so the run is not deterministic');
+    print(`trace:    ${traceFile}`);
+    print(`schedule: ${scheduleFile} (${result.schedule.length} faults)`);
     if (timelineFile !== null) {
-      say(`timeline: ${timelineFile}`);
+      print(`timeline: ${timelineFile}`);
     }
-    say(`again:    ${replayCommand(this.#args, seed)}`);
-    say(`smaller:  ${shrinkCommand(this.#args, scheduleFile)}`);
+    print(`replay:   ${replayCommand(this.#args, seed)}`);
+    print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
   }
 
   #json(): object {
@@ -106,7 +106,7 @@ class Session {
   }
 }
 
-// The workers see their line to this process end, and follow.
+// The workers exit when their IPC channel to this process closes.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => process.exit(EXIT_CODES.interrupted));
 }

@@ -1,48 +1,50 @@
-/** What a run is made of, besides faults: drawn from the seed, so that many seeds see many kinds of cluster. */
+/**
+ * The settings of a run, apart from its faults. They are drawn from the seed, so that seeds cover many configurations.
+ */
 
 import type { AutopilotOptions } from '../../packages/consensus/src/cluster/autopilot.ts';
 import type { ConsensusConfig } from '../../packages/consensus/src/config.ts';
 import type { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 
-/** What was drawn for a run, or given. */
+/** The drawn or given settings of a run. */
 export interface SimSettings {
-  /** How many nodes the cluster starts with, all of them voters. */
+  /** Initial number of nodes, all of them voters. */
   readonly nodes: number;
-  /** Nodes are added one by one, as an application does it, or all at once. */
+  /** If true, one node bootstraps and the others are added one by one. Otherwise all bootstrap together. */
   readonly isGrownOneByOne: boolean;
   readonly config: Partial<ConsensusConfig>;
-  /** One of them is drawn each time that a node starts: its election timeouts are longer by it than those of `config`. */
+  /** Each time that a node starts, its election timeouts are multiplied by one of these factors. */
   readonly timeoutFactors: readonly number[];
-  /** Does the state machine keep its state on the disk, or is it rebuilt from snapshot and log? */
+  /** True if the state machine stores its state on disk, rather than rebuilding it from the snapshot and the log. */
   readonly isStateDurable: boolean;
-  /** Does a durable state have `syncInPlace`? Never drawn: such nodes don't find the fault `wrong-state`. */
+  /** True if a durable state machine has `syncInPlace`. Never drawn, because such nodes cannot detect `wrong-state`. */
   readonly snapshotOnDemand: boolean;
   readonly latencyMaxMs: number;
   readonly syncMaxMs: number;
-  /** How long it takes at most to notice that a connection is broken. */
+  /** The maximum time to detect a broken connection. */
   readonly detectionMaxMs: number;
   readonly driftMax: number;
-  /** Messages under way on one connection, before the next one is refused. */
+  /** Maximum number of messages in flight on one connection. Further messages are dropped. */
   readonly maxInFlight: number;
   readonly clients: number;
-  /** The usual pause of a client between two calls. */
+  /** The mean pause of a client between two calls. */
   readonly thinkMs: number;
-  /** How long client sessions last; `null` for clients without one, which are told of unknown outcomes. */
+  /** The TTL of client sessions, or `null` for clients without sessions, which see unknown outcomes. */
   readonly sessionTtlMs: number | null;
-  /** How the cluster looks after its members by itself; `null`: the operator does. */
+  /** Autopilot options, or `null` if only the operator manages the membership. */
   readonly autopilot: AutopilotOptions | null;
-  /** Share of the calls that read. */
+  /** The fraction of calls that are reads. */
   readonly readShare: number;
   readonly registers: number;
   readonly lists: number;
 }
 
-/** The election timeout at most: what other times are measured in. */
+/** Returns the longest possible election timeout, the unit in which other times are measured. */
 export function timeUnitMs({ config, timeoutFactors }: SimSettings): number {
   return (config.electionTimeoutMaxMs ?? 3000) * Math.max(...timeoutFactors);
 }
 
-/** For one life of a node: operators change settings node by node, and nobody compares them. */
+/** Draws the configuration of one process. Operators change settings node by node, so nodes may disagree. */
 export function drawNodeConfig(
   { config, timeoutFactors }: SimSettings,
   random: SeededRandom,
@@ -56,14 +58,14 @@ export function drawNodeConfig(
   };
 }
 
-/** Clusters of three and five are the most common, and the most interesting. */
+/** Clusters of three and five nodes are the most common in practice. */
 const SIZES = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
 
 export function drawSettings(random: SeededRandom, nodes: number | null): SimSettings {
   const electionTimeoutMinMs = random.pick([150, 300, 300, 600]);
   const heartbeatIntervalMs = Math.floor(electionTimeoutMinMs / random.pick([3, 4, 5, 6]));
   const config = { electionTimeoutMinMs, electionTimeoutMaxMs: 2 * electionTimeoutMinMs, heartbeatIntervalMs };
-  // Drawn in any case: the rest must not depend on whether it was asked for.
+  // Always draw this, so that later draws do not depend on whether `nodes` was given.
   const drawnNodes = random.pick(SIZES);
   const settings = {
     nodes: nodes ?? drawnNodes,
@@ -88,12 +90,15 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
   return { ...settings, syncMaxMs: Math.min(settings.syncMaxMs, syncLimitMs(settings.config)) };
 }
 
-/** With a window of a few entries each of them waits for a sync: a new member must catch up in time all the same. */
+/**
+ * With a tiny replication window, every few entries wait for a sync. Keep syncs fast enough for a new member to catch
+ * up in time.
+ */
 function syncLimitMs({ maxPayloadEntries = 300, maxInflightAppends = 32 }: Partial<ConsensusConfig>): number {
   return maxPayloadEntries * maxInflightAppends <= 4 ? 10 : Number.POSITIVE_INFINITY;
 }
 
-/** Small limits make large things happen with little work. */
+/** Small limits trigger snapshots, backpressure and cache misses with little load. */
 function drawLimits(random: SeededRandom, electionTimeoutMinMs: number): Partial<ConsensusConfig> {
   return {
     snapshotLogsSinceLast: random.pick([0, 5, 20, 100, 1000]),

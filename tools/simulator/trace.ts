@@ -1,6 +1,6 @@
 /**
- * What happened in a run, in order. Always as a fingerprint, by which two runs are compared; as text only when somebody
- * wants to read it.
+ * The trace of a run. A hash of its events is always computed, so that runs can be compared. Text is produced only if
+ * there is a sink.
  */
 
 /** Receives each line of a trace. */
@@ -17,17 +17,17 @@ export class Trace {
     this.#sink = sink;
   }
 
-  /** Does anybody read lines? To be asked before one is put together. */
+  /** True if there is a sink. Check this before building an expensive line. */
   get isOn(): boolean {
     return this.#sink !== null;
   }
 
-  /** 16 hexadecimal digits over everything that was noted so far. */
+  /** The hash of all events so far, as 16 hexadecimal digits. */
   get hash(): string {
     return hexOf(this.#high) + hexOf(this.#low);
   }
 
-  /** Something happened: a small code for what it was, to whom, and up to two numbers. */
+  /** Adds an event to the hash: its type code, the node, and up to two values. */
   note(code: number, node: number, a: number = 0, b: number = 0): void {
     this.#mix(code);
     this.#mix(this.#nowMs() * 1024);
@@ -36,14 +36,14 @@ export class Trace {
     this.#mix(b);
   }
 
-  /** Adds every character of a text to the fingerprint. */
+  /** Adds a string to the hash. */
   noteText(text: string): void {
     for (let position = 0; position < text.length; position += 1) {
       this.#mix(text.charCodeAt(position));
     }
   }
 
-  /** A line to read. Nothing may depend on it. */
+  /** Writes a line of text. Lines do not affect the hash or the run. */
   line(node: number | null, text: string): void {
     const who = node === null ? '--' : `n${node}`;
     this.#sink?.(`${this.#nowMs().toFixed(3).padStart(12)} ${who.padEnd(4)} ${text}`);

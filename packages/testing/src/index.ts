@@ -11,11 +11,10 @@ export { runSuite } from './conformance/conformance-suite.ts';
 export type { CapabilityOptions, Fixture, FixtureCapability, FixtureFault } from './conformance/fixture.ts';
 export type { LogStoreCorruption, LogStoreFixture, LogStoreSuiteOptions } from './conformance/log-store/context.ts';
 export { logStoreSuite } from './conformance/log-store/suite.ts';
-export type { ReceivedMessage, ReceivedRequest } from './conformance/network-handler.ts';
-export { RecordingHandler } from './conformance/network-handler.ts';
-export type { Journal } from './conformance/network-journal.ts';
-export { networkSuite } from './conformance/network-suite.ts';
-export type { NetworkEndpoint, NetworkSuiteOptions, NetworkWorld } from './conformance/network-world.ts';
+export type { NetworkEndpoint, NetworkFixture, NetworkSuiteOptions } from './conformance/network/fixture.ts';
+export type { Journal, ReceivedMessage, ReceivedRequest } from './conformance/network/recording-handler.ts';
+export { RecordingHandler } from './conformance/network/recording-handler.ts';
+export { networkSuite } from './conformance/network/suite.ts';
 export type {
   SnapshotStoreCorruption,
   SnapshotStoreFixture,
@@ -69,6 +68,3 @@ export { renderTimelineSvg } from './linearizability/render/timeline-svg.ts';
 export type { LimitReached } from './linearizability/search/limits.ts';
 export type { CompareNodeVersionsOptions } from './node-versions/compare-node-versions.ts';
 export { compareNodeVersions } from './node-versions/compare-node-versions.ts';
-export type { FailingOperation } from './simulated/disk/disk-conditions.ts';
-export type { LinkCondition } from './simulated/network/link.ts';
-export type { Claim } from './simulated/network/stranger.ts';

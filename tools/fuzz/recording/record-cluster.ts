@@ -7,7 +7,7 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { ENCODED_SAMPLES } from '../../../packages/consensus/test/rpc/samples.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { Recording } from './recording.ts';
 import { recordingCodec } from './recording-codec.ts';
 import { RecordingNetwork } from './recording-network.ts';
@@ -34,7 +34,7 @@ export async function recordCluster(seed: number): Promise<Recording> {
   await Promise.all(nodes.map((node) => world.wait(node.bootstrapIfNeeded({ peers }))));
   await writeSome(world, nodes, random.fork('first'));
   // What it is sent afterwards has to find where the logs agree.
-  const mend = world.fabric.add({ applies: (from, to) => from === 3 || to === 3, condition: { isCut: true } });
+  const mend = world.network.add({ applies: (from, to) => from === 3 || to === 3, condition: { isCut: true } });
   await writeSome(world, nodes.slice(0, 2), random.fork('without one'));
   mend();
   nodes.push(await start(LATE_MEMBER));

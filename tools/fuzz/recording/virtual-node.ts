@@ -10,9 +10,8 @@ import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-l
 import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
-import { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
-import { SimNetwork } from '../../../packages/testing/src/simulated/network/sim-network.ts';
+import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
+import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import { applySome, type SomeRequest } from './some-requests.ts';
 
@@ -33,20 +32,20 @@ const PATIENCE_MS = 60_000;
 /** What lies between nodes: time and a network. */
 export class VirtualWorld {
   readonly time: VirtualTime = new VirtualTime();
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly #random: SeededRandom;
 
   constructor(random: SeededRandom) {
     this.#random = random;
     const ignore = (): void => undefined;
-    this.fabric = new SimFabric({
+    this.network = new VirtualNetwork({
       timeline: this.time.timeline,
       random: random.fork('network'),
       latencyMaxMs: 1,
       detectionMaxMs: 10,
       onSend: ignore,
       onArrive: ignore,
-      onNews: ignore,
+      onEvent: ignore,
     });
   }
 
@@ -84,7 +83,7 @@ export class VirtualWorld {
       .buildWith(
         { logStore, snapshotStore },
         stateMachine,
-        wrap(new SimNetwork({ fabric: this.fabric, process, nodeId, addr, maxInFlight: 1000 })),
+        wrap(new SimTransport({ network: this.network, process, nodeId, addr, maxInFlight: 1000 })),
       );
     return await this.wait(built);
   }

@@ -1,4 +1,4 @@
-/** What somebody needs who wants to understand a failure. */
+/** Writes the files and commands needed to investigate a failed seed. */
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,29 +12,29 @@ import type { SimArguments } from './sim-arguments.ts';
 export interface FailureFiles {
   readonly traceFile: string;
   readonly scheduleFile: string;
-  /** A page with the calls that no order explains, where clients saw that something is wrong; else `null`. */
+  /** The HTML timeline of a linearizability violation, or `null` if clients observed none. */
   readonly timelineFile: string | null;
   readonly result: SimResult;
 }
 
-/** Runs the seed again, writing down what happens, with a small schedule if that is wanted. */
+/** Reruns a failed seed with tracing, after shrinking its schedule if requested. */
 export async function reportFailure(
   args: SimArguments,
   seed: number,
-  say: (text: string) => void,
+  print: (text: string) => void,
 ): Promise<FailureFiles> {
   const options: SimOptions = { ...args.options, seed };
   let failed = await runGuarded(options);
   if (args.isShrinking && failed.outcome !== 'ok') {
-    say(`shrinking a schedule of ${failed.schedule.length} faults`);
+    print(`shrinking a schedule of ${failed.schedule.length} faults`);
     const onRun = ({ runs, items }: { runs: number; items: number }): void => {
       if (runs % 20 === 0) {
-        say(`${runs} runs, ${items} faults left`);
+        print(`${runs} runs, ${items} faults left`);
       }
     };
     const shrunk = await shrink({ options, failed, onRun });
     failed = shrunk.result;
-    say(`${failed.schedule.length} faults are left after ${shrunk.runs} runs`);
+    print(`${failed.schedule.length} faults are left after ${shrunk.runs} runs`);
   }
   const directory = args.outDirectory ?? tmpdir();
   mkdirSync(directory, { recursive: true });
@@ -43,13 +43,13 @@ export async function reportFailure(
   const { schedule, settings, durationMs } = failed;
   const content = { seed, nodes: settings.nodes, durationMs, items: schedule };
   writeFileSync(scheduleFile, `${JSON.stringify(content, null, 2)}\n`);
-  // Clients may have seen what an oracle found, and a picture says it best.
+  // Also check linearizability: if clients could observe the violation, the timeline is the clearest explanation.
   const again: SimOptions = { ...options, schedule, nodes: settings.nodes, durationMs, checksLinearizability: true };
   const result = await traceSeed(again, traceFile);
   return { traceFile, scheduleFile, timelineFile: writeTimeline(result, join(directory, `sim-${seed}.html`)), result };
 }
 
-/** Writes a page with the calls that no order explains. `null`: there are none, or nobody checked. */
+/** Writes the timeline of a linearizability violation. Returns `null` if there is none or the check was not run. */
 export function writeTimeline({ seed, linearizability }: SimResult, file: string): string | null {
   if (linearizability?.verdict !== 'violation') {
     return null;
@@ -59,7 +59,7 @@ export function writeTimeline({ seed, linearizability }: SimResult, file: string
   return file;
 }
 
-/** Runs a seed and writes what happens to a file. */
+/** Runs a seed and writes its trace to a file. */
 export async function traceSeed(options: SimOptions, traceFile: string): Promise<SimResult> {
   const stream = createWriteStream(traceFile);
   let chunk: string[] = [];
@@ -80,7 +80,7 @@ export async function traceSeed(options: SimOptions, traceFile: string): Promise
   return result;
 }
 
-/** The command that makes the failure happen again. */
+/** Returns the command that reproduces the failure. */
 export function replayCommand(args: SimArguments, seed: number): string {
   const { nodes, durationMs, faults, intensity, checksLinearizability } = args.options;
   const parts = [
@@ -95,7 +95,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
   return parts.join(' ');
 }
 
-/** The command that makes the schedule of the failure small, or runs it if it is small. */
+/** Returns the command that shrinks the failing schedule, or runs it if it is already shrunk. */
 export function shrinkCommand({ options, isShrinking }: SimArguments, scheduleFile: string): string {
   const parts = [
     `npm run sim -- --schedule ${scheduleFile}`,

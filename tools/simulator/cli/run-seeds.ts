@@ -1,8 +1,8 @@
-/** Runs many seeds, in several processes at a time. */
+/** Runs many seeds in parallel worker processes. */
 import { inParallel } from '../../shared/in-parallel.ts';
 import { WorkerPool, type WorkerPoolOptions } from '../../shared/worker-pool.ts';
 import type { SimOptions } from '../run/sim-options.ts';
-import type { SeedSummary } from './seed-summary.ts';
+import type { SeedSummary } from './run-guarded.ts';
 import type { SeedCommands } from './worker.ts';
 
 export interface RunSeedsOptions {
@@ -10,17 +10,17 @@ export interface RunSeedsOptions {
   readonly from: number;
   readonly seeds: number;
   readonly workers: number;
-  /** Told of each seed, in the order in which they end. Returns whether to go on. */
+  /** Called for each seed, in order of completion. Returning false stops the run. */
   readonly onSeed: (summary: SeedSummary) => boolean;
 }
 
-/** A seed takes less than a second as a rule. A bug may make it run for ever. */
+/** A seed normally takes less than a second, but a bug can make it run forever. */
 export const SEED_WORKERS: WorkerPoolOptions = {
   program: new URL('./worker.ts', import.meta.url),
   answerMs: 900_000,
 };
 
-/** Resolves when all seeds were run, or nobody wants more of them. No process is left then. */
+/** Resolves when all seeds have run or `onSeed` has returned false. All workers are stopped by then. */
 export async function runSeeds({ options, from, seeds, workers, onSeed }: RunSeedsOptions): Promise<void> {
   let isOver = false;
   const wanted = function* (): Generator<number, void> {

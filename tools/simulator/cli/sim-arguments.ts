@@ -6,44 +6,44 @@ import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
 import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 
-export const HELP: string = `Runs simulated clusters, one seed after the other, and checks that they keep what Raft promises.
+export const HELP: string = `Runs one simulated cluster per seed under random faults, and checks Raft's safety and liveness properties.
 
   npm run sim -- [options]
 
-  --seeds N          how many seeds to run (default 100)
-  --from S           the first of them (default 1)
-  --nodes N          nodes at the start, 1 to 9 (default: drawn from the seed)
+  --seeds N          number of seeds to run (default 100)
+  --from S           the first seed (default 1)
+  --nodes N          initial number of nodes, 1 to 9 (default: drawn from the seed)
   --duration-ms MS   virtual time with faults (default ${DEFAULT_DURATION_MS})
-  --faults LIST      kinds of faults, comma-separated (default: all, each seed has some), of
+  --faults LIST      comma-separated kinds of faults (default: each seed draws a subset of all kinds):
                      ${FAULT_KINDS.slice(0, 12).join(', ')},
                      ${FAULT_KINDS.slice(12).join(', ')}
-  --intensity X      how often faults happen, 0 to 10 (default 1; 0: no faults)
-  --schedule FILE    exactly the faults of this file, as a failure wrote it; its seed, nodes and duration, too
-  --trace FILE       write what happens in the only seed, or in the first that fails, to this file
-  --linearizability  check what clients saw without knowing the log, too; takes much longer
-  --shrink           make the schedule of the first failure small
-  --out DIRECTORY    where traces, schedules and timelines of failures go (default: the directory for temporary files)
-  --workers N        processes to run seeds in (default: one for each processor, 8 at most)
-  --keep-going       go on after a failure
-  --json             print the results as JSON on the standard output
-  --help             print this
+  --intensity X      frequency of faults, 0 to 10 (default 1; 0: no faults)
+  --schedule FILE    run the faults, seed, node count and duration from a schedule file
+  --trace FILE       write the trace of the only seed, or of the first failed seed, to this file
+  --linearizability  also check the clients' history for linearizability (much slower)
+  --shrink           minimize the schedule of the first failure
+  --out DIRECTORY    where to write traces, schedules and timelines (default: the temporary directory)
+  --workers N        number of worker processes (default: one per CPU, at most 8)
+  --keep-going       continue after a failure
+  --json             print the results as JSON on standard output
+  --help             print this help
 
-Exit codes: 0 all seeds passed, 1 wrong usage, 2 a safety property was violated, 3 a healed cluster did not elect,
-converge or serve in time, 4 a node or the simulator broke, 130 interrupted. Of several failures the first code counts.
+Exit codes: 0 all seeds passed, 1 usage error, 2 a safety property was violated, 3 a healed cluster did not elect,
+converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. The lowest failure code is used.
 `;
 
 export interface SimArguments {
-  /** What all runs have in common. */
+  /** The options shared by all runs. */
   readonly options: Omit<SimOptions, 'seed' | 'trace'>;
   readonly from: number;
   readonly seeds: number;
   readonly workers: number;
   readonly traceFile: string | null;
-  /** Where the schedule was read. */
+  /** The file that the schedule was read from. */
   readonly scheduleFile: string | null;
   readonly outDirectory: string | null;
   readonly isShrinking: boolean;
-  readonly isGoingOn: boolean;
+  readonly keepGoing: boolean;
   readonly isJson: boolean;
 }
 
@@ -94,7 +94,7 @@ export function parseArguments(given: readonly string[], processors: number): Si
     scheduleFile: values.schedule,
     outDirectory: values.out,
     isShrinking: values.shrink,
-    isGoingOn: values['keep-going'],
+    keepGoing: values['keep-going'],
     isJson: values.json,
   };
 }
@@ -103,14 +103,14 @@ function faultsOf(list: string, nodes: number | undefined): readonly FaultKind[]
   const names = list.split(',').map((name) => name.trim());
   const unknown = names.filter((name) => !FAULT_KINDS.some((kind) => kind === name));
   if (unknown.length > 0) {
-    throw new UsageError(`no such fault: ${unknown.join(', ')}; there are ${FAULT_KINDS.join(', ')}`);
+    throw new UsageError(`unknown fault: ${unknown.join(', ')}; valid faults are ${FAULT_KINDS.join(', ')}`);
   }
   const kinds = FAULT_KINDS.filter((kind) => names.includes(kind));
   const isPossible = nodes === undefined || nodes >= 3 || kinds.some((kind) => !DESTRUCTIVE_KINDS.has(kind));
   if (isPossible) {
     return kinds;
   }
-  throw new UsageError(`with ${nodes} nodes no quorum is left after ${kinds.join(', ')}: start with 3 or more`);
+  throw new UsageError(`with ${nodes} nodes no quorum is left after ${kinds.join(', ')}; use at least 3 nodes`);
 }
 
 function readSchedule(path: string): ScheduleFile {
@@ -119,7 +119,7 @@ function readSchedule(path: string): ScheduleFile {
     content = JSON.parse(readFileSync(path, 'utf8'));
   } catch (error) {
     throw new UsageError(
-      `the schedule '${path}' can't be read: ${error instanceof Error ? error.message : String(error)}`,
+      `cannot read the schedule '${path}': ${error instanceof Error ? error.message : String(error)}`,
     );
   }
   if (typeof content !== 'object' || content === null || !('items' in content)) {
@@ -128,9 +128,9 @@ function readSchedule(path: string): ScheduleFile {
   for (const name of ['seed', 'nodes', 'durationMs'] as const) {
     const value: unknown = (content as Record<string, unknown>)[name];
     if (value !== undefined && !(Number.isSafeInteger(value) && (value as number) >= 0)) {
-      throw new ScheduleError([`${name} must be an integer that is not negative`]);
+      throw new ScheduleError([`${name} must be a non-negative integer`]);
     }
   }
-  // The items are checked by their own reader.
+  // `parseSchedule` validates the items.
   return content as ScheduleFile;
 }

@@ -1,12 +1,11 @@
-/** A process that runs seeds, as many as it is asked for. */
+/** A worker process that runs seeds on request. */
 import process from 'node:process';
 import { answerCommands } from '../../shared/channel.ts';
 import type { SimOptions } from '../run/sim-options.ts';
-import { runGuarded } from './run-guarded.ts';
-import { type SeedSummary, summaryOf } from './seed-summary.ts';
+import { runGuarded, type SeedSummary, summaryOf } from './run-guarded.ts';
 
 export type SeedCommands = {
-  /** `cpuMs`: what the run cost, in ms of a processor. */
+  /** `cpuMs` is the CPU time that the run took. */
   readonly run: { readonly given: SimOptions; readonly answer: SeedSummary & { readonly cpuMs: number } };
 };
 

@@ -1,22 +1,47 @@
-/** Makes the calls of clients, and keeps the book of them. */
-
-import { ApplyFailedError } from '../../../packages/consensus/src/base/errors.ts';
+/** Executes the calls of simulated clients and records their history. */
+import { ApplyFailedError, ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { ReadOptions } from '../../../packages/consensus/src/rpc/reader.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
-import { type KvRequest, THREW } from '../kv/kv-types.ts';
-import type { CallInput, CallOutput, ReadLevel, SettledCall, StartedCall } from '../observation/client-call.ts';
+import type { KvNode, SimNode } from '../cluster/sim-node.ts';
+import { type KvRequest, THREW } from '../kv/kv.ts';
+import type {
+  CallInput,
+  CallOutcome,
+  CallOutput,
+  ReadLevel,
+  SettledCall,
+  StartedCall,
+} from '../observation/client-call.ts';
 import type { OracleBoard } from '../oracles/oracle-board.ts';
 import type { SimSettings } from '../settings.ts';
 import type { Trace } from '../trace.ts';
-import type { KvNode, SimNode } from '../world/sim-node.ts';
-import { failureOf } from './call-outcome.ts';
 
-export interface ClientCallsParts {
+export interface Failure {
+  readonly outcome: Exclude<CallOutcome, 'ok'>;
+  readonly error: string;
+  /** True for an undocumented error, which a client should never see. */
+  readonly isUnexpected: boolean;
+}
+
+/** Classifies an error as a definite failure or an unknown outcome. `abortReason` is set if the client aborted. */
+function failureOf(error: unknown, abortReason: unknown): Failure {
+  if (abortReason !== undefined && error === abortReason) {
+    return { outcome: 'failed', error: 'ABORTED', isUnexpected: false };
+  }
+  if (!ConsensusError.is(error)) {
+    const name = error instanceof Error ? `${error.name}: ${error.message}` : String(error);
+    return { outcome: 'unknown', error: name, isUnexpected: true };
+  }
+  const outcome = error.code === 'INDETERMINATE' ? 'unknown' : 'failed';
+  return { outcome, error: error.code, isUnexpected: false };
+}
+
+export interface ClientCallsDeps {
   readonly timeline: Timeline;
   readonly board: OracleBoard;
   readonly trace: Trace;
-  /** A call failed with something that is none of the documented errors. */
+  /** Called when a call fails with an undocumented error. */
   readonly onUnexpected: (message: string) => void;
   readonly settings: Pick<SimSettings, 'sessionTtlMs'>;
 }
@@ -24,31 +49,31 @@ export interface ClientCallsParts {
 export interface CallPlan {
   readonly client: number;
   readonly timeoutMs: number;
-  /** When the client loses patience, if it does. */
+  /** The delay after which the client aborts the call, or `null`. */
   readonly abortAfterMs: number | null;
 }
 
 type Settlement = Pick<SettledCall, 'outcome' | 'output' | 'error'>;
 
 export class ClientCalls {
-  readonly #parts: ClientCallsParts;
+  readonly #deps: ClientCallsDeps;
   readonly #history: SettledCall[] = [];
   #order = 0;
   readonly #open = new Map<number, StartedCall>();
-  /** One for all clients of a node, as an application has it. */
+  /** All clients of a node share one session, as in a real application. */
   readonly #sessions = new WeakMap<KvNode, Pick<KvNode, 'propose'>>();
   #lastId = 0;
 
-  constructor(parts: ClientCallsParts) {
-    this.#parts = parts;
+  constructor(deps: ClientCallsDeps) {
+    this.#deps = deps;
   }
 
-  /** All calls that were settled, in the order of their answers. */
+  /** All settled calls, in order of completion. */
   get history(): readonly SettledCall[] {
     return this.#history;
   }
 
-  /** Those that nobody answered yet. */
+  /** The calls that have not settled. */
   get open(): readonly StartedCall[] {
     return [...this.#open.values()];
   }
@@ -66,7 +91,7 @@ export class ClientCalls {
         { signal, timeoutMs: plan.timeoutMs },
       );
       const response = await proposed.catch((error: unknown) => {
-        // An answer like any other: all nodes must have come to it.
+        // This is a regular result, which all nodes must agree on.
         if (error instanceof ApplyFailedError) {
           return THREW;
         }
@@ -89,12 +114,12 @@ export class ClientCalls {
       }
       const consistency = query.level === 'at-least' ? { atLeast: query.atLeast } : query.level;
       const options: ReadOptions = { consistency, signal, timeoutMs: plan.timeoutMs };
-      return { type: 'read', ...(await kvNode.read(() => stateMachine.look(query.key), options)) };
+      return { type: 'read', ...(await kvNode.read(() => stateMachine.query(query.key), options)) };
     });
   }
 
   #proposerOf(node: KvNode): Pick<KvNode, 'propose'> {
-    const { sessionTtlMs } = this.#parts.settings;
+    const { sessionTtlMs } = this.#deps.settings;
     if (sessionTtlMs === null) {
       return node;
     }
@@ -109,7 +134,7 @@ export class ClientCalls {
     plan: CallPlan,
     run: (signal: AbortSignal) => Promise<CallOutput>,
   ): Promise<SettledCall> {
-    const { timeline, board } = this.#parts;
+    const { timeline, board } = this.#deps;
     this.#lastId += 1;
     this.#order += 1;
     const call: StartedCall = {
@@ -134,14 +159,14 @@ export class ClientCalls {
         stopWatching();
         resolve(this.#settle(call, settlement));
       };
-      // Nobody will ever hear of it again. What was asked of a process that died may still happen.
+      // If the process dies, the call never settles by itself, and a write may still take effect.
       const isWrite = input.type === 'write';
       const crashed: Settlement = { outcome: isWrite ? 'unknown' : 'failed', output: null, error: 'CRASHED' };
       const stopWatching = node.onEnd(() => settle(crashed));
       node.process?.io(() => {
         const { abortAfterMs } = plan;
         if (abortAfterMs !== null) {
-          node.process?.ioAfter(abortAfterMs, () => controller.abort(new Error('the client lost patience')));
+          node.process?.ioAfter(abortAfterMs, () => controller.abort(new Error('aborted by the client')));
         }
         run(controller.signal).then(
           (output) => settle({ outcome: 'ok', output, error: null }),
@@ -154,23 +179,23 @@ export class ClientCalls {
   #fail({ id, node }: StartedCall, cause: unknown, signal: AbortSignal): Settlement {
     const { outcome, error, isUnexpected } = failureOf(cause, signal.aborted ? signal.reason : undefined);
     if (isUnexpected) {
-      this.#parts.onUnexpected(`call ${id} on node ${node} failed with ${error}`);
+      this.#deps.onUnexpected(`call ${id} on node ${node} failed with ${error}`);
     }
     return { outcome, output: null, error };
   }
 
   #settle(call: StartedCall, settlement: Settlement): SettledCall {
     this.#order += 1;
-    const settled = { ...call, ...settlement, returnMs: this.#parts.timeline.nowMs, returnOrder: this.#order };
+    const settled = { ...call, ...settlement, returnMs: this.#deps.timeline.nowMs, returnOrder: this.#order };
     this.#open.delete(call.id);
     this.#history.push(settled);
     this.#traceReturn(settled);
-    this.#parts.board.returned(settled);
+    this.#deps.board.returned(settled);
     return settled;
   }
 
   #traceCall({ id, client, node, input }: StartedCall): void {
-    const { trace } = this.#parts;
+    const { trace } = this.#deps;
     trace.note(30, node, id, client);
     if (trace.isOn) {
       trace.line(node, `client ${client} calls ${id}: ${JSON.stringify(input)}`);
@@ -178,7 +203,7 @@ export class ClientCalls {
   }
 
   #traceReturn({ id, node, outcome, output, error }: SettledCall): void {
-    const { trace } = this.#parts;
+    const { trace } = this.#deps;
     trace.note(31, node, id, outcome.length);
     if (output !== null) {
       trace.noteText(JSON.stringify(output));
@@ -192,7 +217,7 @@ export class ClientCalls {
 function requireUp(node: SimNode): NonNullable<SimNode['node']> {
   const kvNode = node.node;
   if (kvNode === null) {
-    throw new TypeError(`node ${node.id} takes no calls`);
+    throw new TypeError(`node ${node.id} is not running`);
   }
   return kvNode;
 }

@@ -1,49 +1,49 @@
-/** A client that makes one call after the other, of a node of its choice, until it is stopped. */
+/** A simulated client. It makes sequential calls on randomly chosen nodes until it is stopped. */
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
-import type { KvOperation, KvRequest } from '../kv/kv-types.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
+import type { KvOperation, KvRequest } from '../kv/kv.ts';
 import type { ReadLevel, SettledCall } from '../observation/client-call.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
-import type { SimNode } from '../world/sim-node.ts';
 import type { CallPlan, ClientCalls } from './client-calls.ts';
 
-export interface SimClientParts {
+export interface SimClientDeps {
   readonly id: number;
   readonly timeline: Timeline;
   readonly random: SeededRandom;
   readonly settings: SimSettings;
   readonly calls: ClientCalls;
-  /** Nodes that take calls now. */
+  /** Returns the nodes that currently accept calls. */
   readonly upNodes: () => readonly SimNode[];
-  /** Share of the calls that their client gives up, 0 to 1. */
+  /** Returns the fraction of calls to abort, from 0 to 1. */
   readonly abortRate: () => number;
-  /** The simulator itself made a mistake. */
+  /** Called for an internal error of the simulator. */
   readonly onError: (error: unknown) => void;
 }
 
-/** One write in so many is larger than any node takes. */
+/** Every nth write exceeds `maxRequestBytes`. */
 const TOO_LARGE_EVERY = 40;
 
-/** Values of different clients never coincide. */
+/** Gives each client its own range of values. */
 const VALUES_PER_CLIENT = 1_000_000;
 
 export class SimClient {
-  readonly #parts: SimClientParts;
-  /** Reads only: it never waits for a write that can't be committed. */
+  readonly #deps: SimClientDeps;
+  /** A read-only client keeps reading while other clients are blocked on writes that cannot commit. */
   readonly #isReader: boolean;
   #isStopped = false;
   #lastValue: number;
-  /** The node that answered last. */
-  #favourite: SimNode | null = null;
+  /** The node that served the last call, if that call succeeded. */
+  #lastNode: SimNode | null = null;
   #seenIndex: LogIndex = 0;
-  /** What was last seen of each register: a good guess for a comparison. */
+  /** The last value read from each register, used as the expected value of a compare-and-set. */
   readonly #seenValues = new Map<string, number | null>();
 
-  constructor(parts: SimClientParts) {
-    this.#parts = parts;
-    this.#lastValue = parts.id * VALUES_PER_CLIENT;
-    this.#isReader = parts.id > 1 && parts.random.fork('reader').chance(0.3);
+  constructor(deps: SimClientDeps) {
+    this.#deps = deps;
+    this.#lastValue = deps.id * VALUES_PER_CLIENT;
+    this.#isReader = deps.id > 1 && deps.random.fork('reader').chance(0.3);
   }
 
   start(): void {
@@ -55,8 +55,8 @@ export class SimClient {
   }
 
   #pause(): void {
-    const { timeline, random, settings } = this.#parts;
-    // Mostly short, now and then long, sometimes none.
+    const { timeline, random, settings } = this.#deps;
+    // Think time is exponentially distributed, and occasionally zero.
     const factor = -Math.log(1 - random.next() * 0.99);
     timeline.after(random.chance(0.1) ? 0 : settings.thinkMs * factor, () => this.#next());
   }
@@ -73,26 +73,26 @@ export class SimClient {
     this.#call(node).then((call) => {
       this.#learn(node, call);
       this.#pause();
-    }, this.#parts.onError);
+    }, this.#deps.onError);
   }
 
   #chooseNode(): SimNode | null {
-    const { random, upNodes } = this.#parts;
+    const { random, upNodes } = this.#deps;
     const nodes = upNodes();
     if (nodes.length === 0) {
       return null;
     }
-    const favourite = this.#favourite;
-    if (favourite?.isUp === true && random.chance(0.5)) {
-      return favourite;
+    const lastNode = this.#lastNode;
+    if (lastNode?.isUp === true && random.chance(0.5)) {
+      return lastNode;
     }
-    // Also one that does not know yet that it leads no more.
+    // This includes deposed leaders that have not noticed yet.
     const leaders = nodes.filter(({ core }) => core?.role.name === 'leader');
     return random.pick(leaders.length > 0 && random.chance(0.5) ? leaders : nodes);
   }
 
   #call(node: SimNode): Promise<SettledCall> {
-    const { random, settings, calls } = this.#parts;
+    const { random, settings, calls } = this.#deps;
     const plan = this.#plan();
     const key = this.#chooseKey();
     if (!this.#isReader && !random.chance(settings.readShare)) {
@@ -102,7 +102,7 @@ export class SimClient {
   }
 
   #plan(): CallPlan {
-    const { id, random, settings, abortRate } = this.#parts;
+    const { id, random, settings, abortRate } = this.#deps;
     const unitMs = timeUnitMs(settings);
     const timeoutMs = Math.ceil(unitMs * random.pick([0.1, 0.5, 1, 2, 5]));
     const abortAfterMs = random.chance(abortRate()) ? random.between(0, timeoutMs) : null;
@@ -110,17 +110,17 @@ export class SimClient {
   }
 
   #chooseKey(): string {
-    const { random, settings } = this.#parts;
+    const { random, settings } = this.#deps;
     const choice = random.below(settings.registers + settings.lists);
     return choice < settings.registers ? `r${choice}` : `l${choice - settings.registers}`;
   }
 
   #chooseWrite(key: string): Omit<KvRequest, 'callId'> {
-    const { random, settings } = this.#parts;
+    const { random, settings } = this.#deps;
     this.#lastValue += 1;
     const operation: KvOperation = key.startsWith('l') ? 'append' : random.pick(['set', 'set', 'cas']);
     const expected = operation === 'cas' ? (this.#seenValues.get(key) ?? null) : null;
-    // Without a draw of its own, so that it changes no other choice.
+    // Derived from the value, so that it consumes no random number.
     const isStrict = operation === 'cas' && this.#lastValue % 2 === 0;
     const usual = random.pick([0, 0, 10, 100, random.below(2000)]);
     const padding = this.#lastValue % TOO_LARGE_EVERY === 0 ? (settings.config.maxRequestBytes ?? 0) : usual;
@@ -128,7 +128,7 @@ export class SimClient {
   }
 
   #learn(node: SimNode, { outcome, output, input }: SettledCall): void {
-    this.#favourite = outcome === 'ok' ? node : null;
+    this.#lastNode = outcome === 'ok' ? node : null;
     if (output?.type !== 'read' || input.type !== 'read') {
       return;
     }

@@ -1,4 +1,4 @@
-/** A state machine whose state survives a restart by itself: applied index and state are written together. */
+/** A durable state machine, which writes its state and applied index atomically. */
 
 import { SnapshotError } from '../../../packages/consensus/src/base/errors.ts';
 import { hex } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
@@ -19,14 +19,22 @@ import type {
   StateSnapshot,
   TakeRecords,
 } from '../../../packages/consensus/src/ports/state-machine.ts';
-import type { StateDisk } from '../../../packages/testing/src/simulated/disk/state-disk.ts';
-import { applyKv, listOf } from './apply-kv.ts';
+import type { StateDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
+import {
+  applyKv,
+  isListKey,
+  type KvRequest,
+  type KvResponse,
+  type KvState,
+  type KvValue,
+  listOf,
+  RECORD_KEY,
+} from './kv.ts';
 import { kvCodec } from './kv-codec.ts';
-import { isListKey, type KvRequest, type KvResponse, type KvState, type KvValue, RECORD_KEY } from './kv-types.ts';
 
 const CODEC_ID = 'simulator-durable-kv/1';
 
-/** Small, so that a snapshot has several. */
+/** Small, so that a snapshot has several chunks. */
 const CHUNK_BYTES = 300;
 
 const NOTHING_APPLIED: AppliedState = Object.freeze({
@@ -45,7 +53,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   constructor(disk: StateDisk<KvState>, { snapshotOnDemand }: { readonly snapshotOnDemand: boolean }) {
     this.#disk = disk;
     if (snapshotOnDemand) {
-      // What counts as applied is on the disk already.
+      // Applied entries are already durable.
       this.syncInPlace = async () => JSON.stringify([...this.#state]).length;
     }
   }
@@ -83,7 +91,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     for (const { logId, kind, payload, timeMs, membership } of entries) {
       const isRequest = kind === 'normal';
       const response = isRequest ? applyToCopy(state, kvCodec.decodeRequest(payload), { logId, timeMs }) : undefined;
-      // A caller that keeps a response gets back what it kept.
+      // Safe: `keep` returns the response in the form that its caller expects.
       responses.push(keep(logId, response) as ApplyResult<KvResponse>);
       const stored = membership === null ? applied.membership : { logId, membership };
       applied = { lastApplied: logId, lastTimeMs: timeMs, membership: stored };
@@ -100,7 +108,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   }
 
   async snapshot(): Promise<StateSnapshot> {
-    // Rows in the order of their keys: nodes that began with a snapshot have them in another one.
+    // Sort by key, because the insertion order differs on nodes that restored a snapshot.
     const rows = [...this.#state].sort(([a], [b]) => (a < b ? -1 : 1));
     const bytes = new TextEncoder().encode(JSON.stringify(rows));
     return {
@@ -114,7 +122,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (codecId !== CODEC_ID) {
-      throw new SnapshotError(`the snapshot is in format '${codecId}'`);
+      throw new SnapshotError(`unknown snapshot format '${codecId}'`);
     }
     const decoder = new TextDecoder();
     let text = '';
@@ -137,7 +145,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     this.#state = new Map();
   }
 
-  /** Readers see the new state when it is on the disk. */
+  /** Readers see the new state only once it is durable. */
   async #replace(state: KvState, applied: AppliedState): Promise<void> {
     await this.#disk.save({ state, applied });
     this.#state = state;
@@ -145,7 +153,7 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   }
 }
 
-/** Lists are shared with the state before, which must stay as it was. */
+/** Copies a list before modifying it, because lists are shared with the previous state. */
 function applyToCopy(
   state: KvState,
   request: KvRequest,

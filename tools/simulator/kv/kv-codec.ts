@@ -1,9 +1,9 @@
-/** Requests and responses as bytes. */
+/** The codec of the simulated application. */
 import { SerializationError } from '../../../packages/consensus/src/base/errors.ts';
 import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
-import type { KvOperation, KvRequest, KvResponse } from './kv-types.ts';
+import type { KvOperation, KvRequest, KvResponse } from './kv.ts';
 
-/** callId 4, value 4, expected 4 (all ones: none), operation 1, key 2, then padding. */
+/** Field sizes in bytes: callId 4, value 4, expected 4 (all ones for none), operation 1, key 2. Padding follows. */
 const REQUEST_BYTES = 15;
 const NONE = 0xffff_ffff;
 const OPERATIONS: readonly KvOperation[] = ['set', 'cas', 'append', 'cas-or-throw'];
@@ -25,7 +25,7 @@ export const kvCodec: Codec<KvRequest, KvResponse> = Object.freeze({
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     const operation = bytes.byteLength < REQUEST_BYTES ? undefined : OPERATIONS[view.getUint8(12)];
     if (operation === undefined) {
-      throw new SerializationError('this is no request of the simulator');
+      throw new SerializationError('cannot decode the request: it is too short or has an unknown operation');
     }
     const expected = view.getUint32(8);
     return {

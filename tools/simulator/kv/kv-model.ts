@@ -1,27 +1,27 @@
-/** The application of the simulator as a linearizability check knows it: one register or list for each key. */
+/** The linearizability model of the simulated application: one register or list per key. */
 import { assertNever } from '../../../packages/consensus/src/core/invariants.ts';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
 import { accepted, type Model, perKey, REJECTED } from '../../../packages/testing/src/linearizability/model.ts';
 import type { Operation } from '../../../packages/testing/src/linearizability/operation.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
-import { isListKey, type KvResponse, THREW } from './kv-types.ts';
+import { isListKey, type KvResponse, THREW } from './kv.ts';
 
-/** What a call asks of its key. */
+/** An operation on one key. */
 export type KvInput =
   | { readonly type: 'get'; readonly key: string }
   | { readonly type: 'set' | 'append'; readonly key: string; readonly value: number }
   | { readonly type: 'cas'; readonly key: string; readonly value: number; readonly expected: number | null };
 
-/** What the simulated clients are answered. */
+/** The result of an operation. */
 export type KvOutput = KvResponse | readonly number[];
 
-/** A register's value; of a list its length and a fingerprint, which are all that two lists can be told apart by. */
+/** The value of a register, or the length and hash of a list. */
 export type KvKeyState = number | null | { readonly length: number; readonly hash: number };
 
 const EMPTY_LIST = Object.freeze({ length: 0, hash: 0 });
 
-/** What the simulated clients may see. */
+/** Returns the model, partitioned by key. */
 export function kvModel(): Model<KvInput, KvOutput, KvKeyState> {
   return perKey<KvInput, KvOutput, KvKeyState>(
     {
@@ -44,8 +44,8 @@ export function kvModel(): Model<KvInput, KvOutput, KvKeyState> {
 }
 
 /**
- * Writes and the reads that must be linearizable, each between its call and its answer, in virtual milliseconds. Calls
- * that are still open have an unknown outcome.
+ * Converts writes, linearizable reads and lease reads into a history, with times in virtual milliseconds. Calls that
+ * are still open have an unknown outcome.
  */
 export function operationsOfCalls(
   history: readonly SettledCall[],
@@ -65,27 +65,27 @@ export function operationsOfCalls(
     if (call.outcome === 'failed' || call.output === null) {
       return [{ type: 'failed', ...made, returnAt }];
     }
-    const output = call.output.type === 'read' ? call.output.value : answerOf(call.output.response);
+    const output = call.output.type === 'read' ? call.output.value : outputOf(call.output.response);
     return [{ type: 'ok', ...made, returnAt, output }];
   });
-  const unanswered = open.flatMap((call): Operation<KvInput, KvOutput>[] => {
+  const unsettled = open.flatMap((call): Operation<KvInput, KvOutput>[] => {
     const input = inputOf(call);
     if (input === null) {
       return [];
     }
     return [{ type: 'unknown', process: processOf(call), input, callAt: timeAt(call.callOrder) }];
   });
-  return [...settled, ...unanswered];
+  return [...settled, ...unsettled];
 }
 
 function processOf({ client }: StartedCall): string {
   return `client ${client}`;
 }
 
-/** Between things that happened at one time, since only their order counts. */
+/** Separates events with equal times, to preserve their order. */
 const TICK_MS = 0.001;
 
-/** The times of calls and answers by their order, as the trace has them, but no two alike. */
+/** Maps the sequence number of a call or return to its time in the trace, adjusted to be unique. */
 function timesOf(history: readonly SettledCall[], open: readonly StartedCall[]): (order: number) => number {
   const events = [
     ...history.map(({ returnOrder, returnMs }) => ({ order: returnOrder, atMs: returnMs })),
@@ -100,12 +100,12 @@ function timesOf(history: readonly SettledCall[], open: readonly StartedCall[]):
   return (order) => times.get(order) ?? order;
 }
 
-/** Enough for most runs, and soon over for the others. */
+/** Sufficient for most runs, and quickly reached by the others. */
 const LIMITS = Object.freeze({ maxSteps: 2_000_000, maxCacheEntries: 100_000 });
 
 /**
- * Knows nothing of logs and indexes: what it finds, clients could have found. Undecided where too many outcomes are
- * unknown.
+ * Checks the history from the clients' point of view, without access to the log. The result may be undecided if too
+ * many outcomes are unknown.
  */
 export function checkCalls(
   history: readonly SettledCall[],
@@ -124,8 +124,8 @@ function inputOf({ input }: StartedCall): KvInput | null {
   return isCas ? { type: 'cas', key, value, expected } : { type: operation, key, value };
 }
 
-/** Only a comparison throws, and it says by that what else it would have said with 0. */
-function answerOf(response: KvResponse): KvResponse {
+/** Only `cas-or-throw` throws, which is equivalent to a `cas` that returns 0. */
+function outputOf(response: KvResponse): KvResponse {
   return response === THREW ? 0 : response;
 }
 
@@ -162,18 +162,18 @@ function mix(hash: number, value: number): number {
   return (Math.imul(hash ^ value, 0x0100_0193) ^ (hash >>> 13)) >>> 0;
 }
 
-/** `set 5 (before: 3)`, `get → 5`; a question mark for an answer that nobody knows. */
+/** Returns `set 5 (before: 3)` or `get → 5`, with a question mark for an unknown outcome. */
 function describeKv(input: KvInput, output: KvOutput | undefined): string {
-  const answer = output === undefined ? '?' : describeValue(output);
+  const result = output === undefined ? '?' : describeValue(output);
   switch (input.type) {
     case 'get':
-      return `get → ${answer}`;
+      return `get → ${result}`;
     case 'set':
-      return `set ${input.value}${output === undefined ? ' → ?' : ` (before: ${answer})`}`;
+      return `set ${input.value}${output === undefined ? ' → ?' : ` (before: ${result})`}`;
     case 'append':
-      return `append ${input.value} → ${output === undefined ? '?' : `${answer} long`}`;
+      return `append ${input.value} → ${output === undefined ? '?' : `${result} long`}`;
     case 'cas': {
-      const word = output === undefined ? '?' : output === 1 ? 'done' : 'refused';
+      const word = output === undefined ? '?' : output === 1 ? 'done' : 'mismatch';
       return `cas ${describeValue(input.expected)} to ${input.value} → ${word}`;
     }
     default:

@@ -1,37 +1,37 @@
-/** What a client asked, and what it was told. */
+/** The record of a client's call and its outcome. */
 import type { LogIndex, NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { KvRequest, KvResponse } from '../kv/kv-types.ts';
+import type { KvRequest, KvResponse } from '../kv/kv.ts';
 
 /** See `ReadConsistency`. */
 export type ReadLevel = 'linearizable' | 'lease' | 'leader' | 'stale' | 'at-least';
 
-/** What a simulated client asks for. */
+/** The request of a simulated client. */
 export type CallInput =
   | { readonly type: 'write'; readonly request: KvRequest }
   | { readonly type: 'read'; readonly key: string; readonly level: ReadLevel; readonly atLeast: LogIndex };
 
-/** What it is answered. */
+/** The result of a successful call. */
 export type CallOutput =
   | { readonly type: 'written'; readonly response: KvResponse }
-  /** What was read, and which state it was: that after the entry of this index. */
+  /** `stateIndex` is the last applied index of the state that was read. */
   | { readonly type: 'read'; readonly value: KvResponse | readonly number[]; readonly stateIndex: LogIndex };
 
 /**
- * - `ok`: it took effect, and `output` is the answer.
- * - `failed`: it certainly had no effect, as the error says.
- * - `unknown`: it may have had an effect, or still may have.
+ * - `ok`: the call took effect and returned `output`.
+ * - `failed`: the call definitely had no effect.
+ * - `unknown`: the call may have taken effect, or may still do so.
  */
 export type CallOutcome = 'ok' | 'failed' | 'unknown';
 
-/** A call as it is made. */
+/** A call that has started. */
 export interface StartedCall {
   readonly id: number;
-  /** The client; it makes one call at a time. */
+  /** The client, which makes one call at a time. */
   readonly client: number;
   readonly node: NodeId;
   readonly input: CallInput;
   readonly callMs: number;
-  /** Orders what happened at the same time: one number for every call and every return. */
+  /** A sequence number shared by calls and returns, which orders events with equal times. */
   readonly callOrder: number;
 }
 
@@ -40,6 +40,6 @@ export interface SettledCall extends StartedCall {
   readonly returnOrder: number;
   readonly outcome: CallOutcome;
   readonly output: CallOutput | null;
-  /** What it failed with: the code of a `ConsensusError`, `ABORTED`, `CRASHED`, or the name of another error. */
+  /** The code of a `ConsensusError`, `ABORTED`, `CRASHED`, or the name and message of another error. */
   readonly error: string | null;
 }

@@ -1,4 +1,4 @@
-/** The log that the cluster agreed on, and the state that follows from it: what every node is compared with. */
+/** The committed log and the state derived from it: the reference that every node is compared with. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import {
   type LogId,
@@ -8,28 +8,38 @@ import {
   type Term,
 } from '../../../packages/consensus/src/core/ids.ts';
 import type { StoredMembership } from '../../../packages/consensus/src/core/membership/membership.ts';
-import { applyKv, digestOf, type KvApplyContext, KvRefusal, listOf } from '../kv/apply-kv.ts';
+import {
+  applyKv,
+  digestOf,
+  isListKey,
+  type KvApplyContext,
+  KvMismatchError,
+  type KvRequest,
+  type KvResponse,
+  type KvState,
+  listOf,
+  THREW,
+} from '../kv/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
-import { isListKey, type KvRequest, type KvResponse, type KvState, THREW } from '../kv/kv-types.ts';
 import { SafetyViolation } from '../oracles/oracle.ts';
 import { SessionModel } from './session-model.ts';
 
 export interface CommittedEntry {
   readonly entry: Entry;
-  /** The same as a state machine must see it. */
+  /** The entry as the state machine must receive it, after session handling. */
   readonly given: Entry;
-  /** The term in which somebody first knew that it is committed. */
+  /** The term in which the entry was first observed to be committed. */
   readonly inTerm: Term;
-  /** Who that was. */
+  /** The node on which it was first observed to be committed. */
   readonly by: NodeId;
   readonly request: KvRequest | null;
-  /** What the state machine must return for it. */
+  /** The response that the state machine must return. */
   readonly response: KvResponse | undefined;
-  /** Fingerprint of everything applied up to here. */
+  /** The hash of all requests up to and including this entry. */
   readonly digest: number;
 }
 
-/** The value of a register, or the length of a list, from an index on. */
+/** The value of a register, or the length of a list, starting at an index. */
 interface Version {
   readonly index: LogIndex;
   readonly value: number;
@@ -52,17 +62,17 @@ export class CommittedLog {
     return this.#state;
   }
 
-  /** The last membership that is committed. */
+  /** The latest committed membership. */
   get membership(): StoredMembership | null {
     return this.#membership;
   }
 
-  /** How many memberships were committed. */
+  /** Number of committed membership entries. */
   get membershipCount(): number {
     return this.#memberships.length;
   }
 
-  /** Where the membership stands that is the last one up to `index`. */
+  /** Returns the LogId of the latest membership entry at or before `index`. */
   membershipAt(index: LogIndex): LogId {
     return this.#memberships.findLast((logId) => logId.index <= index) ?? NO_LOG_ID;
   }
@@ -71,12 +81,12 @@ export class CommittedLog {
     return this.#entries[index - 1];
   }
 
-  /** Where the request of this call stands. */
+  /** Returns the index at which a call's request was committed, or `null`. */
   indexOf(callId: number): LogIndex | null {
     return this.#indexOfCall.get(callId) ?? null;
   }
 
-  /** Takes in the entry after the last one. Returns `false` when its request was committed before. */
+  /** Appends the next committed entry. Returns false if its request was already committed at another index. */
   commit(entry: Entry, inTerm: Term, by: NodeId): boolean {
     const given = this.#sessions.given(entry);
     const { logId, timeMs, kind, membership } = given;
@@ -98,7 +108,7 @@ export class CommittedLog {
     return isFirst;
   }
 
-  /** What a read of the state after `index` must give. */
+  /** Returns the value that a read must return once `index` is applied. */
   valueAt(key: string, index: LogIndex): number | null | readonly number[] {
     const versions = this.#versions.get(key) ?? [];
     let low = 0;
@@ -122,7 +132,7 @@ export class CommittedLog {
     try {
       return applyKv(this.#state, request, context);
     } catch (error) {
-      if (error instanceof KvRefusal) {
+      if (error instanceof KvMismatchError) {
         return THREW;
       }
       throw error;
@@ -146,7 +156,7 @@ function requestIn({ logId, payload }: Entry): KvRequest {
   } catch {
     throw new SafetyViolation(
       'only requests are committed',
-      `entry ${logId.term}:${logId.index} is what no client writes`,
+      `entry ${logId.term}:${logId.index} is not a valid request`,
     );
   }
 }

@@ -1,5 +1,6 @@
-/** Are two entries the same? */
+/** Compares entries, and remembers every entry seen in a run. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 
 export function isSameEntry(a: Entry, b: Entry): boolean {
@@ -20,7 +21,7 @@ function isSameMembership(a: Membership | null, b: Membership | null): boolean {
   );
 }
 
-/** Voter sets and learners, e.g. `{1,2,3}+{1,2,4} learners 5`. */
+/** Formats the voter sets and learners, such as `{1,2,3}+{1,2,4} learners 5`. */
 export function describeMembership({ configs, nodes, retainRemoved }: Membership): string {
   const sets = configs.map((config) => `{${config.join(',')}}`).join('+');
   const learners = [...nodes.keys()].filter((id) => !configs.some((config) => config.includes(id)));
@@ -37,4 +38,25 @@ function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
     }
   }
   return true;
+}
+
+/** Every entry that was ever written or sent, by index and term. */
+export class KnownEntries {
+  readonly #known: Map<Term, Entry>[] = [];
+
+  get(index: LogIndex, term: Term | null): Entry | undefined {
+    return term === null ? undefined : this.#known[index]?.get(term);
+  }
+
+  /** Records an entry. Returns false if a different entry with the same LogId was seen before. */
+  see(entry: Entry): boolean {
+    const { index, term } = entry.logId;
+    const terms = this.#known[index] ?? new Map<Term, Entry>();
+    this.#known[index] = terms;
+    const known = terms.get(term);
+    if (known === undefined) {
+      terms.set(term, entry);
+    }
+    return known === undefined || isSameEntry(known, entry);
+  }
 }

@@ -1,4 +1,4 @@
-/** What a log store holds, as the sum of what was written to it. */
+/** A model of a log store's contents, built from the writes to it. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
 import { isSameLogId, type LogId, type LogIndex, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
@@ -35,7 +35,7 @@ export class LogImage {
     return this.#purged;
   }
 
-  /** From `purged.index + 1` on. */
+  /** The entries, starting at `purged.index + 1`. */
   get entries(): readonly Entry[] {
     return this.#entries;
   }
@@ -48,7 +48,7 @@ export class LogImage {
     return this.#entries[index - this.#purged.index - 1];
   }
 
-  /** Is the entry of this LogId here, or was it once and is covered by a snapshot now? */
+  /** True if the log contains this entry or has purged its index. */
   covers({ term, index }: LogId): boolean {
     return index <= this.#purged.index || this.at(index)?.logId.term === term;
   }
@@ -78,7 +78,7 @@ export class LogImage {
     return LogImage.of({ hardState: this.#hardState, purged: this.#purged, entries: this.#entries });
   }
 
-  /** The same hard state, and the same LogIds. */
+  /** True if both have the same hard state and the same LogIds. */
   equals(other: LogImage): boolean {
     return (
       this.#hardState.term === other.#hardState.term &&
@@ -90,7 +90,7 @@ export class LogImage {
     );
   }
 
-  /** The same hard state, and the same first and last position. */
+  /** True if the hard state, the last purged LogId and the last LogId match. */
   endsAs({ hardState, lastPurged, lastLogId }: Pick<LogStoreState, 'hardState' | 'lastPurged' | 'lastLogId'>): boolean {
     return (
       this.#hardState.term === hardState.term &&

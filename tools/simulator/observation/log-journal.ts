@@ -1,12 +1,12 @@
-/** What was written to one disk: what is certainly on it, and what may be. Outlives the processes that write. */
+/** Tracks which writes to one disk are durable and which are in flight, across process restarts. */
 import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import { LogImage, type LogWrite } from './log-image.ts';
 
 export class LogJournal {
-  /** As the running process believes it to be. */
+  /** The log with all issued writes applied. */
   #issued = new LogImage();
-  /** What the process was told is on the disk. */
+  /** The log with only the acknowledged writes applied. */
   #durable = new LogImage();
   #pending: LogWrite[] = [];
   #hasLostTail = false;
@@ -31,7 +31,7 @@ export class LogJournal {
     return copy;
   }
 
-  /** The last writes were corrupted: the next process may find fewer entries, but must know that. */
+  /** Records that the tail was corrupted. The next process may find fewer entries, but must mark the loss. */
   loseTail(): void {
     this.#hasLostTail = true;
   }
@@ -41,7 +41,7 @@ export class LogJournal {
     this.#pending.push(write);
   }
 
-  /** The write and all before it are on the disk, as the store says. */
+  /** Records that the store acknowledged this write, and therefore all earlier ones. */
   finish(write: LogWrite): void {
     const count = this.#pending.indexOf(write) + 1;
     for (const done of this.#pending.splice(0, count)) {
@@ -50,8 +50,8 @@ export class LogJournal {
   }
 
   /**
-   * The store was opened again. Returns whether it holds what it must: everything that was durable, and of the rest as
-   * much as was written before the end, in order. What can't be read is taken to be what was written.
+   * Records that the store was reopened. Returns true if it holds all durable writes followed by a prefix of the
+   * in-flight ones. Entries that cannot be read are assumed to be intact.
    */
   reopen({ hardState, lastPurged, lastLogId }: LogStoreState, found: LogImage | null): boolean {
     const expected = this.#durable.copy();
@@ -95,6 +95,6 @@ export class LogJournal {
   }
 
   describe(): string {
-    return `durable ${this.#durable.describe()}, issued ${this.#issued.describe()}, ${this.#pending.length} writes under way`;
+    return `durable ${this.#durable.describe()}, issued ${this.#issued.describe()}, ${this.#pending.length} writes in flight`;
   }
 }

@@ -1,11 +1,12 @@
-/** What the oracles see of a node. Looking changes nothing. */
+/** The read-only view of a node that oracles receive. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { StoredMembership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { RoleName } from '../../../packages/consensus/src/core/role/role.ts';
+import type { CoreState } from '../../../packages/consensus/src/core/state.ts';
 import type { LogImage } from './log-image.ts';
 
-/** What a leader thinks of a peer. */
+/** A leader's replication progress for one peer. */
 export interface ProgressView {
   readonly epoch: number;
   readonly matchIndex: LogIndex;
@@ -16,12 +17,12 @@ export interface RoleView {
   readonly leader?: { readonly progress: ReadonlyMap<NodeId, ProgressView> };
 }
 
-/** The state of the core, as far as an oracle needs it. */
+/** The part of the core's state that oracles need. */
 export interface CoreView {
   readonly hardState: { readonly term: Term; readonly votedFor: NodeId | null };
   readonly role: RoleView;
   readonly leaderId: NodeId | null;
-  /** Who leads this term, as far as it knows; also when it heard nothing of it for long. */
+  /** The known leader of the current term, even if it has not been heard from recently. */
   readonly termLeaderId: NodeId | null;
   readonly commitIndex: LogIndex;
   readonly applied: LogId;
@@ -33,26 +34,54 @@ export interface CoreView {
 
 export interface NodeView {
   readonly id: NodeId;
-  /** Counts the starts: a new process remembers only what is on its disk. */
-  readonly life: number;
-  /** Counts the disks: a node with an empty disk is another node under an old name. */
+  /** Incremented on every process start. */
+  readonly incarnation: number;
+  /** Incremented whenever the disk is replaced or rolled back, which makes this a different voter with the same ID. */
   readonly diskNumber: number;
-  /** Counts how often the end of the log was corrupted. The term and vote must survive that. */
+  /** Number of times that the tail of the log was corrupted. The term and vote must survive that. */
   readonly tailLosses: number;
-  /** `null` while no process runs, or it is still opening its stores. */
+  /** `null` while no process is running, or while it is opening its stores. */
   readonly core: CoreView | null;
-  /** For how long the node has promised to a leader to vote for nobody, ms by its clock; 0 or less when it is free. */
-  readonly quietMs: number;
-  /** What the process has handed to its store. */
+  /** The remaining time, on its own clock, for which the node has promised a leader not to vote. At most 0 if none. */
+  readonly promiseLeftMs: number;
+  /** The log with all issued writes applied. */
   readonly log: LogImage;
-  /** What its wall clock says, and by how much that is more than the true time. */
+  /** The node's wall clock, and how far it is ahead of the true time. */
   readonly clock: { readonly wallMs: number; readonly aheadMs: number };
-  /** What is certainly on the disk. */
+  /** The durable part of the log. */
   readonly disk: LogImage;
 }
 
-/** An entry and what the state machine made of it. */
+/** An applied entry and the state machine's response. */
 export interface AppliedEntry {
   readonly entry: Entry;
   readonly response: unknown;
+}
+
+/** Formats the state of a core as one line of a trace. */
+export function describeCore(core: CoreState): string {
+  const { membership } = core.membership.effective;
+  const sets = membership.configs.map((config) => `{${config.join(',')}}`).join('+');
+  const { term, votedFor } = core.hardState;
+  return (
+    `${core.role.name} term ${term} vote ${String(votedFor)} leader ${String(core.leaderId)} last ${core.log.lastIndex} ` +
+    `durable ${core.durableIndex} commit ${core.commitIndex} applied ${core.applied.index} snapshot ${core.snapshot.index} ` +
+    `purged ${core.log.purged.index} voters ${sets} members {${[...membership.nodes.keys()].join(',')}}`
+  );
+}
+
+/** Returns the fields that the oracles inspect. If none of them has changed, there is nothing to check. */
+export function observedFields(core: CoreState): readonly unknown[] {
+  return [
+    core.hardState,
+    core.role,
+    core.commitIndex,
+    core.log.lastIndex,
+    core.log.purged,
+    core.durableIndex,
+    core.applied,
+    core.snapshot,
+    core.membership.effective,
+    core.membership.committed,
+  ];
 }

@@ -1,6 +1,6 @@
 /**
- * Which requests of client sessions must be applied (thesis §6.3), told from the committed log alone: an implementation of
- * its own, which forgets nothing but what the thesis lets go.
+ * Derives from the committed log which session requests must be applied (thesis §6.3). It is independent of the
+ * library's implementation, and discards only what the thesis allows.
  */
 import { isWrapped, unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
@@ -15,7 +15,7 @@ interface KnownSession {
 export class SessionModel {
   readonly #sessions = new Map<number, KnownSession>();
 
-  /** What the state machine must be given for the next committed entry. */
+  /** Returns the next committed entry as the state machine must receive it. */
   given(entry: Entry): Entry {
     const { logId, timeMs, kind, payload } = entry;
     if (kind !== 'normal' || !isWrapped(payload)) {

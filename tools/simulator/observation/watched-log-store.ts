@@ -1,4 +1,4 @@
-/** Tells an observer of everything that goes to and comes from a log store. */
+/** A log store wrapper that reports all writes and their completion to an observer. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../packages/consensus/src/core/ids.ts';
@@ -11,12 +11,12 @@ import type {
 import { LogImage, type LogWrite } from './log-image.ts';
 
 export interface LogStoreWatcher {
-  /** `found`: all that the store holds; `null` when some of it can't be read. */
+  /** `found` is the contents of the store, or `null` if part of it cannot be read. */
   opened(state: LogStoreState, found: LogImage | null): void;
-  /** Before the store gets it. */
+  /** Called before a write is passed to the store. */
   issued(write: LogWrite): void;
   durable(write: LogWrite): void;
-  /** Before the store gets a committed position. */
+  /** Called before a committed LogId is passed to the store. */
   committing(): void;
 }
 
@@ -74,7 +74,7 @@ export class WatchedLogStore implements LogStore {
     return this.#inner.close();
   }
 
-  /** Whatever is wrong with an entry, a node learns of it only when it needs it. */
+  /** Swallows read errors, because a node must not notice a corrupt entry before it reads that entry itself. */
   async #readAll({ hardState, lastPurged: purged, lastLogId }: LogStoreState): Promise<LogImage | null> {
     const entries: Entry[] = [];
     try {

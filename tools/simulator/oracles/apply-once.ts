@@ -1,4 +1,4 @@
-/** No phantom and no duplicate (§8): only what a client asked for is applied, at one place of the log, in order. */
+/** No phantom or duplicate requests (§8): only requests from clients are applied, each at one index, in log order. */
 import type { LogId, LogIndex, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { StartedCall } from '../observation/client-call.ts';
@@ -42,7 +42,7 @@ export class ApplyOnce implements Oracle {
       return;
     }
     const { callId } = kvCodec.decodeRequest(entry.payload);
-    check(this.#called.has(callId), PROPERTY, () => `node ${id} applies request ${callId}, which nobody made`);
+    check(this.#called.has(callId), PROPERTY, () => `node ${id} applies request ${callId}, which no client made`);
     const known = this.#indexOf.get(callId);
     check(
       known === undefined || known === index,

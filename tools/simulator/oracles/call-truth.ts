@@ -1,18 +1,18 @@
 /**
- * Every call is settled once and truthfully: what failed was not applied and never will be, what was answered was applied
- * as answered, and anything else says that it does not know (§8).
+ * Every call settles once and accurately (§8): a failed write is never applied, and a successful write returns the
+ * response that the state machine produced. Any other outcome must be reported as unknown.
  */
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
 import { check, type Oracle } from './oracle.ts';
 
-const TRUTH = 'calls are answered truthfully';
-const ONCE = 'calls are answered once';
+const TRUTH = 'call results are accurate';
+const ONCE = 'calls settle once';
 
 export class CallTruth implements Oracle {
   readonly #committed: CommittedLog;
   readonly #open = new Map<number, StartedCall>();
-  /** Writes that failed: none of them may ever be committed. */
+  /** Failed writes, none of which may ever be committed. */
   readonly #failed: SettledCall[] = [];
 
   constructor(committed: CommittedLog) {
@@ -25,7 +25,7 @@ export class CallTruth implements Oracle {
   }
 
   returned(call: SettledCall): void {
-    check(this.#open.delete(call.id), ONCE, () => `call ${call.id} is answered again`);
+    check(this.#open.delete(call.id), ONCE, () => `call ${call.id} settled twice`);
     if (call.input.type !== 'write') {
       return;
     }
@@ -34,7 +34,7 @@ export class CallTruth implements Oracle {
       this.#checkFailed(call);
     }
     if (call.outcome === 'ok') {
-      this.#checkAnswer(call);
+      this.#checkResponse(call);
     }
   }
 
@@ -43,7 +43,7 @@ export class CallTruth implements Oracle {
       this.#checkFailed(call);
     }
     for (const { id, node, callMs } of this.#open.values()) {
-      check(false, ONCE, () => `call ${id}, made on node ${node} at ${callMs} ms, is never answered`);
+      check(false, ONCE, () => `call ${id}, made on node ${node} at ${callMs} ms, never settled`);
     }
   }
 
@@ -55,7 +55,7 @@ export class CallTruth implements Oracle {
     check(index === null, TRUTH, () => `call ${id} on node ${node} failed with ${error}, but is committed at ${index}`);
   }
 
-  #checkAnswer({ id, node, input, output }: SettledCall): void {
+  #checkResponse({ id, node, input, output }: SettledCall): void {
     if (input.type !== 'write' || output?.type !== 'written') {
       return;
     }
@@ -64,7 +64,7 @@ export class CallTruth implements Oracle {
     check(
       isSame,
       TRUTH,
-      () => `node ${node} answers ${String(output.response)} to call ${id}, not ${String(known?.response)}`,
+      () => `node ${node} returned ${String(output.response)} for call ${id}, expected ${String(known?.response)}`,
     );
   }
 }

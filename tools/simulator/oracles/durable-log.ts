@@ -1,7 +1,8 @@
 /**
- * Durability: what a store said is on the disk is found there by the next process (figure 2, persistent state), a node's
- * own snapshots cover what its log holds on the disk, no more, and what it removes from there, no less (§7), and what a
- * client was told is written is committed, for good (§8).
+ * Durability:
+ * - Writes that a store acknowledged are found by the next process (figure 2, persistent state).
+ * - A node's own snapshots cover no more than its durable log, and no less than it has purged (§7).
+ * - A write that was acknowledged to a client is committed permanently (§8).
  */
 import type { LogIndex, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SettledCall } from '../observation/client-call.ts';
@@ -15,10 +16,10 @@ const SNAPSHOTS = 'snapshots follow the log';
 const PURGED = 'snapshots cover what is purged';
 const ACKNOWLEDGED = 'acknowledged writes are durable';
 
-/** The snapshots of a process. */
+/** The snapshots of one process. */
 interface SeenSnapshots {
-  readonly life: number;
-  /** The last one that it found or was sent, which its log need not reach. */
+  readonly incarnation: number;
+  /** The index of the last snapshot that it loaded or received, which may be ahead of its log. */
   readonly foreignIndex: LogIndex;
 }
 
@@ -31,31 +32,36 @@ export class DurableLog implements Oracle {
     this.#committed = committed;
   }
 
-  opened({ id, life, disk }: NodeView, isExplained: boolean): void {
-    check(isExplained, STORED, () => `node ${id} finds in life ${life} what was not written so: ${disk.describe()}`);
+  opened({ id, incarnation, disk }: NodeView, isExplained: boolean): void {
+    check(
+      isExplained,
+      STORED,
+      () =>
+        `node ${id} (incarnation ${incarnation}) recovered a log that does not match its writes: ${disk.describe()}`,
+    );
   }
 
-  restored({ id, life }: NodeView, { meta }: RestoredState): void {
-    this.#snapshots.set(id, { life, foreignIndex: meta.lastLogId.index });
+  restored({ id, incarnation }: NodeView, { meta }: RestoredState): void {
+    this.#snapshots.set(id, { incarnation, foreignIndex: meta.lastLogId.index });
   }
 
-  settled({ id, life, core, disk }: NodeView): void {
+  settled({ id, incarnation, core, disk }: NodeView): void {
     if (core === null) {
       return;
     }
     const { index } = core.snapshot;
     const seen = this.#snapshots.get(id);
-    if (seen?.life !== life) {
-      this.#snapshots.set(id, { life, foreignIndex: index });
+    if (seen?.incarnation !== incarnation) {
+      this.#snapshots.set(id, { incarnation, foreignIndex: index });
     } else if (index > seen.foreignIndex) {
       const isHeld = index <= disk.lastLogId.index;
       check(isHeld, SNAPSHOTS, () => `node ${id} made a snapshot up to ${index}; on its disk: ${disk.describe()}`);
     }
   }
 
-  issued({ id, life, core }: NodeView, write: LogWrite): void {
+  issued({ id, incarnation, core }: NodeView, write: LogWrite): void {
     const seen = this.#snapshots.get(id);
-    if (write.type !== 'purge' || core === null || seen?.life !== life) {
+    if (write.type !== 'purge' || core === null || seen?.incarnation !== incarnation) {
       return;
     }
     const { index } = write.upTo;
@@ -82,6 +88,6 @@ export class DurableLog implements Oracle {
       return;
     }
     const isCommitted = this.#committed.indexOf(input.request.callId) !== null;
-    check(isCommitted, ACKNOWLEDGED, () => `node ${node} says that call ${id} is written, but it is not committed`);
+    check(isCommitted, ACKNOWLEDGED, () => `node ${node} acknowledged call ${id}, which is not committed`);
   }
 }

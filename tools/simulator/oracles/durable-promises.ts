@@ -1,6 +1,6 @@
 /**
- * What figure 2 calls persistent state is on the disk before a message promises it: a vote before it is granted, entries
- * before they are acknowledged (§5.1, §5.2, §5.3), and for how long a voter keeps still before a lease rests on it.
+ * Persistent state (figure 2) is durable before a message relies on it: a vote before it is granted, entries before
+ * they are acknowledged (§5.1, §5.2, §5.3), and a promise not to vote before a lease depends on it.
  */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
@@ -14,7 +14,11 @@ export class DurablePromises implements Oracle {
     const { term, votedFor, promiseMs } = disk.hardState;
     if (message.type === 'append-response' || message.type === 'heartbeat-response') {
       const isKept = promiseMs >= message.promiseMs;
-      check(isKept, PROPERTY, () => `${id} promises ${message.promiseMs} ms of silence; on its disk: ${promiseMs} ms`);
+      check(
+        isKept,
+        PROPERTY,
+        () => `${id} promises not to vote for ${message.promiseMs} ms; on its disk: ${promiseMs} ms`,
+      );
     }
     switch (message.type) {
       case 'vote-response': {
@@ -37,7 +41,7 @@ export class DurablePromises implements Oracle {
       case 'append-response':
       case 'snapshot-response': {
         const { matchIndex } = message;
-        // In a later term the entries may be replaced already, and the acknowledgement counts no more.
+        // In a later term the entries may have been replaced, and the acknowledgement no longer counts.
         const isDurable = term > message.term || (term === message.term && matchIndex <= disk.lastLogId.index);
         if (matchIndex === 0) {
           return;

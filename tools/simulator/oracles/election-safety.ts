@@ -1,7 +1,7 @@
 /**
- * Election safety (§5.2, figure 3): at most one leader in a term, elected by a quorum in that term, and one vote of each node
- * in it, also across restarts. A term begins with a candidate that votes for itself, never by asking (thesis §9.6), or with
- * somebody's claim; then it is not so far ahead that the terms come to their end.
+ * Election safety (§5.2, figure 3): each term has at most one leader, elected by a quorum in that term, and each node
+ * votes at most once per term, even across restarts. A term starts with a candidate's vote for itself, never with a
+ * pre-vote (thesis §9.6). A forged message may also raise the term, but not far enough to exhaust the terms.
  */
 import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
 import { COUNTER_MAX, type NodeId, type Term } from '../../../packages/consensus/src/core/ids.ts';
@@ -13,20 +13,20 @@ import { holdsQuorum } from './own-quorum.ts';
 
 const LEADER = 'election safety';
 const ELECTED = 'leaders are elected';
-const VOTE = 'one vote a term';
+const VOTE = 'one vote per term';
 const BEGUN = 'terms begin with a candidate';
 
-/** How far a claim may lift the term: of a node that knows no members yet, and of others. */
+/** Limits on the term that a forged message may cause: absolute (for a node without a membership), and relative. */
 const CLAIMED_MAX = 0.75 * COUNTER_MAX;
 const CLAIMED_STEP_MAX = 2 ** 32;
 
 export class ElectionSafety implements Oracle {
-  readonly #leaders = new Map<Term, { readonly id: NodeId; readonly life: number }>();
-  /** By disk: a node that lost it is another voter. */
+  readonly #leaders = new Map<Term, { readonly id: NodeId; readonly incarnation: number }>();
+  /** Keyed by disk, because a node that lost its disk is a different voter. */
   readonly #votes = new Map<string, HardState>();
-  /** Who voted for whom, by term. */
+  /** The voters for each term and candidate. */
   readonly #voters = new Map<string, Set<NodeId>>();
-  /** The last term that a candidate began, or a claim may have led to. */
+  /** The highest term that a candidate started or that a forged message could have caused. */
   #begunTerm: Term = 0;
 
   settled(node: NodeView): void {
@@ -34,15 +34,16 @@ export class ElectionSafety implements Oracle {
     if (core?.role.name === 'leader') {
       this.#claim(node, core.hardState.term);
     }
-    // Others may hear of its term before a slow disk has it: of its vote they may not.
+    // Peers may see a candidate's term before a slow disk has stored it, but not its vote.
     if (core?.role.name === 'candidate') {
       this.#begunTerm = Math.max(this.#begunTerm, core.hardState.term);
     }
   }
 
-  /** One that led for less than a turn shows only in what it sends. */
+  /** Leadership that lasts less than one callback is visible only in the messages sent. */
   sent(node: NodeView, to: NodeId, message: Message): void {
-    // A vote may never have been on the disk: it is as good when a later term is, since it can't be given again.
+    // The vote itself may never reach the disk. A later durable term is equivalent, since it also prevents a second
+    // vote.
     if (message.type === 'vote-response' && message.granted) {
       this.#count(message.term, to, node.id);
     }
@@ -67,7 +68,7 @@ export class ElectionSafety implements Oracle {
     check(
       term <= this.#begunTerm,
       BEGUN,
-      () => `node ${id} enters term ${term}, the last that a candidate began is ${this.#begunTerm}`,
+      () => `node ${id} enters term ${term}, but the highest term started by a candidate is ${this.#begunTerm}`,
     );
   }
 
@@ -77,19 +78,24 @@ export class ElectionSafety implements Oracle {
     }
   }
 
-  /** More may be on the disk than the process was told. */
+  /** The disk may hold writes that were never acknowledged to the previous process. */
   opened(node: NodeView): void {
     this.#vote(node, node.disk.hardState);
   }
 
   #claim(node: NodeView, term: Term): void {
-    const { id, life } = node;
+    const { id, incarnation } = node;
     const known = this.#leaders.get(term);
     if (known === undefined) {
-      this.#leaders.set(term, { id, life });
+      this.#leaders.set(term, { id, incarnation });
       this.#checkElected(node, term);
-    } else if (known.id !== id || known.life !== life) {
-      check(false, LEADER, () => `term ${term} has leaders ${known.id} (life ${known.life}) and ${id} (life ${life})`);
+    } else if (known.id !== id || known.incarnation !== incarnation) {
+      check(
+        false,
+        LEADER,
+        () =>
+          `term ${term} has leaders ${known.id} (incarnation ${known.incarnation}) and ${id} (incarnation ${incarnation})`,
+      );
     }
   }
 

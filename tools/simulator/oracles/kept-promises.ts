@@ -1,6 +1,6 @@
 /**
- * A node that promised a leader to keep still votes for nobody before that time is over, not even for itself, unless
- * the leader asked for the election (thesis §3.10, §4.2.3). Lease reads rest on it (thesis §6.4.1).
+ * A node that promised a leader not to vote does not vote, even for itself, until the promise expires, unless that
+ * leader requested the election (thesis §3.10, §4.2.3). Lease reads depend on this (thesis §6.4.1).
  */
 import type { NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
@@ -11,26 +11,26 @@ import { check, type Oracle } from './oracle.ts';
 const PROPERTY = 'promises are kept';
 
 export class KeptPromises implements Oracle {
-  /** Terms for which a leader asked, and whom. */
-  readonly #askedFor = new Set<string>();
+  /** The elections that a leader requested, by candidate and term. */
+  readonly #requested = new Set<string>();
   readonly #claimedTerms = new Set<Term>();
   /** The last vote of each disk. */
   readonly #votes = new Map<string, string>();
 
   sent(_node: NodeView, to: NodeId, message: Message): void {
     if (message.type === 'timeout-now') {
-      this.#askedFor.add(`${to} in term ${message.term + 1}`);
+      this.#requested.add(`${to} in term ${message.term + 1}`);
     }
   }
 
-  /** A node that was taken for the leader may ask for it, too. */
+  /** A non-member that was accepted as leader can request an election too. */
   forged({ type, term }: Message): void {
     if (type === 'timeout-now') {
       this.#claimedTerms.add(term + 1);
     }
   }
 
-  issued({ id, diskNumber, core, quietMs }: NodeView, write: LogWrite): void {
+  issued({ id, diskNumber, core, promiseLeftMs }: NodeView, write: LogWrite): void {
     if (write.type !== 'hard-state' || write.hardState.votedFor === null) {
       return;
     }
@@ -38,9 +38,13 @@ export class KeptPromises implements Oracle {
     const vote = `${write.hardState.votedFor} in term ${write.hardState.term}`;
     const isNew = this.#votes.get(disk) !== vote;
     this.#votes.set(disk, vote);
-    // A node that follows a leader again by now promised it that.
-    const isAskedFor = this.#askedFor.has(vote) || this.#claimedTerms.has(write.hardState.term);
-    const isKept = quietMs <= 0 || core === null || core.leaderId !== null || isAskedFor;
-    check(!isNew || isKept, PROPERTY, () => `node ${id} votes for ${vote}, ${quietMs} ms before it may`);
+    // If the node follows a leader again, its current promise is to that new leader.
+    const isRequested = this.#requested.has(vote) || this.#claimedTerms.has(write.hardState.term);
+    const isKept = promiseLeftMs <= 0 || core === null || core.leaderId !== null || isRequested;
+    check(
+      !isNew || isKept,
+      PROPERTY,
+      () => `node ${id} votes for ${vote}, ${promiseLeftMs} ms before its promise expires`,
+    );
   }
 }

@@ -1,13 +1,13 @@
-/** Leader append-only (§5.3, figure 3): a leader never overwrites or removes entries of its log, it only adds to them. */
+/** Leader append-only (§5.3, figure 3): a leader never overwrites or removes entries in its log. */
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeView } from '../observation/node-view.ts';
 import { check, type Oracle } from './oracle.ts';
 
 const PROPERTY = 'leader append-only';
 
-/** A node that was seen leading, and where its log ended then. */
+/** A leader and the end of its log when it was last observed. */
 interface SeenLeader {
-  readonly life: number;
+  readonly incarnation: number;
   readonly term: Term;
   lastIndex: LogIndex;
   lastTerm: Term | null;
@@ -16,7 +16,7 @@ interface SeenLeader {
 export class LeaderAppendOnly implements Oracle {
   readonly #leaders = new Map<NodeId, SeenLeader>();
 
-  settled({ id, life, core }: NodeView): void {
+  settled({ id, incarnation, core }: NodeView): void {
     if (core?.role.name !== 'leader') {
       if (this.#leaders.size > 0) {
         this.#leaders.delete(id);
@@ -25,8 +25,8 @@ export class LeaderAppendOnly implements Oracle {
     }
     const { log, hardState } = core;
     const seen = this.#leaders.get(id);
-    const now = { life, term: hardState.term, lastIndex: log.lastIndex, lastTerm: log.termAt(log.lastIndex) };
-    if (seen === undefined || seen.life !== life || seen.term !== now.term) {
+    const now = { incarnation, term: hardState.term, lastIndex: log.lastIndex, lastTerm: log.termAt(log.lastIndex) };
+    if (seen === undefined || seen.incarnation !== incarnation || seen.term !== now.term) {
       this.#leaders.set(id, now);
       return;
     }

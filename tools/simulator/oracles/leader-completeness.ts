@@ -1,6 +1,6 @@
 /**
- * Leader completeness (§5.4, figure 3): what was committed in a term is in the logs of the leaders of all later terms. To
- * that end a leader commits by counting only entries of its own term (§5.4.2).
+ * Leader completeness (§5.4, figure 3): an entry committed in one term is in the log of every later leader. To ensure
+ * this, a leader commits by counting replicas only for entries of its own term (§5.4.2).
  */
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
@@ -11,7 +11,7 @@ const PROPERTY = 'leader completeness';
 const COMMIT_RULE = 'commit rule';
 
 interface SeenLeader {
-  readonly life: number;
+  readonly incarnation: number;
   readonly term: Term;
   commitIndex: LogIndex;
 }
@@ -25,21 +25,21 @@ export class LeaderCompleteness implements Oracle {
   }
 
   settled(node: NodeView): void {
-    const { id, life, core } = node;
+    const { id, incarnation, core } = node;
     if (core?.role.name !== 'leader') {
       return;
     }
     const { term } = core.hardState;
     const seen = this.#leaders.get(id);
-    if (seen?.life === life && seen.term === term) {
+    if (seen?.incarnation === incarnation && seen.term === term) {
       this.#checkCommit(id, core, seen);
       return;
     }
-    this.#leaders.set(id, { life, term, commitIndex: core.commitIndex });
+    this.#leaders.set(id, { incarnation, term, commitIndex: core.commitIndex });
     this.#check(node, term);
   }
 
-  /** Of a leader that was seen leading before. */
+  /** Checks a commit index that advanced since this leader was last observed. */
   #checkCommit(id: NodeId, core: CoreView, seen: SeenLeader): void {
     const { commitIndex, log } = core;
     if (commitIndex === seen.commitIndex) {
@@ -56,7 +56,7 @@ export class LeaderCompleteness implements Oracle {
     }
     for (let index = core.log.purged.index + 1; index <= this.#committed.lastIndex; index += 1) {
       const known = this.#committed.at(index);
-      // Committed by a later leader already: this one may be outdated.
+      // This entry was committed in the same or a later term, so this leader may be stale and need not have it.
       if (known === undefined || known.inTerm >= term) {
         return;
       }

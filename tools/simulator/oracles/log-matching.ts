@@ -1,11 +1,11 @@
 /**
- * Log matching (§5.3, figure 3): if two logs have an entry with the same index and term, it is the same entry, and the
- * logs are the same in all that comes before it.
+ * Log matching (§5.3, figure 3): if two logs contain an entry with the same index and term, then the logs are identical
+ * up to and including that entry.
  */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import type { KnownEntries } from '../observation/known-entries.ts';
+import type { KnownEntries } from '../observation/entries.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
 import { check, type Oracle } from './oracle.ts';
@@ -14,7 +14,7 @@ const PROPERTY = 'log matching';
 
 export class LogMatching implements Oracle {
   readonly #known: KnownEntries;
-  /** The term of the entry before each one, by index, then by term. */
+  /** The term of each entry's predecessor, by index and then by term. */
   readonly #prevTerms: Map<Term, Term>[] = [];
 
   constructor(known: KnownEntries) {
@@ -27,7 +27,7 @@ export class LogMatching implements Oracle {
     }
   }
 
-  /** The view's log has them already; before them lies an entry, or what was purged. */
+  /** The view's log already includes the entries. Their predecessor is an entry or the last purged LogId. */
   issued({ id, log }: NodeView, write: LogWrite): void {
     if (write.type !== 'append') {
       return;
@@ -36,7 +36,7 @@ export class LogMatching implements Oracle {
     this.#seeAll(id, write.entries, log.at(first - 1)?.logId ?? log.purged);
   }
 
-  /** What a process finds on its disk is what was written there. */
+  /** Recovered entries must match the entries that were written. */
   opened({ id, log }: NodeView): void {
     this.#seeAll(id, log.entries, log.purged);
   }
@@ -53,7 +53,7 @@ export class LogMatching implements Oracle {
     const { term, index } = entry.logId;
     const isNext = before.index === index - 1 && before.term <= term;
     check(isNext, PROPERTY, () => `node ${id} has ${term}:${index} after ${before.term}:${before.index}`);
-    check(this.#known.see(entry), PROPERTY, () => `node ${id} has another entry at ${term}:${index}`);
+    check(this.#known.see(entry), PROPERTY, () => `node ${id} has a different entry at ${term}:${index}`);
     const terms = this.#prevTerms[index] ?? new Map<Term, Term>();
     this.#prevTerms[index] = terms;
     const prevTerm = terms.get(term) ?? before.term;

@@ -1,21 +1,21 @@
 /**
- * No single clock moves the time in the log: an entry is never further ahead of the true time than two machines were, once
- * there are two. What expires by that time would do so too early.
+ * A single clock cannot advance log time: with two or more voters, an entry's timestamp is never further ahead of the
+ * true time than the second-fastest clock has been. Otherwise one wrong clock could expire leases and sessions early.
  */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { NodeView } from '../observation/node-view.ts';
 import { check, type Oracle } from './oracle.ts';
 
-/** Clocks are compared by messages, which take a while. */
+/** Allows for the latency of the messages by which clocks are compared. */
 const TOLERANCE_MS = 5000;
 
 export class LogTime implements Oracle {
-  /** By how much each clock was ahead at most: the log does not go back when the clock does. */
+  /** The maximum lead of each clock so far, because log time does not go back when a clock does. */
   readonly #aheadMs = new Map<NodeId, number>();
   #allowedMs = Number.NEGATIVE_INFINITY;
 
-  /** A clock becomes known by the answers to heartbeats. */
+  /** Leaders learn about other clocks from heartbeat responses. */
   sent(node: NodeView): void {
     this.#note(node);
   }
@@ -42,7 +42,7 @@ export class LogTime implements Oracle {
     }
   }
 
-  /** A single voter has only its own clock, and what it wrote stays. */
+  /** A sole voter has only its own clock, and its timestamps remain in the log. */
   #allow({ core }: NodeView): void {
     const [first = 0, second = first] = [...this.#aheadMs.values()].sort((a, b) => b - a);
     const voters = new Set(core?.membership.effective.membership.configs.flat());

@@ -1,8 +1,8 @@
 /**
- * Membership safety (§6): a node acts by the latest configuration in its log, and knows the committed one, also from a
- * snapshot; a configuration follows from the one before it
- * in a way that keeps their quorums meeting; a leader starts a change only when the one before is committed, and so is an
- * entry of its own term (thesis §4.1).
+ * Membership safety (§6, thesis §4.1):
+ * - A node uses the latest configuration in its log, and knows the committed one, even after installing a snapshot.
+ * - The quorums of consecutive configurations intersect.
+ * - A leader starts a change only after committing the previous change and an entry of its own term.
  */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import { isSameLogId, type LogId, type NodeId, type Term } from '../../../packages/consensus/src/core/ids.ts';
@@ -18,18 +18,18 @@ import { doQuorumsMeet } from './own-quorum.ts';
 const PROPERTY = 'membership safety';
 
 interface Seen {
-  readonly life: number;
+  readonly incarnation: number;
   readonly effective: StoredMembership;
-  /** The term in which it was leading then. */
+  /** The term in which the node was leader at the time, or `null`. */
   readonly leaderTerm: Term | null;
 }
 
 export class MembershipSafety implements Oracle {
   readonly #committed: CommittedLog;
   readonly #seen = new Map<NodeId, Seen>();
-  /** Steps that were looked at already. */
+  /** Transitions that have already been verified. */
   readonly #legal = new Set<string>();
-  /** All configs that were ever sent or written, ascending by index. */
+  /** All configuration entries ever sent or written, sorted by index. */
   readonly #known: LogId[] = [];
 
   constructor(committed: CommittedLog) {
@@ -48,7 +48,7 @@ export class MembershipSafety implements Oracle {
     }
   }
 
-  settled({ id, life, core }: NodeView): void {
+  settled({ id, incarnation, core }: NodeView): void {
     if (core === null) {
       return;
     }
@@ -56,14 +56,14 @@ export class MembershipSafety implements Oracle {
     this.#checkLatest(id, core);
     const seen = this.#seen.get(id);
     const leaderTerm = core.role.name === 'leader' ? core.hardState.term : null;
-    if (seen?.life === life && seen.effective === effective && seen.leaderTerm === leaderTerm) {
+    if (seen?.incarnation === incarnation && seen.effective === effective && seen.leaderTerm === leaderTerm) {
       return;
     }
-    this.#seen.set(id, { life, effective, leaderTerm });
+    this.#seen.set(id, { incarnation, effective, leaderTerm });
     const isKnown = committed.logId.index <= core.commitIndex;
-    check(isKnown, PROPERTY, () => `node ${id} takes ${describe(committed)} as committed at ${core.commitIndex}`);
+    check(isKnown, PROPERTY, () => `node ${id} considers ${describe(committed)} committed at ${core.commitIndex}`);
     this.#checkCommitted(id, core);
-    const wasLeading = seen?.life === life && leaderTerm !== null && seen.leaderTerm === leaderTerm;
+    const wasLeading = seen?.incarnation === incarnation && leaderTerm !== null && seen.leaderTerm === leaderTerm;
     if (wasLeading && seen.effective !== effective) {
       this.#checkChange(id, core, seen.effective);
     }
@@ -79,11 +79,11 @@ export class MembershipSafety implements Oracle {
     }
   }
 
-  /** It stands in the log still, and no later one does. */
+  /** Checks that the effective configuration is still in the log, and that no later one is. */
   #checkLatest(id: NodeId, { log, membership }: CoreView): void {
     const { logId } = membership.effective;
     const isThere = logId.index <= log.purged.index || log.termAt(logId.index) === logId.term;
-    check(isThere, PROPERTY, () => `node ${id} acts by ${describe(membership.effective)}, which is not in its log`);
+    check(isThere, PROPERTY, () => `node ${id} uses ${describe(membership.effective)}, which is not in its log`);
     for (let position = this.#known.length - 1; position >= 0; position -= 1) {
       const later = this.#known[position];
       if (later === undefined || later.index <= logId.index) {
@@ -93,18 +93,18 @@ export class MembershipSafety implements Oracle {
       check(
         !isHeld,
         PROPERTY,
-        () => `node ${id} acts by ${describe(membership.effective)}, but has one at ${later.index}`,
+        () => `node ${id} uses ${describe(membership.effective)}, but has one at ${later.index}`,
       );
     }
   }
 
   #checkCommitted(id: NodeId, { commitIndex, membership: { committed } }: CoreView): void {
     const { index } = this.#committed.membershipAt(commitIndex);
-    const details = (): string => `node ${id} takes ${describe(committed)} as committed, not the one at ${index}`;
+    const details = (): string => `node ${id} considers ${describe(committed)} committed, not the one at ${index}`;
     check(committed.logId.index === index, PROPERTY, details);
   }
 
-  /** A leader appended a config. */
+  /** Checks a configuration that a leader has just appended. */
   #checkChange(id: NodeId, core: CoreView, before: StoredMembership): void {
     const { effective } = core.membership;
     const details = (): string => `leader ${id} goes from ${describe(before)} to ${describe(effective)}`;
@@ -120,12 +120,16 @@ export class MembershipSafety implements Oracle {
       return;
     }
     check(isStep(before, after), PROPERTY, details);
-    check(doQuorumsMeet(before.configs, after.configs), PROPERTY, () => `${details()}, whose quorums need not meet`);
+    check(
+      doQuorumsMeet(before.configs, after.configs),
+      PROPERTY,
+      () => `${details()}, whose quorums may not intersect`,
+    );
     this.#legal.add(key);
   }
 }
 
-/** Of two different voter sets, one is joint and shares a set with the other. */
+/** True if the voters are unchanged, or one configuration is joint and shares a voter set with the other. */
 function isStep(before: Membership, after: Membership): boolean {
   const [from, to] = [before.configs.map(String), after.configs.map(String)];
   if (to.length > 2 || to.length === 0) {

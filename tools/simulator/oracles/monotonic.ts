@@ -1,4 +1,4 @@
-/** Terms, commit indexes and applied indexes never go back (figure 2); terms on a disk not even across restarts. */
+/** Terms and indexes never decrease within a process (figure 2), and the durable term never does across restarts. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { CoreView, NodeView } from '../observation/node-view.ts';
 import { check, type Oracle } from './oracle.ts';
@@ -14,18 +14,18 @@ const COUNTERS: ReadonlyMap<string, (core: CoreView) => number> = new Map([
 ]);
 
 export class Monotonic implements Oracle {
-  /** By node: the values of the counters in this life. */
-  readonly #seen = new Map<NodeId, { life: number; readonly values: Map<string, number> }>();
-  /** By disk: term and purged index. */
+  /** The counters of each node's current process. */
+  readonly #seen = new Map<NodeId, { incarnation: number; readonly values: Map<string, number> }>();
+  /** The term and purged index on each disk. */
   readonly #disks = new Map<string, { term: number; purged: number; tailLosses: number }>();
 
-  settled({ id, life, core }: NodeView): void {
+  settled({ id, incarnation, core }: NodeView): void {
     if (core === null) {
       return;
     }
     let seen = this.#seen.get(id);
-    if (seen === undefined || seen.life !== life) {
-      seen = { life, values: new Map() };
+    if (seen === undefined || seen.incarnation !== incarnation) {
+      seen = { incarnation, values: new Map() };
       this.#seen.set(id, seen);
     }
     for (const [name, read] of COUNTERS) {

@@ -1,9 +1,9 @@
-/** All oracles together. What one of them finds is kept: whoever is being watched must not notice. */
+/** Dispatches events to all oracles. A violation is recorded rather than thrown, so that the node cannot catch it. */
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import { CommittedLog } from '../observation/committed-log.ts';
-import { KnownEntries } from '../observation/known-entries.ts';
+import { KnownEntries } from '../observation/entries.ts';
 import type { LogImage, LogWrite } from '../observation/log-image.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
 import { ApplyOnce } from './apply-once.ts';
@@ -24,9 +24,9 @@ import { ReadyVoters } from './ready-voters.ts';
 import { StateMachineSafety } from './state-machine-safety.ts';
 import { TrueMatch } from './true-match.ts';
 
-export interface OracleBoardParts {
+export interface OracleBoardDeps {
   readonly nodeOf: (id: NodeId) => NodeView | undefined;
-  /** All disks that a node ever had. */
+  /** Returns all disks that a node has ever had. */
   readonly disksOf: (id: NodeId) => readonly LogImage[];
   readonly onViolation: (violation: SafetyViolation) => void;
 }
@@ -39,7 +39,7 @@ export class OracleBoard implements Required<Oracle> {
   readonly #listening: { readonly [Hook in keyof Oracle]-?: readonly Oracle[] };
   #violation: SafetyViolation | null = null;
 
-  constructor({ nodeOf, disksOf, onViolation }: OracleBoardParts) {
+  constructor({ nodeOf, disksOf, onViolation }: OracleBoardDeps) {
     const { committed, known } = this;
     this.#onViolation = onViolation;
     this.#oracles = [
@@ -47,7 +47,7 @@ export class OracleBoard implements Required<Oracle> {
       new DurablePromises(),
       new KeptPromises(),
       new LogMatching(known),
-      // Before those who rely on what is committed.
+      // Fills the committed log, so it must precede the oracles that read it.
       new StateMachineSafety({ committed, known, disksOf }),
       new LeaderAppendOnly(),
       new TrueMatch(nodeOf),
@@ -81,7 +81,7 @@ export class OracleBoard implements Required<Oracle> {
     };
   }
 
-  /** The first one that was found. */
+  /** The first violation found. */
   get violation(): SafetyViolation | null {
     return this.#violation;
   }
@@ -145,13 +145,13 @@ export class OracleBoard implements Required<Oracle> {
     this.#watch('ended', (oracle) => oracle.ended?.());
   }
 
-  #watch(hook: keyof Oracle, look: (oracle: Oracle) => void): void {
+  #watch(hook: keyof Oracle, notify: (oracle: Oracle) => void): void {
     if (this.#violation !== null) {
       return;
     }
     try {
       for (const oracle of this.#listening[hook]) {
-        look(oracle);
+        notify(oracle);
       }
     } catch (error) {
       this.#violation =

@@ -1,11 +1,11 @@
-/** What an oracle is: it watches one property, and says when it does not hold. */
+/** The oracle interface. An oracle observes a run and checks one property. */
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message, SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
 import type { LogWrite } from '../observation/log-image.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
 
-/** The name of a property that does not hold, and how that shows. */
+/** A violated property, with details. */
 export class SafetyViolation extends Error {
   readonly property: string;
 
@@ -16,45 +16,45 @@ export class SafetyViolation extends Error {
   }
 }
 
-/** A snapshot as a state machine took it over. */
+/** A snapshot that a state machine has restored. */
 export interface RestoredState {
   readonly meta: SnapshotMeta;
-  /** Fingerprint of everything that was ever applied to it. */
+  /** The hash of all requests ever applied to the state. */
   readonly digest: number;
-  /** Fingerprint of the state itself. */
+  /** The hash of the state itself. */
   readonly stateHash: number;
-  /** Had the state gone another way than this one? Then it may be replaced by an older one. */
+  /** True if the previous state had diverged, in which case an older snapshot may replace it. */
   readonly isOtherState: boolean;
 }
 
-/** Each method may throw a `SafetyViolation`. None of them may change anything that it is given. */
+/** Any method may throw a `SafetyViolation`. No method may modify its arguments. */
 export interface Oracle {
-  /** A callback of the process ended, and all that its promises led to. */
+  /** A callback of the process and all its microtasks have finished. */
   settled?(node: NodeView): void;
-  /** A message leaves. */
+  /** The node sends a message. */
   sent?(node: NodeView, to: NodeId, message: Message): void;
-  /** A message that no node sent arrives. */
+  /** A forged message arrives. */
   forged?(message: Message): void;
-  /** A write is handed to the log store. The view's log has it already. */
+  /** A write is passed to the log store. `node.log` already includes it. */
   issued?(node: NodeView, write: LogWrite): void;
-  /** A write is on the disk, as the store says. The view's disk has it already. */
+  /** The log store has acknowledged a write. `node.disk` already includes it. */
   durable?(node: NodeView, write: LogWrite): void;
-  /** A committed position is handed to the log store. */
+  /** A committed LogId is passed to the log store. */
   committing?(node: NodeView): void;
-  /** A new process opened the log; `isExplained`: it holds what was written to it. */
+  /** A new process has opened the log. `isExplained` is true if the contents match the recorded writes. */
   opened?(node: NodeView, isExplained: boolean): void;
-  /** The state machine starts where its process found it. */
+  /** The state machine has been opened, at the given applied position. */
   started?(node: NodeView, applied: LogId): void;
   applied?(node: NodeView, applied: AppliedEntry): void;
   restored?(node: NodeView, restored: RestoredState): void;
-  /** A snapshot of the state was begun. */
+  /** The state machine has started a snapshot. */
   viewed?(
     node: NodeView,
     state: { readonly applied: LogId; readonly digest: number; readonly stateHash: number },
   ): void;
   called?(call: StartedCall): void;
   returned?(call: SettledCall): void;
-  /** The run is over; nothing of it is under way any more. */
+  /** The run is over, and no calls are in flight. */
   ended?(): void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Reads are never stale (§8, thesis §6.4): a linearizable read, by round or by lease, sees everything that any client was
- * told of before the read began; and what it returns is what the log says.
+ * Reads are never stale (§8, thesis §6.4): a ReadIndex or lease read reflects everything that any client observed
+ * before the read began. Every read returns the value that the committed log implies.
  */
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
@@ -8,38 +8,38 @@ import type { CommittedLog } from '../observation/committed-log.ts';
 import { check, type Oracle } from './oracle.ts';
 
 const FRESH = 'reads are linearizable';
-const TRUE = 'reads are true';
+const TRUE = 'reads match the log';
 
 export class ReadSafety implements Oracle {
   readonly #committed: CommittedLog;
-  /** The last entry whose effect somebody was told of. */
-  #toldIndex: LogIndex = 0;
-  /** What that was when a call under way began. */
-  readonly #toldBefore = new Map<number, LogIndex>();
+  /** The highest index whose effect a client has observed. */
+  #observedIndex: LogIndex = 0;
+  /** The value of `observedIndex` when each open call began. */
+  readonly #observedBefore = new Map<number, LogIndex>();
 
   constructor(committed: CommittedLog) {
     this.#committed = committed;
   }
 
   called({ id }: StartedCall): void {
-    this.#toldBefore.set(id, this.#toldIndex);
+    this.#observedBefore.set(id, this.#observedIndex);
   }
 
   returned(call: SettledCall): void {
-    const toldBefore = this.#toldBefore.get(call.id) ?? 0;
-    this.#toldBefore.delete(call.id);
+    const observedBefore = this.#observedBefore.get(call.id) ?? 0;
+    this.#observedBefore.delete(call.id);
     if (call.outcome !== 'ok' || call.output === null) {
       return;
     }
     if (call.input.type === 'write') {
-      this.#written(call, toldBefore);
+      this.#written(call, observedBefore);
     } else {
-      this.#read(call, toldBefore);
+      this.#read(call, observedBefore);
     }
   }
 
-  /** Its place in the log must agree with the order in which calls were made and answered. */
-  #written(call: SettledCall, toldBefore: LogIndex): void {
+  /** Checks that the write's log index respects the real-time order of calls. */
+  #written(call: SettledCall, observedBefore: LogIndex): void {
     if (call.input.type !== 'write') {
       return;
     }
@@ -48,14 +48,14 @@ export class ReadSafety implements Oracle {
       return;
     }
     check(
-      index > toldBefore,
+      index > observedBefore,
       FRESH,
-      () => `call ${call.id} is at ${index}, before ${toldBefore}, which was answered before it began`,
+      () => `call ${call.id} is at ${index}, before ${observedBefore}, which was observed before it began`,
     );
-    this.#toldIndex = Math.max(this.#toldIndex, index);
+    this.#observedIndex = Math.max(this.#observedIndex, index);
   }
 
-  #read(call: SettledCall, toldBefore: LogIndex): void {
+  #read(call: SettledCall, observedBefore: LogIndex): void {
     const { input, output, id, node } = call;
     if (input.type !== 'read' || output?.type !== 'read') {
       return;
@@ -79,9 +79,9 @@ export class ReadSafety implements Oracle {
     if (input.level !== 'linearizable' && input.level !== 'lease') {
       return;
     }
-    check(stateIndex >= toldBefore, FRESH, () => {
-      return `the ${input.level} read ${id} on node ${node} sees ${stateIndex}, but ${toldBefore} was answered before it began`;
+    check(stateIndex >= observedBefore, FRESH, () => {
+      return `the ${input.level} read ${id} on node ${node} sees ${stateIndex}, but ${observedBefore} was observed before it began`;
     });
-    this.#toldIndex = Math.max(this.#toldIndex, stateIndex);
+    this.#observedIndex = Math.max(this.#observedIndex, stateIndex);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * New voters have caught up (thesis §4.2.1): a learner gets its vote only once it holds what the leader held when it was
- * added. A cluster that counts on an empty log commits nothing until that is filled.
+ * New voters have caught up (thesis §4.2.1): a learner is promoted only once it has the entry that added it. A quorum
+ * that depends on an empty log cannot commit until that log is filled.
  */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogIndex, NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -13,13 +13,13 @@ import { check, type Oracle } from './oracle.ts';
 const PROPERTY = 'new voters have caught up';
 
 interface Seen {
-  readonly life: number;
+  readonly incarnation: number;
   readonly term: number;
   readonly membership: Membership;
 }
 
 export class ReadyVoters implements Oracle {
-  /** By store, as a node with an empty disk begins anew: the first entry that had it as a member. */
+  /** The index of the first entry that includes each member, keyed by instance ID, since a wiped node starts over. */
   readonly #addedAt = new Map<string, LogIndex>();
   readonly #seen = new Map<NodeId, Seen>();
 
@@ -35,7 +35,7 @@ export class ReadyVoters implements Oracle {
     }
   }
 
-  settled({ id, life, core }: NodeView): void {
+  settled({ id, incarnation, core }: NodeView): void {
     const progress = core?.role.leader?.progress;
     if (core === null || progress === undefined) {
       return;
@@ -43,12 +43,12 @@ export class ReadyVoters implements Oracle {
     const { membership } = core.membership.effective;
     const { term } = core.hardState;
     const seen = this.#seen.get(id);
-    if (seen?.membership === membership && seen.life === life && seen.term === term) {
+    if (seen?.membership === membership && seen.incarnation === incarnation && seen.term === term) {
       return;
     }
-    this.#seen.set(id, { life, term, membership });
-    // Only who appended the change knows how far the peers were then.
-    if (seen?.life !== life || seen.term !== term) {
+    this.#seen.set(id, { incarnation, term, membership });
+    // Only the leader that appended the change knows how far the peers were at that time.
+    if (seen?.incarnation !== incarnation || seen.term !== term) {
       return;
     }
     for (const voter of newVoters(seen.membership, membership)) {
@@ -58,7 +58,7 @@ export class ReadyVoters implements Oracle {
       const addedAt = this.#addedAt.get(membership.nodes.get(voter)?.instanceId ?? '') ?? 0;
       const matchIndex = progress.get(voter)?.matchIndex ?? 0;
       const details = (): string =>
-        `leader ${id} gives node ${voter} a vote: it holds ${matchIndex}, added at ${addedAt}`;
+        `leader ${id} promotes node ${voter} at match index ${matchIndex}, but it was added at ${addedAt}`;
       check(matchIndex >= addedAt, PROPERTY, details);
     }
   }
@@ -66,7 +66,7 @@ export class ReadyVoters implements Oracle {
   #note(entries: readonly Entry[]): void {
     for (const { membership, logId } of entries) {
       for (const { instanceId } of membership?.nodes.values() ?? []) {
-        // One further ahead was not committed: this entry is in its place, or before it.
+        // An earlier addition at a higher index was not committed, and this entry supersedes it.
         this.#addedAt.set(instanceId, Math.min(this.#addedAt.get(instanceId) ?? logId.index, logId.index));
       }
     }

@@ -1,13 +1,13 @@
 /**
- * State machine safety (§5.4.3, figure 3): no two nodes commit or apply different entries at one index. What is committed
- * is on the disks of a quorum, in order (§5.3, §5.4.2).
+ * State machine safety (§5.4.3, figure 3): no two nodes commit or apply different entries at the same index. Entries
+ * are committed in order, and only once they are durable on a quorum (§5.3, §5.4.2).
  */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
+import type { KnownEntries } from '../observation/entries.ts';
 import { describeMembership, isSameEntry } from '../observation/entries.ts';
-import type { KnownEntries } from '../observation/known-entries.ts';
 import type { LogImage } from '../observation/log-image.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
 import { check, type Oracle, type RestoredState } from './oracle.ts';
@@ -17,10 +17,10 @@ const PROPERTY = 'state machine safety';
 const DURABLE = 'commits are durable';
 const SAME_STATE = 'equal states';
 
-export interface StateMachineSafetyParts {
+export interface StateMachineSafetyDeps {
   readonly committed: CommittedLog;
   readonly known: KnownEntries;
-  /** All disks that a node ever had. */
+  /** Returns all disks that a node has ever had. */
   readonly disksOf: (id: NodeId) => readonly LogImage[];
 }
 
@@ -33,24 +33,24 @@ interface StateAt {
 export class StateMachineSafety implements Oracle {
   readonly #committed: CommittedLog;
   readonly #known: KnownEntries;
-  readonly #disksOf: StateMachineSafetyParts['disksOf'];
-  readonly #seen = new Map<NodeId, { readonly life: number; commitIndex: LogIndex }>();
+  readonly #disksOf: StateMachineSafetyDeps['disksOf'];
+  readonly #seen = new Map<NodeId, { readonly incarnation: number; commitIndex: LogIndex }>();
   readonly #stateHashes = new Map<LogIndex, number>();
 
-  constructor({ committed, known, disksOf }: StateMachineSafetyParts) {
+  constructor({ committed, known, disksOf }: StateMachineSafetyDeps) {
     this.#committed = committed;
     this.#known = known;
     this.#disksOf = disksOf;
   }
 
   settled(node: NodeView): void {
-    const { id, life, core } = node;
+    const { id, incarnation, core } = node;
     if (core === null) {
       return;
     }
     let seen = this.#seen.get(id);
-    if (seen === undefined || seen.life !== life) {
-      seen = { life, commitIndex: 0 };
+    if (seen === undefined || seen.incarnation !== incarnation) {
+      seen = { incarnation, commitIndex: 0 };
       this.#seen.set(id, seen);
     }
     if (core.commitIndex === seen.commitIndex) {
@@ -63,21 +63,24 @@ export class StateMachineSafety implements Oracle {
     seen.commitIndex = core.commitIndex;
   }
 
-  /** A leader that dies while it tells of a commit counted by its own config, which may be news to whom it told. */
+  /**
+   * A leader may die right after sending a new commit index. Check it now, against the leader's configuration, which
+   * the receiver may not have yet.
+   */
   sent(node: NodeView, _to: NodeId, message: Message): void {
-    const isTold = message.type === 'append-request' || message.type === 'heartbeat-request';
-    if (isTold && message.commitIndex > this.#committed.lastIndex) {
+    const hasCommitIndex = message.type === 'append-request' || message.type === 'heartbeat-request';
+    if (hasCommitIndex && message.commitIndex > this.#committed.lastIndex) {
       this.settled(node);
     }
   }
 
-  /** One that dies in this turn finds there, in its next life, what it committed. */
+  /** A node that dies in this callback may recover this commit index from its disk, so record it now. */
   committing(node: NodeView): void {
     this.settled(node);
   }
 
   applied(node: NodeView, { entry, response }: AppliedEntry): void {
-    // The commit may be news of the same turn.
+    // The entry may have been committed in the same callback.
     this.settled(node);
     const { logId } = entry;
     const known = this.#committed.at(logId.index);
@@ -85,7 +88,7 @@ export class StateMachineSafety implements Oracle {
     check(
       isSame,
       PROPERTY,
-      () => `node ${node.id} applies ${logId.term}:${logId.index}, it should see ${describe(known?.given)}`,
+      () => `node ${node.id} applies ${logId.term}:${logId.index}, expected ${describe(known?.given)}`,
     );
     if (known === undefined || entry.kind !== 'normal') {
       return;
@@ -118,7 +121,7 @@ export class StateMachineSafety implements Oracle {
     );
     check(known?.digest === digest, SAME_STATE, () => `the state of node ${id} at ${index} comes from other entries`);
     const other = this.#stateHashes.get(index);
-    check(other === undefined || other === stateHash, SAME_STATE, () => `node ${id} has another state at ${index}`);
+    check(other === undefined || other === stateHash, SAME_STATE, () => `node ${id} has a different state at ${index}`);
     this.#stateHashes.set(index, stateHash);
   }
 
@@ -144,7 +147,7 @@ export class StateMachineSafety implements Oracle {
       return;
     }
     const { committed, effective } = node.core.membership;
-    // The config may have changed in the very step that committed.
+    // The configuration may have changed in the same step that committed the entry.
     const isDurable = [effective, committed].some(({ membership }) =>
       holdsQuorum(membership.configs, (id) => this.#disksOf(id).some((disk) => disk.covers(entry.logId))),
     );

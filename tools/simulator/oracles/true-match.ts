@@ -1,19 +1,19 @@
 /**
- * A leader counts only what a peer really has (figure 2, `matchIndex`): everything up to there is on the peer's disk, as
- * long as the peer follows no later leader and has the disk that it had when the leader began to send to it.
+ * A leader's `matchIndex` is accurate (figure 2): all entries up to it are on the peer's disk, as long as the peer
+ * follows no later leader and still has the disk that it had when replication began.
  */
 import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeView, ProgressView } from '../observation/node-view.ts';
 import { check, type Oracle } from './oracle.ts';
 
-const PROPERTY = 'match indexes are true';
+const PROPERTY = 'match indexes are accurate';
 
-/** One stream of appends from a leader to a peer. */
+/** One replication stream from a leader to a peer. */
 interface Stream {
-  readonly life: number;
+  readonly incarnation: number;
   readonly term: Term;
   readonly epoch: number;
-  /** The disk of the peer when the stream was first seen. */
+  /** The peer's disk when the stream was first observed. */
   readonly diskNumber: number;
   readonly tailLosses: number;
   matchIndex: LogIndex;
@@ -33,19 +33,19 @@ export class TrueMatch implements Oracle {
       return;
     }
     for (const [peer, { epoch, matchIndex }] of progress) {
-      this.#look(node, peer, { epoch, matchIndex });
+      this.#check(node, peer, { epoch, matchIndex });
     }
   }
 
-  /** A new epoch may begin without any other change of the leader, and the peer's disk must be noted then. */
+  /** A new epoch may start without any other change on the leader, and the peer's disk must be recorded then. */
   sent(node: NodeView, to: NodeId): void {
     const progress = node.core?.role.leader?.progress.get(to);
     if (progress !== undefined) {
-      this.#look(node, to, progress);
+      this.#check(node, to, progress);
     }
   }
 
-  #look(leader: NodeView, peerId: NodeId, { epoch, matchIndex }: ProgressView): void {
+  #check(leader: NodeView, peerId: NodeId, { epoch, matchIndex }: ProgressView): void {
     const peer = this.#nodeOf(peerId);
     const term = leader.core?.hardState.term ?? 0;
     if (peer === undefined) {
@@ -64,19 +64,29 @@ export class TrueMatch implements Oracle {
     }
     const isHeld = peer.disk.covers({ term: matchTerm, index: matchIndex });
     check(isHeld, PROPERTY, () => {
-      return `leader ${leader.id} of term ${term} thinks that ${peerId} has ${matchTerm}:${matchIndex}; it has ${peer.disk.describe()}`;
+      return `leader ${leader.id} of term ${term} assumes that ${peerId} has ${matchTerm}:${matchIndex}; it has ${peer.disk.describe()}`;
     });
   }
 
-  #streamTo({ id, life }: NodeView, peer: NodeView, now: { readonly term: Term; readonly epoch: number }): Stream {
+  #streamTo(
+    { id, incarnation }: NodeView,
+    peer: NodeView,
+    now: { readonly term: Term; readonly epoch: number },
+  ): Stream {
     const streams = this.#streams.get(id) ?? new Map<NodeId, Stream>();
     this.#streams.set(id, streams);
     const known = streams.get(peer.id);
-    const isSame = known?.life === life && known.term === now.term && known.epoch === now.epoch;
+    const isSame = known?.incarnation === incarnation && known.term === now.term && known.epoch === now.epoch;
     if (isSame) {
       return known;
     }
-    const stream: Stream = { life, ...now, diskNumber: peer.diskNumber, tailLosses: peer.tailLosses, matchIndex: 0 };
+    const stream: Stream = {
+      incarnation,
+      ...now,
+      diskNumber: peer.diskNumber,
+      tailLosses: peer.tailLosses,
+      matchIndex: 0,
+    };
     streams.set(peer.id, stream);
     return stream;
   }

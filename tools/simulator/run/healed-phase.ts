@@ -1,17 +1,17 @@
 /**
- * After the faults: the cluster must elect a leader, bring all members to the same state, and serve writes and
- * linearizable reads on every member; each within a stated time.
+ * The liveness checks after all faults have ended. Within fixed time limits, the cluster must elect a leader, bring all
+ * members to the same state, and serve writes and linearizable reads on every member.
  */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
-import { stateHash } from '../kv/apply-kv.ts';
-import type { KvState } from '../kv/kv-types.ts';
+import type { Operator } from '../cluster/operator.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
+import type { KvState } from '../kv/kv.ts';
+import { stateHash } from '../kv/kv.ts';
 import { timeUnitMs } from '../settings.ts';
-import type { Operator } from '../world/operator.ts';
-import type { SimCluster } from '../world/sim-cluster.ts';
-import type { SimNode } from '../world/sim-node.ts';
 
-/** In election timeouts (`electionTimeoutMaxMs`), each from the end of the step before. */
+/** Time limits in election timeouts (`electionTimeoutMaxMs`), each measured from the end of the previous step. */
 export const HEALED_LIMITS: Readonly<{ elect: number; repair: number; converge: number; serve: number }> =
   Object.freeze({
     elect: 20,
@@ -20,12 +20,12 @@ export const HEALED_LIMITS: Readonly<{ elect: number; repair: number; converge: 
     serve: 20,
   });
 
-/** With a longer interval it takes too many writes to get to a comparison. */
+/** With a longer snapshot interval, reaching a state comparison takes too many writes. */
 const COMPARED_INTERVAL_MAX = 100;
-/** So often a comparison may come to nothing: some node may just have built a snapshot of its own. */
+/** Number of comparisons that may be inconclusive, for example because a node has just built its own snapshot. */
 const COMPARED_TIMES = 5;
 
-/** What did not happen in time. */
+/** A liveness property did not hold in time. */
 export class LivenessFailure extends Error {
   readonly property: string;
 
@@ -36,33 +36,33 @@ export class LivenessFailure extends Error {
   }
 }
 
-export interface HealedPhaseParts {
+export interface HealedPhaseDeps {
   readonly cluster: SimCluster;
   readonly operator: Operator;
   readonly calls: ClientCalls;
-  readonly forever: ReadonlySet<SimNode>;
-  /** How long the callers of an overload wait; 0 if there was none. */
-  readonly crowdPatienceMs: number;
+  readonly downForever: ReadonlySet<SimNode>;
+  /** The call timeout of the overload clients, or 0 if there was no overload. */
+  readonly overloadTimeoutMs: number;
   readonly repairOverlooked: () => void;
 }
 
 export class HealedPhase {
-  readonly #parts: HealedPhaseParts;
+  readonly #deps: HealedPhaseDeps;
   readonly #unitMs: number;
 
-  constructor(parts: HealedPhaseParts) {
-    this.#parts = parts;
-    this.#unitMs = timeUnitMs(parts.cluster.settings);
+  constructor(deps: HealedPhaseDeps) {
+    this.#deps = deps;
+    this.#unitMs = timeUnitMs(deps.cluster.settings);
   }
 
-  /** Between `heal` and here clients are still at work; they must be stopped by now. */
+  /** The clients must have been stopped before this is called. */
   async run(): Promise<void> {
-    const { cluster, operator, calls } = this.#parts;
+    const { cluster, operator, calls } = this.#deps;
     await this.#until('elects', HEALED_LIMITS.elect, () => this.#leader() !== null);
     await this.#until('is repaired', HEALED_LIMITS.repair, () => !operator.isBusy);
-    // On a node that was removed without hearing of it, a call waits for a leader until its deadline.
-    const patience = HEALED_LIMITS.repair + Math.ceil(this.#parts.crowdPatienceMs / this.#unitMs);
-    await this.#until('answers all calls', patience, () => !operator.isBusy && calls.openCount === 0);
+    // On a node that was removed without being notified, a call waits for a leader until its deadline.
+    const callLimit = HEALED_LIMITS.repair + Math.ceil(this.#deps.overloadTimeoutMs / this.#unitMs);
+    await this.#until('settles all calls', callLimit, () => !operator.isBusy && calls.openCount === 0);
     await this.#until('converges', HEALED_LIMITS.converge, () => this.#hasConverged());
     this.#compareStates();
     for (const node of this.#members()) {
@@ -74,32 +74,32 @@ export class HealedPhase {
     cluster.board.ended();
   }
 
-  /** The one that leads and that a quorum hears. */
+  /** Returns the leader, if a quorum is in its term. */
   #leader(): SimNode | null {
-    const leader = this.#parts.cluster.leader();
+    const leader = this.#deps.cluster.leader();
     const core = leader?.core;
     if (leader === null || core === null || core === undefined) {
       return null;
     }
     const { configs } = core.membership.effective.membership;
-    const isHeard = (id: NodeId): boolean => this.#isFollowing(id, leader, core.hardState.term);
-    return configs.every((config) => 2 * config.filter(isHeard).length > config.length) ? leader : null;
+    const isFollower = (id: NodeId): boolean => this.#isFollowing(id, leader, core.hardState.term);
+    return configs.every((config) => 2 * config.filter(isFollower).length > config.length) ? leader : null;
   }
 
   #isFollowing(id: NodeId, leader: SimNode, term: number): boolean {
-    const { cluster } = this.#parts;
+    const { cluster } = this.#deps;
     return id === leader.id || (cluster.has(id) && cluster.node(id).core?.hardState.term === term);
   }
 
   #members(): readonly SimNode[] {
-    const { cluster, forever } = this.#parts;
+    const { cluster, downForever } = this.#deps;
     const ids = [...(cluster.membership()?.nodes.keys() ?? [])];
-    return ids.map((id) => cluster.node(id)).filter((node) => !forever.has(node));
+    return ids.map((id) => cluster.node(id)).filter((node) => !downForever.has(node));
   }
 
   #hasConverged(): boolean {
-    this.#parts.repairOverlooked();
-    if (this.#parts.operator.isBusy) {
+    this.#deps.repairOverlooked();
+    if (this.#deps.operator.isBusy) {
       return false;
     }
     const leader = this.#leader();
@@ -115,14 +115,14 @@ export class HealedPhase {
     }
     return this.#members().every((node) => {
       const other = node.core;
-      // A state that is being replaced applies again what the core knows to be applied.
+      // After a state repair, the state machine reapplies entries that the core already counts as applied.
       const appliedIndex = node.stateMachine?.applied().lastApplied.index;
       return other !== null && appliedIndex === lastIndex && other.hardState.term === core.hardState.term;
     });
   }
 
   #compareStates(): void {
-    const { cluster } = this.#parts;
+    const { cluster } = this.#deps;
     const expected = stateHash(cluster.board.committed.state as KvState);
     for (const node of this.#members()) {
       const { stateMachine } = node;
@@ -132,16 +132,16 @@ export class HealedPhase {
       if (stateHash(stateMachine.state as KvState) === expected) {
         continue;
       }
-      throw new StateMismatch(`node ${node.id} has another state than the log says`);
+      throw new StateMismatch(`node ${node.id} has a state that does not match the committed log`);
     }
   }
 
   /**
-   * A state that went wrong is found where all build snapshots next, if a majority is of one opinion, and replaced.
-   * That opinion may be the wrong one: a leader may have sent its state before it was found.
+   * A diverged state must be detected and replaced at the next common snapshot, if a majority agrees on one state. The
+   * majority may be the diverged state, because a leader may have sent it out before the divergence was detected.
    */
   async #findWrongStates(): Promise<void> {
-    const { cluster, calls } = this.#parts;
+    const { cluster, calls } = this.#deps;
     const interval = cluster.settings.config.snapshotLogsSinceLast ?? 0;
     if (interval === 0 || interval > COMPARED_INTERVAL_MAX) {
       return;
@@ -155,7 +155,7 @@ export class HealedPhase {
       } else {
         await cluster.after(this.#unitMs);
       }
-      // A node that is behind may get the state of the leader by a snapshot, and has nothing to compare.
+      // A lagging node may receive the leader's state in a snapshot, and then has nothing to compare.
       await this.#until('converges once more', HEALED_LIMITS.converge, () => this.#hasConverged());
       if (written % interval === 0) {
         await cluster.after(3 * this.#unitMs);
@@ -166,12 +166,14 @@ export class HealedPhase {
     }
   }
 
-  /** Does somebody have another state than more than half of the voters, and of all? */
+  /** True if some member's state differs from a state shared by a majority of both the voters and all members. */
   #hasMinority(): boolean {
     const members = this.#members();
-    const voters = this.#parts.cluster.membership()?.configs.flat() ?? [];
-    const isMajority = (wrongness: unknown): boolean => {
-      const agreeing = members.filter(({ stateMachine }) => stateMachine?.wrongness === wrongness).map(({ id }) => id);
+    const voters = this.#deps.cluster.membership()?.configs.flat() ?? [];
+    const isMajority = (divergence: unknown): boolean => {
+      const agreeing = members
+        .filter(({ stateMachine }) => stateMachine?.divergence === divergence)
+        .map(({ id }) => id);
       const agreeingVoters = voters.filter((voter) => agreeing.includes(voter));
       return (
         agreeing.length < members.length &&
@@ -179,18 +181,18 @@ export class HealedPhase {
         2 * agreeingVoters.length > voters.length
       );
     };
-    return members.some(({ stateMachine }) => isMajority(stateMachine?.wrongness));
+    return members.some(({ stateMachine }) => isMajority(stateMachine?.divergence));
   }
 
   async #serve(node: SimNode): Promise<void> {
-    const { calls, cluster } = this.#parts;
+    const { calls, cluster } = this.#deps;
     const plan = { client: 0, timeoutMs: HEALED_LIMITS.serve * this.#unitMs, abortAfterMs: null };
     const value = node.id;
     const request = { operation: 'set', key: 'rz', value, expected: null, padding: 0 } as const;
     const mayHandOver = this.#hasMinority();
     let written = await this.#finished(calls.write(node, request, plan), cluster);
     if (mayHandOver && written.error === 'INDETERMINATE') {
-      // The leader found that its state is the wrong one, and left: once.
+      // The leader found that its own state had diverged, and stepped down. This may happen once.
       written = await this.#finished(calls.write(node, request, plan), cluster);
     }
     if (written.outcome !== 'ok') {
@@ -200,20 +202,20 @@ export class HealedPhase {
     const read = await this.#finished(calls.read(node, query, plan), cluster);
     const found = read.output?.type === 'read' ? read.output.value : null;
     if (found !== value) {
-      throw new LivenessFailure('serves', `a read on node ${node.id} gives ${String(found)}, ${read.error}`);
+      throw new LivenessFailure('serves', `a read on node ${node.id} returns ${String(found)}, ${read.error}`);
     }
   }
 
   async #finished<T>(call: Promise<T>, cluster: SimCluster): Promise<T> {
     const limitMs = (HEALED_LIMITS.serve + 5) * this.#unitMs;
     const timeout = cluster.after(limitMs).then(() => {
-      throw new LivenessFailure('serves', `a call is not answered within ${limitMs} ms`);
+      throw new LivenessFailure('serves', `a call did not settle within ${limitMs} ms`);
     });
     return await Promise.race([call, timeout]);
   }
 
   async #until(property: string, limit: number, condition: () => boolean): Promise<void> {
-    const { cluster } = this.#parts;
+    const { cluster } = this.#deps;
     const { timeline } = cluster;
     const endMs = timeline.nowMs + limit * this.#unitMs;
     while (!condition()) {
@@ -225,7 +227,7 @@ export class HealedPhase {
   }
 }
 
-/** Members agree on the log, but not on the state. */
+/** The members agree on the log, but not on the state. */
 export class StateMismatch extends Error {
   constructor(message: string) {
     super(message);

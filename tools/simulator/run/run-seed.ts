@@ -1,19 +1,19 @@
-/** Runs one seed from its start to its end. */
+/** Runs one seed from start to finish. */
 
 import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/base/option-names.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { StandstillError } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
 import { SimClient } from '../clients/sim-client.ts';
+import { Operator } from '../cluster/operator.ts';
+import { SimCluster } from '../cluster/sim-cluster.ts';
 import { checkCalls } from '../kv/kv-model.ts';
 import { checkQuorumLeft } from '../schedule/check-schedule.ts';
 import { Director } from '../schedule/director.ts';
 import { drawSchedule } from '../schedule/draw-schedule.ts';
 import { FAULT_KINDS, type FaultItem } from '../schedule/fault-item.ts';
 import { drawSettings, type SimSettings, timeUnitMs } from '../settings.ts';
-import { Operator } from '../world/operator.ts';
-import { SimCluster } from '../world/sim-cluster.ts';
 import { HealedPhase, LivenessFailure, StateMismatch } from './healed-phase.ts';
 import {
   DEFAULT_DURATION_MS,
@@ -36,9 +36,10 @@ const SIM_OPTIONS: OptionNames<SimOptions> = {
 };
 
 /**
- * Runs a whole cluster in virtual time under the faults that follow from the seed, then without faults. The same options
- * give the same result, down to the fingerprint. One run at a time in a process.
- * @throws ScheduleError when the given schedule leaves no quorum in the healed phase
+ * Runs a cluster in virtual time, first under the faults drawn from the seed and then without faults. The same options
+ * produce the same result and trace hash. Runs in one process must not overlap.
+ *
+ * @throws ScheduleError if the given schedule leaves no quorum in the healed phase.
  */
 export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptionNames('runSeed', options, SIM_OPTIONS);
@@ -109,7 +110,7 @@ class SeedRun {
   async #script(): Promise<void> {
     const unitMs = timeUnitMs(this.#settings);
     const formed = this.#operator.form(this.#settings.nodes);
-    // Some clusters are disturbed from the start.
+    // In the other runs, faults begin while the cluster is still bootstrapping.
     if (this.#random.fork('start').chance(0.7)) {
       await formed;
     }
@@ -119,7 +120,7 @@ class SeedRun {
     this.#director.start();
     await this.#cluster.after(this.#durationMs);
     this.#director.heal();
-    // Clients see the end of the faults, too.
+    // Keep the clients running for a while, so that they observe the recovery.
     await this.#cluster.after(2 * unitMs);
     for (const client of this.#clients) {
       client.stop();
@@ -128,8 +129,8 @@ class SeedRun {
       cluster: this.#cluster,
       operator: this.#operator,
       calls: this.#calls,
-      forever: this.#director.forever,
-      crowdPatienceMs: this.#director.overloads.patienceMs,
+      downForever: this.#director.downForever,
+      overloadTimeoutMs: this.#director.overloads.timeoutMs,
       repairOverlooked: () => this.#director.repairOverlooked(),
     };
     await new HealedPhase(healed).run();
@@ -157,7 +158,7 @@ class SeedRun {
     this.#cluster.timeline.halt();
   }
 
-  /** What the oracles found comes first: everything else may follow from it. */
+  /** An oracle's violation takes precedence, because any other failure may be a consequence of it. */
   #judge(): Verdict {
     const { board, failure } = this.#cluster;
     if (board.violation !== null) {
@@ -171,7 +172,7 @@ class SeedRun {
         message,
       };
     }
-    return this.#verdict ?? { outcome: 'liveness', property: 'time goes on', message: 'nothing is left to happen' };
+    return this.#verdict ?? { outcome: 'liveness', property: 'time advances', message: 'no events are left' };
   }
 
   #result(judged: Verdict, linearizability: SimResult['linearizability']): SimResult {
@@ -201,14 +202,14 @@ class SeedRun {
       failed: count('failed'),
       unknown: count('unknown'),
       committed: board.committed.lastIndex,
-      starts: nodes.reduce((sum, { life }) => sum + life, 0),
+      starts: nodes.reduce((sum, { incarnation }) => sum + incarnation, 0),
       terms: Math.max(0, ...nodes.map(({ disk }) => disk.hardState.term)),
       memberships: board.committed.membershipCount,
     };
   }
 }
 
-/** Finds nothing that the oracles would not, unless they are wrong. What they found says more. */
+/** The checker finds nothing new unless an oracle is wrong, and an oracle's report is more specific. */
 function withLinearizability(verdict: Verdict, result: SimResult['linearizability']): Verdict {
   if (verdict.outcome !== 'ok' || result?.verdict !== 'violation') {
     return verdict;
@@ -220,8 +221,8 @@ function verdictOf(error: unknown): Verdict {
   if (error instanceof LivenessFailure) {
     return { outcome: 'liveness', property: error.property, message: error.message };
   }
-  if (error instanceof StandstillError) {
-    return { outcome: 'liveness', property: 'time goes on', message: error.message };
+  if (error instanceof LivelockError) {
+    return { outcome: 'liveness', property: 'time advances', message: error.message };
   }
   if (error instanceof StateMismatch) {
     return { outcome: 'safety', property: 'equal states', message: error.message };

@@ -1,26 +1,26 @@
-/** Makes a failing schedule small: delta debugging (ddmin) over its items. */
+/** Minimizes a failing schedule by delta debugging (ddmin) over its items. */
 import type { FaultItem } from '../schedule/fault-item.ts';
 import { runSeed } from './run-seed.ts';
 import type { SimOptions, SimResult } from './sim-options.ts';
 
-/** Which run to make smaller, and how long to try. */
+/** The run to minimize, and the limit on attempts. */
 export interface ShrinkOptions {
   readonly options: SimOptions;
   /** The run that failed. */
   readonly failed: SimResult;
-  /** Told after each run. */
+  /** Called after each run. */
   readonly onRun?: (run: { readonly runs: number; readonly items: number }) => void;
-  /** Give up making it smaller after so many runs. Default 500. */
+  /** Maximum number of runs. Default 500. */
   readonly maxRuns?: number;
 }
 
-/** The smallest schedule that still fails. */
+/** The smallest failing run found, and the number of runs that it took. */
 export interface Shrunk {
   readonly result: SimResult;
   readonly runs: number;
 }
 
-/** Resolves with the last run that failed in the same way: no single item of its schedule can be left out. */
+/** Resolves with the last run that failed in the same way. Unless `maxRuns` was reached, its schedule is 1-minimal. */
 export async function shrink(shrinkOptions: ShrinkOptions): Promise<Shrunk> {
   return await new Shrinking(shrinkOptions).run();
 }
@@ -55,13 +55,13 @@ class Shrinking {
     return this.#runs >= (this.#options.maxRuns ?? 500);
   }
 
-  /** What comes after the failure does not matter. Without it the healed phase comes sooner. */
+  /** Drops the faults that are scheduled after the failure. */
   async #endEarly(): Promise<void> {
     const { schedule, atMs } = this.#best;
     await this.#try(schedule.filter((item) => item.atMs <= atMs));
   }
 
-  /** Leaves out one part after the other, until that still fails. */
+  /** Removes each of the `parts` slices in turn, until the remaining schedule still fails. */
   async #withoutOneOf(parts: number): Promise<boolean> {
     const { schedule } = this.#best;
     const size = Math.ceil(schedule.length / parts);

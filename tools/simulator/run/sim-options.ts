@@ -1,4 +1,4 @@
-/** What is asked of a run, and what came out of it. */
+/** The options and the result of a simulation run. */
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
 import type { KvInput, KvOutput } from '../kv/kv-model.ts';
 import type { SettledCall } from '../observation/client-call.ts';
@@ -6,51 +6,51 @@ import type { FaultItem, FaultKind } from '../schedule/fault-item.ts';
 import type { SimSettings } from '../settings.ts';
 import type { TraceSink } from '../trace.ts';
 
-/** Only `seed` is needed. Times are in ms. */
+/** Only `seed` is required. */
 export interface SimOptions {
-  /** Everything follows from it: a safe integer that is not negative. */
+  /** A non-negative safe integer, which determines everything that the other options leave open. */
   readonly seed: number;
-  /** How many nodes the cluster starts with. Default: drawn from the seed, 1 to 7. */
+  /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
-  /** How long faults happen, virtual ms. Default 20 000. */
+  /** Duration of the fault phase, in virtual time. Default 20,000. */
   readonly durationMs?: number | undefined;
-  /** Which kinds of faults may happen. Default: all; each seed has some of them. */
+  /** The kinds of faults that may occur. By default, each seed draws a subset of all kinds. */
   readonly faults?: readonly FaultKind[] | undefined;
-  /** How often faults happen; 1 is usual, 0 is never. */
+  /** Scales the frequency of faults; 0 disables them. Default 1. */
   readonly intensity?: number | undefined;
-  /** These settings instead of drawn ones; the rest of `config` stays drawn. */
+  /** Overrides of the drawn settings. `config` is merged with the drawn configuration. */
   readonly settings?: Partial<SimSettings> | undefined;
-  /** These faults instead of drawn ones. */
+  /** A schedule to run instead of a drawn one. */
   readonly schedule?: readonly FaultItem[] | undefined;
   /**
-   * Check the calls of the clients for linearizability, too, without knowing the log. Takes a while. Default false. Runs
-   * that failed for another reason than safety are not checked.
+   * Also checks the clients' history for linearizability, which is slow. Runs that end in a liveness failure or a crash
+   * are not checked. Default false.
    */
   readonly checksLinearizability?: boolean | undefined;
-  /** Receives what happens, line by line. Default: nobody. Does not change what happens. */
+  /** Receives the trace line by line. Tracing does not affect the run. */
   readonly trace?: TraceSink | undefined;
 }
 
 /**
- * - `ok`: all properties held, and the healed cluster served.
- * - `safety`: a property of Raft, or an invariant, did not hold.
- * - `liveness`: the healed cluster did not elect, converge or serve in time.
- * - `crash`: something broke: a node stopped without a reason, or a call failed with an undocumented error.
+ * - `ok`: all properties held, and the healed cluster served requests.
+ * - `safety`: a safety property or an invariant was violated.
+ * - `liveness`: the healed cluster did not elect a leader, converge or serve requests in time.
+ * - `crash`: a node stopped for no injected reason, or a call failed with an undocumented error.
  */
 export type SimOutcome = 'ok' | 'safety' | 'liveness' | 'crash';
 
-/** How a run ended. */
+/** The result of a run. */
 export interface SimResult {
   readonly seed: number;
   readonly outcome: SimOutcome;
-  /** Which property did not hold; `null` when all did. */
+  /** The violated property, or `null`. */
   readonly property: string | null;
   readonly message: string | null;
-  /** When that showed, or when the run ended, virtual ms. */
+  /** The virtual time of the failure, or of the end of the run. */
   readonly atMs: number;
-  /** Fingerprint of everything that happened, in order. */
+  /** The trace hash, which covers all events in order. */
   readonly hash: string;
-  /** Callbacks that were run. */
+  /** Number of callbacks and events that were run. */
   readonly steps: number;
   readonly settings: SimSettings;
   readonly durationMs: number;
@@ -58,17 +58,17 @@ export interface SimResult {
   /** Every call of every client. */
   readonly history: readonly SettledCall[];
   readonly counts: SimCounts;
-  /** What the check for linearizability says; `null` when there was none. */
+  /** The result of the linearizability check, or `null` if it was not run. */
   readonly linearizability: CheckResult<KvInput, KvOutput> | null;
 }
 
-/** What the clients of a run saw. */
+/** Counts of calls by outcome, and of cluster events. */
 export interface SimCounts {
   readonly ok: number;
   readonly failed: number;
   readonly unknown: number;
   readonly committed: number;
-  /** Processes that were started. */
+  /** Number of process starts. */
   readonly starts: number;
   readonly terms: number;
   readonly memberships: number;

@@ -1,19 +1,19 @@
-/** Schedules from outside: are they well formed, and can the cluster survive them? */
+/** Validates schedules that are given rather than drawn: their format, and that the cluster can survive them. */
 import { UsageError } from '../../shared/usage-error.ts';
 import type { FaultAction, FaultItem } from './fault-item.ts';
 
-/** A schedule that can't be used; lists every problem. */
+/** An invalid schedule. The message lists every problem. */
 export class ScheduleError extends UsageError {
   override readonly name = 'ScheduleError';
   readonly problems: readonly string[];
 
   constructor(problems: readonly string[]) {
-    super(`the schedule can't be used: ${problems.join('; ')}`);
+    super(`invalid schedule: ${problems.join('; ')}`);
     this.problems = problems;
   }
 }
 
-/** What the fields of an action must be, besides `type`. */
+/** The required fields of each action, besides `type`. */
 const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
   link: ['links', 'condition', 'forMs'],
   partition: ['side', 'isOneWay', 'forMs'],
@@ -53,18 +53,19 @@ const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
 /** @throws ScheduleError */
 export function parseSchedule(value: unknown): readonly FaultItem[] {
   if (!Array.isArray(value)) {
-    throw new ScheduleError(['it is no list of items']);
+    throw new ScheduleError(['expected a list of items']);
   }
   const problems = value.flatMap((item: unknown, position) => problemsOf(item, position));
   if (problems.length > 0) {
     throw new ScheduleError(problems);
   }
-  // Checked field by field.
+  // Safe: every item was validated above.
   return value as FaultItem[];
 }
 
 /**
- * Nodes that stay down for good must leave a quorum: without one nothing can be healed.
+ * Checks that a quorum remains without the nodes that stay down permanently. Otherwise the cluster cannot heal.
+ *
  * @throws ScheduleError
  */
 export function checkQuorumLeft(schedule: readonly FaultItem[], nodes: number): void {
@@ -78,21 +79,21 @@ export function checkQuorumLeft(schedule: readonly FaultItem[], nodes: number): 
     return;
   }
   throw new ScheduleError([
-    `of ${nodes} nodes ${gone.size} stay down for good, and no quorum is left in the healed phase: give their crashes a downMs, or start with ${2 * gone.size + 1} nodes`,
+    `${gone.size} of ${nodes} nodes stay down permanently, so no quorum is left in the healed phase; give their crashes a downMs, or start with ${2 * gone.size + 1} nodes`,
   ]);
 }
 
 function problemsOf(item: unknown, position: number): readonly string[] {
   const where = `item ${position + 1}`;
   if (!isObject(item)) {
-    return [`${where} is no object`];
+    return [`${where} is not an object`];
   }
   const problems: string[] = [];
   if (!Number.isSafeInteger(item['id'])) {
     problems.push(`${where}: id must be an integer`);
   }
   if (!isTime(item['atMs'])) {
-    problems.push(`${where}: atMs must be a number that is not negative`);
+    problems.push(`${where}: atMs must be a non-negative number`);
   }
   const action = item['action'];
   const type = isObject(action) ? action['type'] : undefined;
@@ -103,7 +104,7 @@ function problemsOf(item: unknown, position: number): readonly string[] {
     if (!(field in action)) {
       problems.push(`${where}: a '${type}' needs ${field}`);
     } else if (field === 'forMs' && !isTime(action[field])) {
-      problems.push(`${where}: forMs must be a time`);
+      problems.push(`${where}: forMs must be a non-negative number`);
     }
   }
   return problems;

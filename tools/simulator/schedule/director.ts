@@ -1,21 +1,53 @@
-/** Makes the faults of a schedule happen, each at its time, and ends them again. */
+/** Injects each fault of a schedule at its time, and ends it again. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { LinkRule } from '../../../packages/testing/src/simulated/network/link.ts';
+import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
+import { callNode } from '../cluster/call-node.ts';
+import { HostilePeer } from '../cluster/hostile-peer.ts';
+import type { Operator } from '../cluster/operator.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 import { timeUnitMs } from '../settings.ts';
-import { callNode } from '../world/call-node.ts';
-import { HostilePeer } from '../world/hostile-peer.ts';
-import type { Operator } from '../world/operator.ts';
-import type { SimCluster } from '../world/sim-cluster.ts';
-import type { SimNode } from '../world/sim-node.ts';
 import type { FaultAction, FaultItem, Target } from './fault-item.ts';
-import { flapLinks } from './flap-links.ts';
 import { Overloads } from './overload.ts';
 import { rollBack } from './rollback.ts';
 import { findTarget, findTargets, selectLinks } from './targets.ts';
 
-export interface DirectorParts {
+export interface FlapDeps {
+  readonly network: VirtualNetwork;
+  readonly timeline: Timeline;
+  readonly rule: LinkRule;
+  /** Draws the time until the links next change state. */
+  readonly nextMs: () => number;
+}
+
+/** Alternately applies and removes the rule, starting now. Returns a function that stops this and removes the rule. */
+function flapLinks({ network, timeline, rule, nextMs }: FlapDeps): () => void {
+  let restore: (() => void) | null = null;
+  let isOver = false;
+  const toggle = (): void => {
+    if (isOver) {
+      return;
+    }
+    if (restore === null) {
+      restore = network.add(rule);
+    } else {
+      restore();
+      restore = null;
+    }
+    timeline.after(nextMs(), toggle);
+  };
+  toggle();
+  return () => {
+    isOver = true;
+    restore?.();
+  };
+}
+
+export interface DirectorDeps {
   readonly cluster: SimCluster;
   readonly operator: Operator;
   readonly calls: ClientCalls;
@@ -23,8 +55,8 @@ export interface DirectorParts {
   readonly schedule: readonly FaultItem[];
 }
 
-/** How long before a crash what is sent is late, in election timeouts. */
-const LAST_WORDS = 0.2;
+/** For how long before a crash the node's messages are delayed, in election timeouts. */
+const DELAY_BEFORE_CRASH = 0.2;
 
 /** How long a leader has to reveal a rollback, in election timeouts. */
 const ROLLBACK_TIMEOUTS = 3;
@@ -34,80 +66,80 @@ type ActionOf<Type extends FaultAction['type']> = Extract<FaultAction, { type: T
 type Destruction = 'bit-flip' | 'disk-loss' | 'tail-loss';
 
 export class Director {
-  readonly #parts: DirectorParts;
+  readonly #deps: DirectorDeps;
   readonly #hostile: HostilePeer;
   readonly overloads: Overloads;
-  /** What undoes the faults under way. */
+  /** Functions that end the active faults. */
   readonly #undo = new Set<() => void>();
-  /** Nodes that are never started again. */
-  readonly #forever = new Set<SimNode>();
+  /** Nodes that are never restarted. */
+  readonly #downForever = new Set<SimNode>();
   #isOver = false;
-  /** Each goes wrong in its own way. */
+  /** Makes each injected divergence unique. */
   #wrongStates = 0;
   #abortRate = 0.05;
 
-  constructor(parts: DirectorParts) {
-    this.#parts = parts;
-    this.#hostile = new HostilePeer(parts.cluster);
-    this.overloads = new Overloads(parts);
+  constructor(deps: DirectorDeps) {
+    this.#deps = deps;
+    this.#hostile = new HostilePeer(deps.cluster);
+    this.overloads = new Overloads(deps);
   }
 
-  /** Share of the calls that clients give up now. */
+  /** The fraction of calls that clients currently abort. */
   get abortRate(): number {
     return this.#abortRate;
   }
 
-  /** Nodes that stay down, also when all is healed. */
-  get forever(): ReadonlySet<SimNode> {
-    return this.#forever;
+  /** Nodes that stay down even in the healed phase. */
+  get downForever(): ReadonlySet<SimNode> {
+    return this.#downForever;
   }
 
   start(): void {
-    const { cluster, schedule } = this.#parts;
+    const { cluster, schedule } = this.#deps;
     for (const item of schedule) {
       cluster.timeline.after(item.atMs, () => this.#perform(item));
     }
   }
 
-  /** Ends all faults and starts what is down. Nothing of the schedule happens any more. */
+  /** Ends all faults, restarts stopped nodes, and cancels the rest of the schedule. */
   heal(): void {
-    const { cluster } = this.#parts;
+    const { cluster } = this.#deps;
     this.#isOver = true;
     cluster.trace.note(40, 0);
     cluster.trace.line(null, 'HEALED');
     for (const undo of [...this.#undo]) {
       undo();
     }
-    cluster.fabric.heal();
+    cluster.network.heal();
     for (const node of cluster.nodes) {
       node.simDisk.conditions.heal();
-      node.process?.doom(Number.POSITIVE_INFINITY, () => undefined);
+      node.process?.crashAfter(Number.POSITIVE_INFINITY, () => undefined);
       if (node.stateMachine !== null) {
         node.stateMachine.cost = null;
       }
       node.process?.resume();
-      if (!this.#forever.has(node)) {
+      if (!this.#downForever.has(node)) {
         node.start();
       }
     }
     this.#abortRate = 0;
-    this.#watch(this.#parts.operator.acceptLossWhenStuck(this.#forever));
+    this.#watch(this.#deps.operator.acceptLossWhenStuck(this.#downForever));
   }
 
-  /** A process ended by itself, for a good reason: it is started again, or replaced when its data can't be used. */
+  /** Restarts a process that stopped because of an injected fault, and replaces the node if its data is corrupt. */
   onStopped(node: SimNode): void {
-    const { cluster, operator, random } = this.#parts;
+    const { cluster, operator, random } = this.#deps;
     const unitMs = timeUnitMs(cluster.settings);
-    if (node.isDamaged) {
+    if (node.isCorrupt) {
       node.loseDisk();
       this.#watch(operator.repair(node));
     }
     cluster.timeline.after(random.between(0, 3 * unitMs), () => node.start());
   }
 
-  /** A node that was no member when its data was lost may have become one: its addition was under way. */
+  /** Repairs a node that lost its data while it was being added, and has become a member since. */
   repairOverlooked(): void {
-    const { cluster, operator } = this.#parts;
+    const { cluster, operator } = this.#deps;
     const members = cluster.membership()?.nodes;
     for (const node of cluster.nodes) {
       const known = members?.get(node.id)?.instanceId ?? null;
@@ -122,7 +154,7 @@ export class Director {
     if (this.#isOver) {
       return;
     }
-    const { cluster, random } = this.#parts;
+    const { cluster, random } = this.#deps;
     const { action, id } = item;
     cluster.trace.note(41, 0, id);
     if (cluster.trace.isOn) {
@@ -135,8 +167,8 @@ export class Director {
     switch (action.type) {
       case 'link': {
         const { condition, forMs } = action;
-        const applies = selectLinks(this.#parts.cluster, action.links, random);
-        this.#during(forMs, () => this.#parts.cluster.fabric.add({ applies, condition }));
+        const applies = selectLinks(this.#deps.cluster, action.links, random);
+        this.#during(forMs, () => this.#deps.cluster.network.add({ applies, condition }));
         break;
       }
       case 'partition':
@@ -161,7 +193,7 @@ export class Director {
         break;
       case 'disk-low': {
         const disks = action.targets.flatMap(
-          (target) => findTarget(this.#parts.cluster, target, random)?.simDisk.conditions ?? [],
+          (target) => findTarget(this.#deps.cluster, target, random)?.simDisk.conditions ?? [],
         );
         const setLow = (isLow: boolean): void => {
           for (const disk of disks) {
@@ -175,19 +207,19 @@ export class Director {
         break;
       }
       case 'add-node':
-        this.#watch(this.#parts.operator.addNode(action.isVoter));
+        this.#watch(this.#deps.operator.addNode(action.isVoter));
         break;
       case 'promote':
-        this.#watch(this.#parts.operator.promote());
+        this.#watch(this.#deps.operator.promote());
         break;
       case 'add-again':
-        this.#watch(this.#parts.operator.addAgain());
+        this.#watch(this.#deps.operator.addAgain());
         break;
       case 'transfer':
         this.#transfer(action.to, random);
         break;
       default: {
-        const node = findTarget(this.#parts.cluster, action.target, random);
+        const node = findTarget(this.#deps.cluster, action.target, random);
         if (node !== null) {
           this.#actOn(node, action, random);
         }
@@ -196,7 +228,7 @@ export class Director {
   }
 
   #actOn(node: SimNode, action: Extract<FaultAction, { target: Target }>, random: SeededRandom): void {
-    const { operator } = this.#parts;
+    const { operator } = this.#deps;
     switch (action.type) {
       case 'crash':
         this.#crash(node, action);
@@ -226,7 +258,7 @@ export class Director {
         break;
       case 'wrong-state':
         this.#wrongStates += 1;
-        node.stateMachine?.goWrong(this.#wrongStates);
+        node.stateMachine?.diverge(this.#wrongStates);
         break;
       case 'stranger':
       case 'hostile':
@@ -294,30 +326,30 @@ export class Director {
     const crash = (): void => {
       node.crash();
       if (downMs === null) {
-        this.#forever.add(node);
+        this.#downForever.add(node);
       } else {
         this.#startLater(node, downMs);
       }
     };
-    this.#withLastWords(node, lateMs, () => {
+    this.#withDelayedMessages(node, lateMs, () => {
       if (afterCalls === 0) {
         crash();
       } else {
-        node.process?.doom(afterCalls, crash);
+        node.process?.crashAfter(afterCalls, crash);
       }
     });
   }
 
-  /** What the node sends from now on arrives late; soon after that the end comes. */
-  #withLastWords(node: SimNode, lateMs: number, end: () => void): void {
+  /** Delays the node's outgoing messages, and shortly afterwards calls `end`, so that they arrive after the crash. */
+  #withDelayedMessages(node: SimNode, lateMs: number, end: () => void): void {
     if (lateMs === 0) {
       end();
       return;
     }
-    const { fabric, settings, timeline } = this.#parts.cluster;
+    const { network, settings, timeline } = this.#deps.cluster;
     const condition = { delayMinMs: lateMs / 2, delayMaxMs: lateMs };
-    const forMs = LAST_WORDS * timeUnitMs(settings);
-    this.#during(forMs, () => fabric.add({ applies: (from) => from === node.id, condition }));
+    const forMs = DELAY_BEFORE_CRASH * timeUnitMs(settings);
+    this.#during(forMs, () => network.add({ applies: (from) => from === node.id, condition }));
     timeline.after(forMs, () => {
       if (!this.#isOver) {
         end();
@@ -325,20 +357,20 @@ export class Director {
     });
   }
 
-  /** Only while enough is left: a cluster can't survive the loss of a quorum, and need not. */
+  /** Destroys a node's data, but only if a quorum remains. No cluster can survive the loss of a quorum's data. */
   #destroy(node: SimNode, action: ActionOf<Destruction>): void {
     const lateMs = action.type === 'disk-loss' ? (action.lateMs ?? 0) : 0;
-    this.#withLastWords(node, lateMs, () => this.#destroyNow(node, action));
+    this.#withDelayedMessages(node, lateMs, () => this.#destroyNow(node, action));
   }
 
   #destroyNow(node: SimNode, action: ActionOf<Destruction>): void {
-    const { cluster, operator } = this.#parts;
+    const { cluster, operator } = this.#deps;
     if (operator.isShrinking || !cluster.canLose(node, operator.coming)) {
       return;
     }
     node.crash();
     if (action.type === 'bit-flip') {
-      node.damageDisk();
+      node.corruptDisk();
     } else if (action.type === 'tail-loss') {
       if (!cluster.isLost(node)) {
         node.corruptTail(action.fault);
@@ -351,7 +383,7 @@ export class Director {
   }
 
   #rollBackLater(node: SimNode, afterMs: number): void {
-    const { cluster, operator } = this.#parts;
+    const { cluster, operator } = this.#deps;
     const copy = cluster.isLost(node)
       ? null
       : {
@@ -369,21 +401,23 @@ export class Director {
   }
 
   #partition({ side, isOneWay, forMs }: ActionOf<'partition'>, random: SeededRandom): void {
-    const ids = findTargets(this.#parts.cluster, side, random);
+    const ids = findTargets(this.#deps.cluster, side, random);
     const applies = (from: NodeId, to: NodeId): boolean => (ids.has(from) ? !ids.has(to) : ids.has(to) && !isOneWay);
-    this.#during(forMs, () => this.#parts.cluster.fabric.add({ applies, condition: { isCut: true } }));
+    this.#during(forMs, () => this.#deps.cluster.network.add({ applies, condition: { isCut: true } }));
   }
 
   #flap({ links, periodMs, forMs }: ActionOf<'flap'>, random: SeededRandom): void {
-    const { fabric, timeline } = this.#parts.cluster;
-    const rule: LinkRule = { applies: selectLinks(this.#parts.cluster, links, random), condition: { isCut: true } };
-    this.#during(forMs, () => flapLinks({ fabric, timeline, rule, nextMs: () => random.between(0.5, 1.5) * periodMs }));
+    const { network, timeline } = this.#deps.cluster;
+    const rule: LinkRule = { applies: selectLinks(this.#deps.cluster, links, random), condition: { isCut: true } };
+    this.#during(forMs, () =>
+      flapLinks({ network, timeline, rule, nextMs: () => random.between(0.5, 1.5) * periodMs }),
+    );
   }
 
-  /** Only members: those who form a cluster are given the addresses of all, once. */
+  /** Moves only members, because bootstrapping nodes are given each other's addresses only once. */
   #move({ targets, downMs }: ActionOf<'move'>, random: SeededRandom): void {
-    const { cluster } = this.#parts;
-    const ids = findTargets(this.#parts.cluster, targets, random);
+    const { cluster } = this.#deps;
+    const ids = findTargets(this.#deps.cluster, targets, random);
     for (const node of cluster.nodes) {
       if (!ids.has(node.id) || cluster.membership()?.nodes.has(node.id) !== true) {
         continue;
@@ -395,29 +429,29 @@ export class Director {
   }
 
   #transfer(to: Target | null, random: SeededRandom): void {
-    const node = to === null ? null : findTarget(this.#parts.cluster, to, random);
+    const node = to === null ? null : findTarget(this.#deps.cluster, to, random);
     if (to === null || node !== null) {
-      this.#watch(this.#parts.operator.transfer(node));
+      this.#watch(this.#deps.operator.transfer(node));
     }
   }
 
-  /** A mistake of the simulator itself must not go unnoticed. */
+  /** Reports an internal error of the simulator as a failure. */
   #watch(work: Promise<unknown>): void {
     work.catch((error: unknown) => {
       const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
-      this.#parts.cluster.fail({ message: `the simulator failed: ${message}`, isInvariant: false });
+      this.#deps.cluster.fail({ message: `the simulator failed: ${message}`, isInvariant: false });
     });
   }
 
   #startLater(node: SimNode, ms: number): void {
-    this.#parts.cluster.timeline.after(ms, () => {
-      if (!this.#forever.has(node)) {
+    this.#deps.cluster.timeline.after(ms, () => {
+      if (!this.#downForever.has(node)) {
         node.start();
       }
     });
   }
 
-  /** Begins something, and ends it after a while, or when everything is healed. */
+  /** Starts a fault, and ends it after `forMs` or when the cluster is healed. */
   #during(forMs: number, begin: () => () => void): void {
     const end = begin();
     const undo = (): void => {
@@ -426,6 +460,6 @@ export class Director {
       }
     };
     this.#undo.add(undo);
-    this.#parts.cluster.timeline.after(forMs, undo);
+    this.#deps.cluster.timeline.after(forMs, undo);
   }
 }

@@ -1,4 +1,4 @@
-/** Draws a schedule from a seed: each seed has some kinds of faults, each kind as often and as bad as the seed says. */
+/** Draws a fault schedule from a seed. The seed selects the kinds of faults, and the frequency and severity of each. */
 
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { CLAIMS } from '../../../packages/testing/src/simulated/network/stranger.ts';
@@ -18,11 +18,11 @@ export interface DrawOptions {
   readonly settings: SimSettings;
   readonly durationMs: number;
   readonly kinds: readonly FaultKind[];
-  /** How much of everything; 1 is usual. */
+  /** Scales the frequency of faults. The default is 1. */
   readonly intensity: number;
 }
 
-/** How often a kind comes in 100 election timeouts, when a seed has it. */
+/** The expected number of faults of each kind per 100 election timeouts, in a run that includes the kind. */
 const RATES: Readonly<Record<FaultKind, number>> = {
   loss: 12.5,
   delay: 12.5,
@@ -58,14 +58,14 @@ const RATES: Readonly<Record<FaultKind, number>> = {
   rollback: 15,
 };
 
-/** Which part of the kinds a seed has. */
+/** The possible fractions of all kinds that a run includes. */
 const KIND_SHARES = [0.15, 0.3, 0.6, 0.9];
 
 export function drawSchedule(random: SeededRandom, options: DrawOptions): readonly FaultItem[] {
   const { settings, durationMs, intensity } = options;
   const possible = options.kinds.filter((kind) => settings.nodes >= 3 || !DESTRUCTIVE_KINDS.has(kind));
   const share = random.pick(KIND_SHARES);
-  // Named kinds were asked for; of all of them, each seed has some.
+  // A short list of kinds was requested explicitly, so use all of it. From a long list, draw a subset.
   const kinds = possible.length < FAULT_KINDS.length / 2 ? possible : random.subset(possible, share);
   const unitMs = timeUnitMs(settings);
   const drawn: { atMs: number; action: FaultAction }[] = [];
@@ -78,15 +78,15 @@ export function drawSchedule(random: SeededRandom, options: DrawOptions): readon
         break;
       }
       const atMs = ofKind.between(0, durationMs);
-      drawn.push({ atMs, action: drawAction(kind, new Dice(ofKind, settings, unitMs)) });
+      drawn.push({ atMs, action: drawAction(kind, new ActionSampler(ofKind, settings, unitMs)) });
     }
   }
   drawn.sort((a, b) => a.atMs - b.atMs);
   return drawn.map((item, position) => ({ id: position + 1, ...item }));
 }
 
-/** What the actions of a schedule are drawn with. */
-class Dice {
+/** Draws the parameters that many actions share. */
+class ActionSampler {
   readonly random: SeededRandom;
   readonly unitMs: number;
   readonly #nodes: number;
@@ -97,13 +97,13 @@ class Dice {
     this.#nodes = settings.nodes;
   }
 
-  /** Often short, now and then several election timeouts. */
+  /** Draws a duration: usually short, sometimes several election timeouts. */
   forMs(): number {
     const { random } = this;
     return random.between(0, this.unitMs * random.pick([0.3, 1, 1, 2, 5, 10]));
   }
 
-  /** The leader most of all: what happens to it matters to everybody. */
+  /** Draws a target. The leader is the most likely, because its faults affect every node. */
   target(): Target {
     const { random } = this;
     return random.chance(0.45) ? 'leader' : random.pick<Target>(['follower', 'any', 1 + random.below(this.#nodes)]);
@@ -128,41 +128,46 @@ class Dice {
   }
 }
 
-function drawAction(kind: FaultKind, dice: Dice): FaultAction {
-  const { random, unitMs } = dice;
-  const forMs = dice.forMs();
+function drawAction(kind: FaultKind, sampler: ActionSampler): FaultAction {
+  const { random, unitMs } = sampler;
+  const forMs = sampler.forMs();
   switch (kind) {
     case 'loss':
-      return { type: 'link', links: dice.links(), condition: { lossRate: random.pick([0.05, 0.2, 0.5, 0.9]) }, forMs };
+      return {
+        type: 'link',
+        links: sampler.links(),
+        condition: { lossRate: random.pick([0.05, 0.2, 0.5, 0.9]) },
+        forMs,
+      };
     case 'delay': {
       const delayMaxMs = random.between(0, unitMs * random.pick([0.1, 0.5, 1, 3]));
       return {
         type: 'link',
-        links: dice.links(),
+        links: sampler.links(),
         condition: { delayMinMs: delayMaxMs * random.next(), delayMaxMs },
         forMs,
       };
     }
     case 'duplicate':
-      return { type: 'link', links: dice.links(), condition: { duplicateRate: random.pick([0.1, 0.5, 1]) }, forMs };
+      return { type: 'link', links: sampler.links(), condition: { duplicateRate: random.pick([0.1, 0.5, 1]) }, forMs };
     case 'reorder': {
       const condition = { reorderRate: random.pick([0.1, 0.5, 1]), delayMaxMs: random.between(0, unitMs * 0.2) };
-      return { type: 'link', links: dice.links(), condition, forMs };
+      return { type: 'link', links: sampler.links(), condition, forMs };
     }
     case 'partition':
     case 'one-way':
-      return { type: 'partition', side: dice.targets(), isOneWay: kind === 'one-way', forMs };
+      return { type: 'partition', side: sampler.targets(), isOneWay: kind === 'one-way', forMs };
     case 'partial':
       return {
         type: 'link',
-        links: { type: 'between', a: dice.target(), b: 'any' },
+        links: { type: 'between', a: sampler.target(), b: 'any' },
         condition: { isCut: true },
         forMs,
       };
     case 'flap':
       return {
         type: 'flap',
-        links: dice.links(),
+        links: sampler.links(),
         periodMs: random.between(unitMs * 0.05, unitMs * 2),
         forMs: forMs * 3,
       };
@@ -175,17 +180,17 @@ function drawAction(kind: FaultKind, dice: Dice): FaultAction {
         forMs: 4 * unitMs,
       };
     case 'move':
-      return { type: 'move', targets: dice.targets(), downMs: forMs };
+      return { type: 'move', targets: sampler.targets(), downMs: forMs };
     case 'disk-low':
-      return { type: 'disk-low', targets: [...dice.targets(), ...dice.targets()], forMs };
+      return { type: 'disk-low', targets: [...sampler.targets(), ...sampler.targets()], forMs };
     case 'oversize': {
-      const links = { type: 'to', targets: dice.targets() } as const;
+      const links = { type: 'to', targets: sampler.targets() } as const;
       return { type: 'link', links, condition: { maxBytes: random.pick([1024, 2000]) }, forMs };
     }
     case 'impatience':
       return { type: 'impatience', rate: random.pick([0.1, 0.5, 1]), forMs };
     default:
-      return drawNodeAction(kind, dice);
+      return drawNodeAction(kind, sampler);
   }
 }
 
@@ -206,10 +211,10 @@ type NodeKind = Exclude<
   | 'overload'
 >;
 
-function drawNodeAction(kind: NodeKind, dice: Dice): FaultAction {
-  const { random, unitMs } = dice;
-  const target = dice.target();
-  const forMs = dice.forMs();
+function drawNodeAction(kind: NodeKind, sampler: ActionSampler): FaultAction {
+  const { random, unitMs } = sampler;
+  const target = sampler.target();
+  const forMs = sampler.forMs();
   const lateMs = random.chance(0.3) ? random.between(0, unitMs * random.pick([1, 3])) : 0;
   switch (kind) {
     case 'crash':

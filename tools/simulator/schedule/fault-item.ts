@@ -1,4 +1,4 @@
-/** A schedule of faults: what happens when. Plain data, so that it can be stored, read, edited and made smaller. */
+/** The format of a fault schedule. It is plain data, so that it can be stored, edited and shrunk. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { FailingOperation } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
 import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
@@ -6,42 +6,43 @@ import type { LinkCondition } from '../../../packages/testing/src/simulated/netw
 import type { Claim } from '../../../packages/testing/src/simulated/network/stranger.ts';
 
 /**
- * Which node: an id, the one that leads at the time, a voter that does not, or any that runs. `number` draws among
- * several: the same number gives the same choice among the same nodes.
+ * Selects a node by ID, or the current leader, a running node other than the leader, or any running node. The choice
+ * among several candidates is determined by the seed and the item's ID.
  */
 export type Target = NodeId | 'leader' | 'follower' | 'any';
 
-/** Whose links: those of the nodes among themselves, or from some to the others. */
+/** Selects links: all of them, or those from, to, or from and to the given nodes. */
 export type LinkSelection =
   | { readonly type: 'all' }
   | { readonly type: 'from' | 'to' | 'both'; readonly targets: readonly Target[] }
-  /** Between two nodes only. */
+  /** Both directions between two nodes. */
   | { readonly type: 'between'; readonly a: Target; readonly b: Target };
 
 /**
- * - `repeat`: what one node said to another, again. - `forge`: the same, changed, from a stranger.
- * - `ask`: requests of a stranger, and of a member whose clients write nonsense.
+ * - `repeat`: replays a message between two nodes.
+ * - `forge`: sends a modified copy of such a message from a non-member.
+ * - `ask`: sends requests from a non-member, and undecodable requests from a member.
  */
 export const HOSTILE_ACTS = ['repeat', 'forge', 'ask'] as const;
 
 export type HostileAct = (typeof HOSTILE_ACTS)[number];
 
-/** What breaks, by its type. */
+/** A fault or an operator action. */
 export type FaultAction =
-  /** Messages suffer on these links. */
+  /** Applies a condition to the selected links. */
   | { readonly type: 'link'; readonly links: LinkSelection; readonly condition: LinkCondition; readonly forMs: number }
-  /** The nodes of one side reach only each other; one-way: the other side hears them still. */
+  /** Disconnects one side from the other nodes. With `isOneWay`, only its outgoing messages are dropped. */
   | {
       readonly type: 'partition';
       readonly side: readonly Target[];
       readonly isOneWay: boolean;
       readonly forMs: number;
     }
-  /** The links are cut and mended in turn. */
+  /** Alternately cuts and restores the links. */
   | { readonly type: 'flap'; readonly links: LinkSelection; readonly periodMs: number; readonly forMs: number }
   /**
-   * The process dies, at once or after so many calls of its disk and network; `null`: it is never started again. What
-   * it sends in the last moments before arrives `lateMs` later, when others have long gone on.
+   * Kills the process, immediately or after `afterCalls` disk and network calls. With `downMs: null`, it is never
+   * restarted. Its last messages are delayed by up to `lateMs`.
    */
   | {
       readonly type: 'crash';
@@ -50,11 +51,11 @@ export type FaultAction =
       readonly downMs: number | null;
       readonly lateMs?: number;
     }
-  /** The process ends in order, and is started again. */
+  /** Shuts the process down gracefully and restarts it. */
   | { readonly type: 'restart'; readonly target: Target; readonly downMs: number }
-  /** The processes end, all at once, and are started again at other addresses. */
+  /** Kills the processes simultaneously and restarts them at new addresses. */
   | { readonly type: 'move'; readonly targets: readonly Target[]; readonly downMs: number }
-  /** The event loop stands still. */
+  /** Blocks the event loop. */
   | { readonly type: 'stall'; readonly target: Target; readonly forMs: number }
   | {
       readonly type: 'slow-apply';
@@ -67,7 +68,7 @@ export type FaultAction =
   | { readonly type: 'clock-jump'; readonly target: Target; readonly byMs: number }
   | { readonly type: 'disk-slow'; readonly target: Target; readonly extraMs: number; readonly forMs: number }
   | { readonly type: 'disk-full'; readonly target: Target; readonly forMs: number }
-  /** Little room is left on several disks: writes are to be refused before they are full. */
+  /** Makes several disks report low free space, so that writes must be rejected before the disks are full. */
   | { readonly type: 'disk-low'; readonly targets: readonly Target[]; readonly forMs: number }
   | {
       readonly type: 'disk-fail';
@@ -75,23 +76,23 @@ export type FaultAction =
       readonly operation: FailingOperation;
       readonly after: number;
     }
-  /** A bit of what is stored turns over; the process is restarted, so that it reads it. */
+  /** Flips a bit of stored data, and restarts the process so that it reads the data. */
   | { readonly type: 'bit-flip'; readonly target: Target; readonly downMs: number }
-  /** The process dies and its disk is replaced by an empty one. It comes back under its old id. */
+  /** Kills the process and wipes its disk. The node restarts with its old ID. */
   | { readonly type: 'disk-loss'; readonly target: Target; readonly downMs: number; readonly lateMs?: number }
   /** The process dies, and the last writes to its log are corrupted or lost, although they were acknowledged. */
   | { readonly type: 'tail-loss'; readonly target: Target; readonly fault: TailFault; readonly downMs: number }
   /** The disk of a follower is copied. After `forMs`, the node is restarted with that copy. */
   | { readonly type: 'rollback'; readonly target: Target; readonly forMs: number }
-  /** The state of a node goes its own way, and no answer tells. */
+  /** Makes the node's state diverge in a way that no response reveals. */
   | { readonly type: 'wrong-state'; readonly target: Target }
-  /** A stranger says this to a node, in its term or so many after it. */
+  /** A non-member sends this claim to the node, with a term `ahead` of the node's. */
   | { readonly type: 'stranger'; readonly target: Target; readonly claim: Claim; readonly ahead: number }
-  /** Somebody who heard what nodes say sends it again, changes it, or asks for more; so many times at once. */
+  /** An eavesdropper performs the act `count` times at once. */
   | { readonly type: 'hostile'; readonly target: Target; readonly act: HostileAct; readonly count: number }
   /**
-   * Messages and entries cost time on the processors, and clients write so many times what can be applied in it: see
-   * `Overload` for what must hold then.
+   * Charges CPU time for messages and entries, and offers `times` as many writes as can be applied. See `overload.ts`
+   * for the properties that must hold.
    */
   | {
       readonly type: 'overload';
@@ -100,7 +101,7 @@ export type FaultAction =
       readonly times: number;
       readonly forMs: number;
     }
-  /** What an operator does with the members. */
+  /** Operator actions. */
   | { readonly type: 'add-node'; readonly isVoter: boolean }
   | { readonly type: 'promote' }
   | { readonly type: 'demote'; readonly target: Target }
@@ -111,19 +112,19 @@ export type FaultAction =
   | { readonly type: 'elect'; readonly target: Target }
   | { readonly type: 'snapshot'; readonly target: Target }
   | { readonly type: 'purge'; readonly target: Target }
-  /** Clients give up more of their calls. */
+  /** Makes clients abort more of their calls. */
   | { readonly type: 'impatience'; readonly rate: number; readonly forMs: number };
 
 /** A fault and its time. */
 export interface FaultItem {
-  /** Names the item: its random choices follow from it, whatever else is in the schedule. */
+  /** Seeds the item's random choices, so that they do not depend on the other items. */
   readonly id: number;
-  /** From the start of the fault phase. */
+  /** The time from the start of the fault phase. */
   readonly atMs: number;
   readonly action: FaultAction;
 }
 
-/** The names under which faults are chosen: `--faults`. */
+/** The values of `--faults`. Each name also seeds the draws for its kind, so renaming one changes the runs. */
 export const FAULT_KINDS = [
   'loss',
   'delay',
@@ -159,10 +160,10 @@ export const FAULT_KINDS = [
   'rollback',
 ] as const;
 
-/** The names of all faults. */
+/** A kind of fault. */
 export type FaultKind = (typeof FAULT_KINDS)[number];
 
-/** Faults that cost a node its data: the cluster needs a quorum without it. */
+/** Faults that can cost a node its data, so the cluster needs a quorum without that node. */
 export const DESTRUCTIVE_KINDS: ReadonlySet<FaultKind> = new Set([
   'bit-flip',
   'disk-loss',

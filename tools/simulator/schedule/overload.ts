@@ -1,72 +1,72 @@
 /**
- * More writes than the cluster can do, on machines whose processors take their time. It costs the excess and nothing else:
- * what is too much is refused as such, the rest is done, and the leader stays.
+ * Offers more writes than the cluster's CPUs can apply. Only the excess may fail: it must be rejected with `BUSY`, the
+ * other writes must succeed, and the leader must stay in place.
  */
 import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SettledCall } from '../observation/client-call.ts';
 import { timeUnitMs } from '../settings.ts';
-import type { SimCluster } from '../world/sim-cluster.ts';
 import type { FaultAction, FaultItem } from './fault-item.ts';
 
 type OverloadAction = Extract<FaultAction, { type: 'overload' }>;
 
-export interface OverloadsParts {
+export interface OverloadsDeps {
   readonly cluster: SimCluster;
   readonly calls: ClientCalls;
   readonly schedule: readonly FaultItem[];
 }
 
-interface OverloadParts extends OverloadsParts {
+interface OverloadDeps extends OverloadsDeps {
   readonly random: SeededRandom;
 }
 
-/** Names the crowd among the clients. */
-const CROWD = 99;
+/** The client ID of the overload's calls. */
+const OVERLOAD_CLIENT = 99;
 
-/** Values that no other client writes. */
+/** The start of a range of values that no other client writes. */
 const FIRST_VALUE = 900_000_000;
 
-/** So long no request waits that was taken. */
-const CROWD_PATIENCE_MS = 60_000;
+/** A timeout that no admitted request should reach. */
+const OVERLOAD_TIMEOUT_MS = 60_000;
 
-/** A time without any success, in election timeouts. */
-const SILENCE_MAX = 2;
+/** The longest allowed time without a successful write, in election timeouts. */
+const STALL_MAX = 2;
 
-/** What may wait to be applied, in terms of what comes in the time after which more is refused. */
+/** The allowed apply backlog, as a multiple of the writes offered during `maxQueueDelayMs`. */
 const BACKLOG_MAX = 2;
 
 /** All overloads of a run. */
 export class Overloads {
-  readonly #parts: OverloadsParts;
+  readonly #deps: OverloadsDeps;
   readonly #overloads: Overload[] = [];
 
-  constructor(parts: OverloadsParts) {
-    this.#parts = parts;
+  constructor(deps: OverloadsDeps) {
+    this.#deps = deps;
   }
 
-  /** Returns what ends it. */
+  /** Starts an overload, and returns a function that ends it. */
   start(action: OverloadAction, random: SeededRandom): () => void {
-    const overload = new Overload({ ...this.#parts, random }, action);
+    const overload = new Overload({ ...this.#deps, random }, action);
     this.#overloads.push(overload);
     return () => overload.end();
   }
 
-  /** How long their callers wait. */
-  get patienceMs(): number {
-    return this.#overloads.length === 0 ? 0 : CROWD_PATIENCE_MS;
+  /** The timeout of the overload's calls, or 0 if there was no overload. */
+  get timeoutMs(): number {
+    return this.#overloads.length === 0 ? 0 : OVERLOAD_TIMEOUT_MS;
   }
 
-  /** What they did besides their excess. `null`: nothing, or other faults may have done it. */
+  /** Describes a failure beyond the excess load. `null` if there was none, or if other faults could explain it. */
   get problem(): string | null {
-    const isAlone = this.#parts.schedule.every(({ action }) => action.type === 'overload');
+    const isAlone = this.#deps.schedule.every(({ action }) => action.type === 'overload');
     return isAlone ? (this.#overloads.map(({ problem }) => problem).find((problem) => problem !== null) ?? null) : null;
   }
 }
 
 class Overload {
-  readonly #parts: OverloadParts;
+  readonly #deps: OverloadDeps;
   readonly #action: OverloadAction;
   readonly #settled: SettledCall[] = [];
   readonly #startMs: number;
@@ -75,49 +75,49 @@ class Overload {
   #offered = 0;
   #backlogMax: LogIndex = 0;
 
-  constructor(parts: OverloadParts, action: OverloadAction) {
-    this.#parts = parts;
+  constructor(deps: OverloadDeps, action: OverloadAction) {
+    this.#deps = deps;
     this.#action = action;
-    this.#startMs = parts.cluster.timeline.nowMs;
-    this.#leader = leaderOf(parts.cluster);
+    this.#startMs = deps.cluster.timeline.nowMs;
+    this.#leader = leaderOf(deps.cluster);
     this.#setCosts(action);
     this.#offer();
   }
 
-  /** The load is as usual again. */
+  /** Returns to the normal load. */
   end(): void {
-    this.#endMs = this.#parts.cluster.timeline.nowMs;
+    this.#endMs = this.#deps.cluster.timeline.nowMs;
     this.#setCosts(null);
   }
 
-  /** What was not as it should be, if nothing else disturbed the cluster; `null`: all was. */
+  /** Describes a violated expectation, assuming that no other fault was active, or returns `null`. */
   get problem(): string | null {
     if (this.#leader === null) {
       return null;
     }
-    const now = leaderOf(this.#parts.cluster);
+    const now = leaderOf(this.#deps.cluster);
     if (now?.term !== this.#leader.term) {
       return `the leader of term ${this.#leader.term} was lost, now it is term ${now?.term}`;
     }
-    // A node that has not heard of its cluster yet says so under any load.
+    // A node that has not joined its cluster yet returns NO_CLUSTER under any load.
     const failed = this.#settled.filter(({ outcome }) => outcome !== 'ok');
     const wrong = failed.find(({ error }) => error !== 'BUSY' && error !== 'NO_CLUSTER');
     if (wrong !== undefined) {
-      return `call ${wrong.id} on node ${wrong.node} was neither done nor refused as too much, but failed with ${wrong.error}`;
+      return `call ${wrong.id} on node ${wrong.node} failed with ${wrong.error} instead of succeeding or being rejected with BUSY`;
     }
-    return this.#silence() ?? this.#backlog();
+    return this.#stall() ?? this.#backlog();
   }
 
-  #silence(): string | null {
-    const { cluster, calls } = this.#parts;
+  #stall(): string | null {
+    const { cluster, calls } = this.#deps;
     const unitMs = timeUnitMs(cluster.settings);
-    // Whoever wrote it: others wait longer already.
+    // Count the writes of all clients, since some of them were queued earlier.
     const done = calls.history.filter(({ outcome, input }) => outcome === 'ok' && input.type === 'write');
     const times = done.map(({ returnMs }) => returnMs).filter((ms) => ms > this.#startMs && ms < this.#endMs);
     let lastMs = this.#startMs;
     for (const atMs of [...times, this.#endMs]) {
-      if (atMs - lastMs > SILENCE_MAX * unitMs) {
-        return `with ${this.#offered} writes offered none was done between ${lastMs} and ${atMs} ms`;
+      if (atMs - lastMs > STALL_MAX * unitMs) {
+        return `with ${this.#offered} writes offered none succeeded between ${lastMs} and ${atMs} ms`;
       }
       lastMs = atMs;
     }
@@ -125,15 +125,17 @@ class Overload {
   }
 
   #backlog(): string | null {
-    const { maxQueueDelayMs = 500 } = this.#parts.cluster.settings.config;
+    const { maxQueueDelayMs = 500 } = this.#deps.cluster.settings.config;
     const { times, msPerApply } = this.#action;
     const limit = Math.ceil((BACKLOG_MAX * maxQueueDelayMs * times) / msPerApply);
-    return this.#backlogMax <= limit ? null : `${this.#backlogMax} entries waited for a state machine, not ${limit}`;
+    return this.#backlogMax <= limit
+      ? null
+      : `${this.#backlogMax} entries waited for a state machine; the limit is ${limit}`;
   }
 
   #setCosts(action: OverloadAction | null): void {
-    const { cluster } = this.#parts;
-    cluster.fabric.arrivalCostMs = action?.msPerMessage ?? 0;
+    const { cluster } = this.#deps;
+    cluster.network.arrivalCostMs = action?.msPerMessage ?? 0;
     for (const { stateMachine } of cluster.nodes) {
       if (stateMachine !== null) {
         stateMachine.cost = action === null ? null : { msPerEntry: action.msPerApply, isBlocking: true };
@@ -141,9 +143,9 @@ class Overload {
     }
   }
 
-  /** At its own pace, however many still wait: that is what makes it too much. */
+  /** Offers writes at a fixed rate, regardless of how many are pending (an open-loop load). */
   #offer(): void {
-    const { cluster, calls, random } = this.#parts;
+    const { cluster, calls, random } = this.#deps;
     if (this.#endMs !== Number.POSITIVE_INFINITY) {
       return;
     }
@@ -157,7 +159,7 @@ class Overload {
         expected: null,
         padding: 0,
       } as const;
-      const plan = { client: CROWD, timeoutMs: CROWD_PATIENCE_MS, abortAfterMs: null };
+      const plan = { client: OVERLOAD_CLIENT, timeoutMs: OVERLOAD_TIMEOUT_MS, abortAfterMs: null };
       void calls.write(random.pick(nodes), request, plan).then((call) => this.#settled.push(call));
     }
     for (const { core } of nodes) {

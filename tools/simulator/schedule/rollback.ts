@@ -8,9 +8,9 @@
 import { compareLogIds, type NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 import type { LogImage } from '../observation/log-image.ts';
-import type { SimCluster } from '../world/sim-cluster.ts';
-import type { SimNode } from '../world/sim-node.ts';
 
 export interface DiskCopy {
   readonly restore: () => void;
@@ -37,7 +37,7 @@ export function rollBack(cluster: SimCluster, node: SimNode, copy: DiskCopy): ()
   copy.restore();
   const { diskNumber } = node;
   const isCut = (from: NodeId, to: NodeId): boolean => [from, to].includes(node.id) && ![from, to].includes(leader.id);
-  const reconnect = cluster.fabric.add({ applies: isCut, condition: { isCut: true } });
+  const reconnect = cluster.network.add({ applies: isCut, condition: { isCut: true } });
   let isRevealed = false;
   const onSend = (from: NodeId, message: Message): void => {
     const isAnswer = from === node.id && message.type === 'heartbeat-response' && message.term === term;

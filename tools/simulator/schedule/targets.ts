@@ -1,9 +1,9 @@
-/** Whom a fault is for, at the moment when it happens. */
+/** Resolves the targets of a fault to nodes and links, at the moment when the fault occurs. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { LinkRule } from '../../../packages/testing/src/simulated/network/link.ts';
-import type { SimCluster } from '../world/sim-cluster.ts';
-import type { SimNode } from '../world/sim-node.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 import type { LinkSelection, Target } from './fault-item.ts';
 
 export function selectLinks(cluster: SimCluster, links: LinkSelection, random: SeededRandom): LinkRule['applies'] {

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import type { HuntResult } from '../../mutants/hunt.ts';
 import { countsAsCaught, type Mutant } from '../../mutants/mutant.ts';
 import { resultLine, stalePinLine } from '../../mutants/result-text.ts';
-import type { SeedSummary } from '../../simulator/cli/seed-summary.ts';
+import type { SeedSummary } from '../../simulator/cli/run-guarded.ts';
 
 const MUTANT: Mutant = { name: 'm', bug: 'b', origin: 'o', patches: [], pinned: [4, 5] };
 

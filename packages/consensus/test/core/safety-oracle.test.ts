@@ -76,7 +76,7 @@ describe('the safety oracle detects', () => {
     oracle.observe(nodes[0]);
     nodes[0].core = aCore();
     nodes[0].disk.hardState = { term: 2, votedFor: 3 };
-    assertFinds('one vote a term', () => oracle.observe(nodes[0]));
+    assertFinds('one vote per term', () => oracle.observe(nodes[0]));
   });
 
   test('a decreasing term', () => {
@@ -84,7 +84,7 @@ describe('the safety oracle detects', () => {
     nodes[0].disk.hardState = { term: 2, votedFor: null };
     oracle.observe(nodes[0]);
     nodes[0].disk.hardState = { term: 1, votedFor: null };
-    assertFinds('one vote a term', () => oracle.observe(nodes[0]));
+    assertFinds('one vote per term', () => oracle.observe(nodes[0]));
   });
 
   test('different entries under one LogId', () => {

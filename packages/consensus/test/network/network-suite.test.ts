@@ -1,8 +1,9 @@
 /** Tests the conformance suite itself: each deliberately broken adapter must fail one of its cases. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { networkSuite } from '../../../testing/src/conformance/network-suite.ts';
-import type { NetworkEndpoint, NetworkWorld } from '../../../testing/src/conformance/network-world.ts';
+import type { NetworkEndpoint, NetworkFixture } from '../../../testing/src/conformance/network/fixture.ts';
+import { networkSuite } from '../../../testing/src/conformance/network/suite.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { Network, Peer, PeerConnection, PeerEvents } from '../../src/ports/network.ts';
 import { createMemFixture } from './memory/mem-fixture.ts';
@@ -43,7 +44,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
       send: (message) =>
         good.send('term' in message && message.term > 2 ** 47 ? { ...message, term: 2 ** 47 } : message),
     }),
-    noticedBy: 'delivers every kind of message and answer unchanged',
+    noticedBy: 'delivers every kind of message and reply unchanged',
   },
   'rejects large messages': {
     connection: (good) => ({
@@ -56,7 +57,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
   },
   'does not name the address': {
     events: (good) => ({ onUnreachable: () => good.onUnreachable(new Error('unreachable')) }),
-    noticedBy: 'reports a peer that is not there, with its address',
+    noticedBy: 'reports an unreachable peer with its address',
   },
   'reports a rejection repeatedly': {
     events: (good) => ({
@@ -65,7 +66,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
         good.onUnreachable(error);
       },
     }),
-    noticedBy: 'a node of another cluster, id or instance refuses, once and for all',
+    noticedBy: 'reports a mismatched cluster, node or instance once, and delivers nothing',
   },
   'queues without a limit': {
     connection: (good) => ({ send: (message) => good.send(message) || true }),
@@ -73,7 +74,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
   },
   'keeps working after close': {
     connection: (good) => ({ close: () => void good }),
-    noticedBy: 'a closed connection neither sends nor reports',
+    noticedBy: 'neither sends nor reports on a closed connection',
   },
   'loses the leader of an error': {
     connection: (good) => ({
@@ -82,7 +83,7 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
         return response.type === 'failed' ? { ...response, error: { ...response.error, details: {} } } : response;
       },
     }),
-    noticedBy: 'an error of the peer arrives with its code and leader',
+    noticedBy: 'preserves the code and details of a remote error',
   },
   'does not distinguish unreachable from indeterminate': {
     connection: (good) => ({
@@ -94,17 +95,17 @@ const SABOTEURS: Readonly<Record<string, Saboteur>> = {
         }
       },
     }),
-    noticedBy: 'a request to nobody is unreachable, not indeterminate',
+    noticedBy: 'rejects with UNREACHABLE when no peer is listening',
   },
   'invents an identity': {
     network: (good) => ({
       handshake: async (addr, options) => ({ ...(await good.handshake(addr, options)), clusterId: 'mine' }),
     }),
-    noticedBy: 'a handshake tells who answers',
+    noticedBy: 'returns the identity of the peer from a handshake',
   },
 };
 
-async function createSabotagedFixture({ connection, events, network }: Saboteur): Promise<NetworkWorld> {
+async function createSabotagedFixture({ connection, events, network }: Saboteur): Promise<NetworkFixture> {
   const fixture = await createMemFixture();
   return {
     ...fixture,

@@ -153,7 +153,7 @@ export class SafetyOracle {
     const { term, votedFor } = disk.hardState;
     const isKept = view.vote.votedFor === null || votedFor === view.vote.votedFor;
     const isLegal = term > view.vote.term || (term === view.vote.term && isKept);
-    check(isLegal, 'one vote a term', () => `${id} had ${JSON.stringify(view.vote)}, now ${term} for ${votedFor}`);
+    check(isLegal, 'one vote per term', () => `${id} had ${JSON.stringify(view.vote)}, now ${term} for ${votedFor}`);
     view.vote = disk.hardState;
   }
 

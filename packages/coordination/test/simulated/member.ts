@@ -4,9 +4,9 @@ import { guardLogger } from 'zlayer-consensus/internal';
 import type { Entry } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
-import { addressOf } from '../../../testing/src/simulated/network/addresses.ts';
-import type { SimFabric } from '../../../testing/src/simulated/network/sim-fabric.ts';
-import { SimNetwork } from '../../../testing/src/simulated/network/sim-network.ts';
+import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
+import type { VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
+import { addressOf } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
@@ -22,7 +22,7 @@ export interface Incarnation {
 }
 
 export interface MemberDeps {
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly random: SeededRandom;
   readonly peers: readonly string[];
   readonly onApplied: (entry: Entry, response: Response | undefined) => void;
@@ -47,7 +47,7 @@ export class Member {
   readonly #disk: SimDisk;
   #starts = 0;
   #process: SimProcess | null = null;
-  #network: SimNetwork | null = null;
+  #transport: SimTransport | null = null;
 
   constructor(id: NodeId, deps: MemberDeps) {
     this.id = id;
@@ -61,10 +61,10 @@ export class Member {
   }
 
   start(): void {
-    const { fabric, random, onFailed } = this.#deps;
+    const { network, random, onFailed } = this.#deps;
     this.#starts += 1;
     const incarnation = random.fork(`incarnation-${this.#starts}`);
-    const { timeline } = fabric;
+    const { timeline } = network;
     const rate = incarnation.between(0.97, 1.03);
     const process = new SimProcess({ timeline, onSettled: () => undefined, startMs: 0, rate, wallOffsetMs: 0 });
     this.#process = process;
@@ -74,23 +74,23 @@ export class Member {
   /** Simulates a power failure. */
   crash(): void {
     this.#process?.kill();
-    this.#network?.crash();
+    this.#transport?.crash();
     this.#process = null;
     this.#disk.crash();
   }
 
   /** Never resolves if the process is killed first. */
   async #run(process: SimProcess, random: SeededRandom): Promise<void> {
-    const { fabric, peers, onUp } = this.#deps;
+    const { network, peers, onUp } = this.#deps;
     const { id } = this;
     const ports = { clock: process, timers: process, random };
-    const network = new SimNetwork({ fabric, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
-    this.#network = network;
+    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
+    this.#transport = transport;
     const state = this.#watched(memoryStateMachine(ports), process);
     const node = await new ConsensusNodeBuilder<Request, Response>(id, addressOf(id))
       .withConfig(CONFIG)
       .withPorts(ports)
-      .buildWith(this.#disk.openStores(process), state, network);
+      .buildWith(this.#disk.openStores(process), state, transport);
     await node.bootstrapIfNeeded({ peers });
     onUp({
       id,

@@ -5,8 +5,7 @@
 import assert from 'node:assert/strict';
 import { Random } from '../../../../test/support/random.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { addressOf } from '../../../testing/src/simulated/network/addresses.ts';
-import { SimFabric } from '../../../testing/src/simulated/network/sim-fabric.ts';
+import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { Timeline } from '../../../testing/src/simulated/time/timeline.ts';
 import { ExpectedChanges } from '../support/expected-changes.ts';
 import { randomKeys } from '../support/random-requests.ts';
@@ -27,7 +26,7 @@ export class SimRun {
   readonly holders: Holders = new Holders();
   readonly #random: Random;
   readonly #timeline = new Timeline();
-  readonly #fabric: SimFabric;
+  readonly #network: VirtualNetwork;
   readonly #members: readonly Member[];
   /** The expectations outlive the processes that read the watches. */
   readonly #watches: ReadonlyMap<number, readonly ExpectedChanges[]>;
@@ -38,19 +37,19 @@ export class SimRun {
     this.#random = new Random(seed);
     const random = new SeededRandom(`coordination-${seed}`);
     const ignore = (): void => undefined;
-    this.#fabric = new SimFabric({
+    this.#network = new VirtualNetwork({
       timeline: this.#timeline,
       random: random.fork('network'),
       latencyMaxMs: 5,
       detectionMaxMs: 100,
       onSend: ignore,
       onArrive: ignore,
-      onNews: ignore,
+      onEvent: ignore,
     });
     this.#watches = new Map(IDS.map((id) => [id, Array.from({ length: WATCHES_PER_MEMBER }, () => this.#newWatch())]));
     this.#members = IDS.map((id) => {
       return new Member(id, {
-        fabric: this.#fabric,
+        network: this.#network,
         random: random.fork(id),
         peers: IDS.map((each) => addressOf(each)),
         onApplied: (entry, response) => {
@@ -70,7 +69,7 @@ export class SimRun {
       await this.#pass(this.#random.below(2 * FAULT_INTERVAL_MS));
       this.#injectFault();
     }
-    this.#fabric.heal();
+    this.#network.heal();
     for (const member of this.#members) {
       member.process?.resume();
       if (member.process === null) {
@@ -109,7 +108,7 @@ export class SimRun {
         break;
       case 1: {
         const applies = (from: number, to: number): boolean => (from === member.id) !== (to === member.id);
-        const heal = this.#fabric.add({ applies, condition: { isCut: true } });
+        const heal = this.#network.add({ applies, condition: { isCut: true } });
         this.#timeline.after(random.below(6000), heal);
         break;
       }

@@ -7,7 +7,7 @@ import { checkOptionNames, describeValue, type OptionNames } from 'zlayer-consen
 import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
-import { SimFabric } from '../simulated/network/sim-fabric.ts';
+import { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { TestMachine } from './test-machine.ts';
 import { VirtualTime } from './virtual-time.ts';
 
@@ -71,7 +71,7 @@ export async function startTestCluster<State, Request, Response>(
  */
 export class TestCluster<State, Request, Response> {
   readonly #time = new VirtualTime();
-  readonly #fabric: SimFabric;
+  readonly #network: VirtualNetwork;
   readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response>>;
 
   /** @internal Use `startTestCluster`. */
@@ -79,17 +79,17 @@ export class TestCluster<State, Request, Response> {
     const { initialState, apply, validate, nodes = 3, config = {}, seed = 1 } = options;
     const random = new SeededRandom(`test-cluster-${seed}`);
     const ignore = (): void => undefined;
-    this.#fabric = new SimFabric({
+    this.#network = new VirtualNetwork({
       timeline: this.#time.timeline,
       random: random.fork('network'),
       latencyMaxMs: LATENCY_MAX_MS,
       detectionMaxMs: DETECTION_MAX_MS,
       onSend: ignore,
       onArrive: ignore,
-      onNews: ignore,
+      onEvent: ignore,
     });
     const deps = {
-      fabric: this.#fabric,
+      network: this.#network,
       config,
       stateMachine: { initialState, apply, ...(validate && { validate }) },
       onSettled: () => this.#time.checkWaits(),
@@ -223,12 +223,12 @@ export class TestCluster<State, Request, Response> {
   partition(side: readonly NodeId[]): void {
     const inside = new Set(side.map((id) => this.#machine(id).id));
     const applies = (from: NodeId, to: NodeId): boolean => inside.has(from) !== inside.has(to);
-    this.#fabric.add({ applies, condition: { isCut: true } });
+    this.#network.add({ applies, condition: { isCut: true } });
   }
 
   /** Removes all partitions. */
   heal(): void {
-    this.#fabric.heal();
+    this.#network.heal();
   }
 
   /**
@@ -280,7 +280,7 @@ export class TestCluster<State, Request, Response> {
     const from = node.nodeId;
     const voters = node.voterIds();
     const reached = voters.filter((id) => {
-      const isCut = id !== from && (this.#fabric.isCut(from, id) || this.#fabric.isCut(id, from));
+      const isCut = id !== from && (this.#network.isCut(from, id) || this.#network.isCut(id, from));
       return this.#machines.get(id)?.hasProcess === true && !isCut;
     });
     return 2 * reached.length > voters.length;

@@ -3,13 +3,13 @@ import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type No
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import type { SeededRandom } from '../seeded-random.ts';
 import { SimDisk } from '../simulated/disk/sim-disk.ts';
-import { addressOf } from '../simulated/network/addresses.ts';
-import type { SimFabric } from '../simulated/network/sim-fabric.ts';
-import { SimNetwork } from '../simulated/network/sim-network.ts';
+import { SimTransport } from '../simulated/network/sim-transport.ts';
+import type { VirtualNetwork } from '../simulated/network/virtual-network.ts';
+import { addressOf } from '../simulated/network/virtual-network.ts';
 import { SimProcess } from '../simulated/time/sim-process.ts';
 
 export interface TestMachineDeps<State, Request, Response> {
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly random: SeededRandom;
   readonly config: Partial<ConsensusConfig>;
   readonly stateMachine: MemStateMachineOptions<State, Request, Response>;
@@ -20,7 +20,7 @@ export interface TestMachineDeps<State, Request, Response> {
 /** The state that is lost when the process dies. */
 interface Incarnation<State, Request, Response> {
   readonly process: SimProcess;
-  readonly network: SimNetwork;
+  readonly transport: SimTransport;
   readonly stateMachine: MemStateMachine<State, Request, Response>;
   /** `null` while the node is starting. */
   node: ConsensusNode<Request, Response, State> | null;
@@ -69,11 +69,11 @@ export class TestMachine<State, Request, Response> {
 
   /** Starts a process from the data on disk. The promise never settles if the process crashes during startup. */
   async start(): Promise<ConsensusNode<Request, Response, State>> {
-    const { fabric, random, config, stateMachine: options, onSettled } = this.#deps;
+    const { network, random, config, stateMachine: options, onSettled } = this.#deps;
     this.#startCount += 1;
     this.#hasLostData = false;
     const process = new SimProcess({
-      timeline: fabric.timeline,
+      timeline: network.timeline,
       onSettled: () => {
         this.#acceptSkippedTime();
         onSettled();
@@ -83,21 +83,21 @@ export class TestMachine<State, Request, Response> {
       wallOffsetMs: this.#skippedMs,
     });
     const identity = { nodeId: this.id, addr: this.address };
-    const network = new SimNetwork({ fabric, process, ...identity, maxInFlight: IN_FLIGHT_MAX });
+    const transport = new SimTransport({ network, process, ...identity, maxInFlight: IN_FLIGHT_MAX });
     const stateMachine = new MemStateMachine({ ...options, guardsQueries: true, clock: process, timers: process });
-    const incarnation: Incarnation<State, Request, Response> = { process, network, stateMachine, node: null };
+    const incarnation: Incarnation<State, Request, Response> = { process, transport, stateMachine, node: null };
     this.#incarnation = incarnation;
     incarnation.node = await new ConsensusNodeBuilder(this.id, this.address)
       .withConfig(config)
       .withPorts({ clock: process, timers: process, random: random.fork(`life-${this.#startCount}`) })
-      .buildWith(this.#disk.openStores(process), stateMachine, network);
+      .buildWith(this.#disk.openStores(process), stateMachine, transport);
     return incarnation.node;
   }
 
   /** Kills the process immediately. Unsynced writes may be lost. */
   crash(): void {
     this.#incarnation?.process.kill();
-    this.#incarnation?.network.crash();
+    this.#incarnation?.transport.crash();
     this.#incarnation = null;
     this.#isAccepting = false;
     this.#disk.crash();

@@ -1,9 +1,9 @@
-/** What clients of the simulator saw, as the linearizability check reads it. */
+/** Tests of the linearizability model of the simulated application. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../../../packages/testing/src/linearizability/check-linearizability.ts';
+import type { KvOperation } from '../../../simulator/kv/kv.ts';
 import { checkCalls, kvModel, operationsOfCalls } from '../../../simulator/kv/kv-model.ts';
-import type { KvOperation } from '../../../simulator/kv/kv-types.ts';
 import type { ReadLevel, SettledCall } from '../../../simulator/observation/client-call.ts';
 import { readCall, settled, writeCall } from '../oracles/node-views.ts';
 
@@ -39,7 +39,7 @@ function read(
 const verdictOf = (history: readonly SettledCall[]): string => checkCalls(history).verdict;
 
 describe('registers', () => {
-  test('a read sees the newest write, and a write says what was there', () => {
+  test('a read returns the latest write, and a write returns the previous value', () => {
     const history = [
       write('set', ['r1', 5], { from: 1, to: 2 }, null),
       write('set', ['r1', 6], { from: 3, to: 4 }, 5),
@@ -51,7 +51,7 @@ describe('registers', () => {
     assert.equal(verdictOf([...history, write('set', ['r1', 7], { from: 9, to: 10 }, 5)]), 'violation');
   });
 
-  test('compare-and-set tells whether what it expects was there', () => {
+  test('compare-and-set reports whether the expected value matched', () => {
     const first = write('set', ['r1', 5], { from: 1, to: 2 }, null);
     const swapped = (expected: number, response: number): string =>
       verdictOf([first, write('cas', ['r1', 9, expected], { from: 3, to: 4 }, response)]);
@@ -63,7 +63,7 @@ describe('registers', () => {
 });
 
 describe('lists', () => {
-  test('hold what was appended, in one order for all', () => {
+  test('contain the appended values in the same order for all clients', () => {
     const history = [
       write('append', ['l1', 5], { from: 1, to: 4 }, 1),
       write('append', ['l1', 6], { from: 2, to: 3 }, 2),
@@ -77,7 +77,7 @@ describe('lists', () => {
 });
 
 describe('calls', () => {
-  test('that failed had no effect, and those of unknown outcome one at any later time, or none', () => {
+  test('have no effect if they failed, and may take effect at any later time if their outcome is unknown', () => {
     const made = write('set', ['r1', 5], { from: 1, to: 2 }, null);
     const seen = [read('r1', null, { from: 3, to: 4 }), read('r1', 5, { from: 5, to: 6 })];
     assert.equal(verdictOf([{ ...made, ...noAnswer }, ...seen]), 'linearizable');
@@ -85,7 +85,7 @@ describe('calls', () => {
     assert.equal(verdictOf([made, ...seen]), 'violation');
   });
 
-  test('that are open when a run ends may have taken effect', () => {
+  test('may have taken effect if they are still open at the end of a run', () => {
     const { input, client, node, id, callMs, callOrder } = write('set', ['r1', 5], { from: 1, to: 2 }, null);
     const open = { input, client, node, id, callMs, callOrder };
     const seen = [read('r1', 5, { from: 3, to: 4 })];
@@ -93,13 +93,13 @@ describe('calls', () => {
     assert.equal(checkCalls(seen, [open]).verdict, 'linearizable');
   });
 
-  test('have the times of the trace, moved apart as far as their order needs', () => {
+  test('keep their trace times, adjusted only to preserve their order', () => {
     const call = write('set', ['r1', 5], { from: 1, to: 2 }, null);
     const [operation] = operationsOfCalls([{ ...call, callMs: 70, returnMs: 70 }]);
     assert.deepEqual([operation?.callAt, operation?.type === 'ok' && operation.returnAt], [70, 70.001]);
   });
 
-  test('that may be old are left out, those under a lease are not', () => {
+  test('are checked if they are lease reads, and omitted if they may be stale', () => {
     const made = write('set', ['r1', 5], { from: 1, to: 2 }, null);
     const levels: readonly ReadLevel[] = ['linearizable', 'lease', 'leader', 'stale', 'at-least'];
     const verdicts = levels.map((level) => verdictOf([made, read('r1', null, { from: 3, to: 4 }, level)]));
@@ -107,7 +107,7 @@ describe('calls', () => {
     assert.deepEqual(verdicts, [old, old, fine, fine, fine]);
   });
 
-  test('are named where they contradict each other', () => {
+  test('are named in a violation', () => {
     const history = [write('set', ['r1', 5], { from: 1, to: 2 }, null), read('r1', 7, { from: 3, to: 4 })];
     const result = checkLinearizability(operationsOfCalls(history), kvModel());
     assert.equal(result.verdict, 'violation');

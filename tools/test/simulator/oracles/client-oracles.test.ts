@@ -1,4 +1,4 @@
-/** The oracles of clients, memberships and disks notice what they are there for, and nothing else. */
+/** Tests that the oracles for clients, memberships and disks report violations and accept legal behaviour. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId, NO_LOG_ID } from '../../../../packages/consensus/src/core/ids.ts';
@@ -29,12 +29,12 @@ import { assertViolates } from './violates.ts';
 const answer = { outcome: 'ok', output: { type: 'written', response: null } } as const;
 
 describe('durable log', () => {
-  test('a write that was acknowledged, but is not committed', () => {
+  test('reports an acknowledged write that is not committed', () => {
     const oracle = new DurableLog(new CommittedLog());
     assertViolates('acknowledged writes are durable', () => oracle.returned(settled(writeCall(1), answer)));
   });
 
-  test('a disk that lost what was durable', () => {
+  test('reports a disk that lost durable data', () => {
     const journal = new LogJournal();
     const write = { type: 'append', entries: [blank(1, 1)] } as const;
     journal.issue(write);
@@ -49,7 +49,7 @@ describe('durable log', () => {
     assertViolates('durable log', () => oracle.opened(viewOf(), isExplained));
   });
 
-  test('a snapshot that a node made of more than its disk holds', () => {
+  test('reports a snapshot that covers more than the durable log', () => {
     const oracle = new DurableLog(new CommittedLog());
     const disk = diskOf({ entries: [blank(1, 1)] });
     oracle.settled(viewOf({ disk }));
@@ -57,7 +57,7 @@ describe('durable log', () => {
     assertViolates('snapshots follow the log', () => oracle.settled(viewOf({ disk, snapshotIndex: 2 })));
   });
 
-  test('a log that is cut beyond the snapshot', () => {
+  test('reports a purge beyond the snapshot', () => {
     const oracle = new DurableLog(new CommittedLog());
     const purge = (index: number): void =>
       oracle.issued(viewOf({ snapshotIndex: 2 }), { type: 'purge', upTo: logId(1, index) });
@@ -67,7 +67,7 @@ describe('durable log', () => {
     assertViolates('snapshots cover what is purged', () => purge(3));
   });
 
-  test('a snapshot that a node found, or was sent, may be ahead of its log', () => {
+  test('accepts a loaded or received snapshot that is ahead of the log', () => {
     const oracle = new DurableLog(new CommittedLog());
     oracle.settled(viewOf({ snapshotIndex: 2 }));
     const meta = { id: 'a', lastLogId: logId(1, 5), lastTimeMs: 0, membership: membershipAt(1, 1, [1]) };
@@ -76,7 +76,7 @@ describe('durable log', () => {
     assertViolates('snapshots follow the log', () => oracle.settled(viewOf({ snapshotIndex: 6 })));
   });
 
-  test('of writes under way a disk may hold the first few, and only those', () => {
+  test('accepts only a prefix of the in-flight writes after a restart', () => {
     const one = { type: 'append', entries: [blank(1, 1)] } as const;
     const two = { type: 'hard-state', hardState: { term: 2, votedFor: 1, promiseMs: 0, lostUpTo: null } } as const;
     const reopened = (found: LogImage): boolean => {
@@ -96,14 +96,14 @@ describe('durable log', () => {
 });
 
 describe('applied once, in order', () => {
-  test('a request that nobody made', () => {
+  test('reports a request that no client made', () => {
     const oracle = new ApplyOnce();
     assertViolates('applied once, in order', () =>
       oracle.applied(viewOf(), { entry: written(1, 1, 7), response: null }),
     );
   });
 
-  test('a request that is applied at two places', () => {
+  test('reports a request applied at two indexes', () => {
     const oracle = new ApplyOnce();
     oracle.called(writeCall(7));
     oracle.applied(viewOf(), { entry: written(1, 1, 7), response: null });
@@ -112,7 +112,7 @@ describe('applied once, in order', () => {
     );
   });
 
-  test('an entry that is left out, and one that is applied twice', () => {
+  test('reports a skipped entry and a repeated entry', () => {
     const oracle = new ApplyOnce();
     oracle.applied(viewOf(), { entry: blank(1, 1), response: undefined });
     assertViolates('applied once, in order', () =>
@@ -123,7 +123,7 @@ describe('applied once, in order', () => {
     );
   });
 
-  test('a snapshot older than what was applied', () => {
+  test('reports a snapshot older than the applied index', () => {
     const oracle = new ApplyOnce();
     oracle.started(viewOf(), logId(1, 5));
     const meta = { id: 's', lastLogId: logId(1, 4), lastTimeMs: 0, membership: membershipAt(0, 1, [1]) };
@@ -147,17 +147,17 @@ describe('membership safety', () => {
     return () => oracle.settled(viewOf({ ...leader, commitIndex, committed: old, effective }));
   }
 
-  test('a change through a joint config is legal', () => {
+  test('accepts a change through a joint config', () => {
     assert.doesNotThrow(change(2, [1, 2, 3], [3, 4, 5]));
   });
 
-  test('a change of the voters without a joint config', () => {
+  test('reports a change of voters without a joint config', () => {
     assertViolates('membership safety', change(2, [3, 4, 5]));
     assertViolates('membership safety', change(2, [1, 2, 3, 4]));
     assertViolates('membership safety', change(2, [1, 2], [4, 5]));
   });
 
-  test('a change before the one before it is committed', () => {
+  test('reports a change before the previous one is committed', () => {
     const oracle = new MembershipSafety(committed);
     const joint = membershipAt(2, 3, [1, 2, 3], [1, 2]);
     oracle.settled(viewOf({ ...leader, committed: old, effective: joint }));
@@ -166,7 +166,7 @@ describe('membership safety', () => {
     assertViolates('membership safety', () => oracle.settled(tooEarly));
   });
 
-  test('a config that is not in the log any more, or not the latest one there', () => {
+  test('reports an effective config that was truncated or is not the latest in the log', () => {
     const oracle = new MembershipSafety(committed);
     const joint = membershipAt(2, 3, [1, 2, 3], [1, 2]);
     const node = { term: 2, terms: [2, 2, 2], commitIndex: 2, committed: old };
@@ -177,7 +177,7 @@ describe('membership safety', () => {
     assertViolates('membership safety', () => oracle.settled(viewOf({ ...node, terms: [2, 2], effective: joint })));
   });
 
-  test('a membership that is not the one committed there, as after a snapshot without it', () => {
+  test('reports a wrong committed membership, as after a snapshot without one', () => {
     const oracle = new MembershipSafety(committed);
     const node = { term: 2, terms: [2, 2], purgedIndex: 2, commitIndex: 2 };
     assert.doesNotThrow(() => oracle.settled(viewOf({ ...node, id: 1, committed: old })));
@@ -185,7 +185,7 @@ describe('membership safety', () => {
     assertViolates('membership safety', () => oracle.settled(forgotten));
   });
 
-  test('a change before an entry of the term of the leader is committed', () => {
+  test('reports a change before the leader has committed an entry of its term', () => {
     const oracle = new MembershipSafety(committed);
     const early = { ...leader, term: 3, terms: [2, 2, 3, 3], commitIndex: 2 };
     oracle.settled(viewOf({ ...early, committed: old }));
@@ -213,22 +213,22 @@ describe('new voters have caught up', () => {
     return () => oracle.settled(viewOf({ ...leader, committed: learner, effective: joint }));
   }
 
-  test('a learner that holds what was there when it was added may vote', () => {
+  test('accepts the promotion of a learner that has the entry that added it', () => {
     assert.doesNotThrow(promote(2));
   });
 
-  test('an earlier leader has added it further ahead, and that entry was lost', () => {
+  test('ignores an addition at a higher index that was later truncated', () => {
     assert.doesNotThrow(promote(2, 9));
     assertViolates('new voters have caught up', promote(1, 9));
   });
 
-  test('a learner that gets a vote with less', () => {
+  test('reports the promotion of a learner that has not caught up', () => {
     assertViolates('new voters have caught up', promote(1));
   });
 });
 
-describe('the quorums of the oracles', () => {
-  test('a majority of every set', () => {
+describe('quorum arithmetic', () => {
+  test('requires a majority of every voter set', () => {
     assert.equal(
       holdsQuorum([[1, 2, 3]], (id) => id < 3),
       true,
@@ -253,7 +253,7 @@ describe('the quorums of the oracles', () => {
     );
   });
 
-  test('quorums that need not meet', () => {
+  test('detects quorums that may not intersect', () => {
     assert.equal(doQuorumsMeet([[1, 2, 3]], [[1, 2, 3, 4]]), true);
     assert.equal(doQuorumsMeet([[1, 2, 3]], [[1, 2, 3, 4, 5]]), false);
     assert.equal(
@@ -281,7 +281,7 @@ describe('reads', () => {
     ({ outcome: 'ok', output: { type: 'read', value, stateIndex } }) as const;
 
   for (const level of ['linearizable', 'lease'] as const) {
-    test(`a ${level} read that misses what was acknowledged before it began`, () => {
+    test(`reports a ${level} read that misses an earlier acknowledged write`, () => {
       const oracle = new ReadSafety(committedWrites());
       oracle.called(writeCall(2));
       oracle.returned(settled(writeCall(2), answer));
@@ -290,7 +290,7 @@ describe('reads', () => {
     });
   }
 
-  test('a read that began before the write was acknowledged may miss it, and a stale one, too', () => {
+  test('accepts a concurrent read or a stale read that misses a write', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(readCall(3));
     oracle.called(writeCall(2));
@@ -300,7 +300,7 @@ describe('reads', () => {
     assert.doesNotThrow(() => oracle.returned(settled(readCall(4, 'stale'), readAt(1, 1))));
   });
 
-  test('a read that goes back behind another one', () => {
+  test('reports a read that is older than an earlier read', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(readCall(3));
     oracle.returned(settled(readCall(3), readAt(2, 2)));
@@ -308,13 +308,13 @@ describe('reads', () => {
     assertViolates('reads are linearizable', () => oracle.returned(settled(readCall(4), readAt(1, 1))));
   });
 
-  test('a value that never was', () => {
+  test('reports a value that was never written', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(readCall(3, 'stale'));
-    assertViolates('reads are true', () => oracle.returned(settled(readCall(3, 'stale'), readAt(1, 2))));
+    assertViolates('reads match the log', () => oracle.returned(settled(readCall(3, 'stale'), readAt(1, 2))));
   });
 
-  test('a write that is placed before one that was acknowledged before it was made', () => {
+  test('reports a write that is ordered before an earlier acknowledged write', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(writeCall(2));
     oracle.returned(settled(writeCall(2), answer));
@@ -323,36 +323,36 @@ describe('reads', () => {
   });
 });
 
-describe('answers', () => {
-  test('a write that failed, but is committed', () => {
+describe('call results', () => {
+  test('reports a failed write that is committed', () => {
     const committed = new CommittedLog();
     const oracle = new CallTruth(committed);
     oracle.called(writeCall(1));
     oracle.returned(settled(writeCall(1), { outcome: 'failed', error: 'TIMEOUT' }));
     committed.commit(written(1, 1, 1), 1, 1);
-    assertViolates('calls are answered truthfully', () => oracle.ended());
+    assertViolates('call results are accurate', () => oracle.ended());
   });
 
-  test('an answer that the state machine did not give', () => {
+  test('reports a response that the state machine did not produce', () => {
     const committed = new CommittedLog();
     committed.commit(written(1, 1, 1), 1, 1);
     const oracle = new CallTruth(committed);
     oracle.called(writeCall(1));
     const wrong = { outcome: 'ok', output: { type: 'written', response: 5 } } as const;
-    assertViolates('calls are answered truthfully', () => oracle.returned(settled(writeCall(1), wrong)));
+    assertViolates('call results are accurate', () => oracle.returned(settled(writeCall(1), wrong)));
   });
 
-  test('a call that is answered twice, or never', () => {
+  test('reports a call that settles twice or never', () => {
     const oracle = new CallTruth(new CommittedLog());
     oracle.called(readCall(1));
-    assertViolates('calls are answered once', () => oracle.ended());
+    assertViolates('calls settle once', () => oracle.ended());
     oracle.returned(settled(readCall(1), { outcome: 'failed' }));
-    assertViolates('calls are answered once', () => oracle.returned(settled(readCall(1), { outcome: 'failed' })));
+    assertViolates('calls settle once', () => oracle.returned(settled(readCall(1), { outcome: 'failed' })));
   });
 });
 
-describe('the board', () => {
-  test('keeps what an oracle found from the node that is watched, and tells once', () => {
+describe('OracleBoard', () => {
+  test('reports a violation once, without throwing into the observed node', () => {
     const found: string[] = [];
     const board = new OracleBoard({
       nodeOf: () => undefined,

@@ -1,13 +1,13 @@
-/** Each oracle of figure 3 notices what it is there for, and nothing else. */
+/** Tests that the oracles for the properties of figure 3 report violations and accept legal behaviour. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { HardState } from '../../../../packages/consensus/src/core/hard-state.ts';
 import { logId, NO_LOG_ID } from '../../../../packages/consensus/src/core/ids.ts';
 import type { AppendRequest } from '../../../../packages/consensus/src/core/message.ts';
 import { heartbeatResponse } from '../../../../packages/consensus/test/support/core-kit.ts';
-import { THREW } from '../../../simulator/kv/kv-types.ts';
+import { THREW } from '../../../simulator/kv/kv.ts';
 import { CommittedLog } from '../../../simulator/observation/committed-log.ts';
-import { KnownEntries } from '../../../simulator/observation/known-entries.ts';
+import { KnownEntries } from '../../../simulator/observation/entries.ts';
 import type { LogImage } from '../../../simulator/observation/log-image.ts';
 import { DurablePromises } from '../../../simulator/oracles/durable-promises.ts';
 import { ElectionSafety } from '../../../simulator/oracles/election-safety.ts';
@@ -26,26 +26,26 @@ function appendRequest(term: number, entries: AppendRequest['entries'] = []): Ap
 }
 
 describe('election safety', () => {
-  test('two leaders in one term', () => {
+  test('reports two leaders in one term', () => {
     const oracle = new ElectionSafety();
     oracle.settled(viewOf({ id: 1, role: 'leader', term: 3 }));
     oracle.settled(viewOf({ id: 2, role: 'leader', term: 4 }));
     assertViolates('election safety', () => oracle.settled(viewOf({ id: 2, role: 'leader', term: 3 })));
   });
 
-  test('a leader that shows only in what it sends', () => {
+  test('reports a second leader that is visible only in its messages', () => {
     const oracle = new ElectionSafety();
     oracle.settled(viewOf({ id: 1, role: 'leader', term: 3 }));
     assertViolates('election safety', () => oracle.sent(viewOf({ id: 2, term: 3 }), 1, appendRequest(3)));
   });
 
-  test('a leader that leads on in its term after a restart', () => {
+  test('reports a leader that resumes its term after a restart', () => {
     const oracle = new ElectionSafety();
-    oracle.settled(viewOf({ id: 1, life: 1, role: 'leader', term: 3 }));
-    assertViolates('election safety', () => oracle.settled(viewOf({ id: 1, life: 2, role: 'leader', term: 3 })));
+    oracle.settled(viewOf({ id: 1, incarnation: 1, role: 'leader', term: 3 }));
+    assertViolates('election safety', () => oracle.settled(viewOf({ id: 1, incarnation: 2, role: 'leader', term: 3 })));
   });
 
-  test('a leader that less than a quorum voted for in its term', () => {
+  test('reports a leader without a quorum of votes in its term', () => {
     const oracle = new ElectionSafety();
     const votes = (id: number, term: number, votedFor: number): void => {
       const hardState = { term, votedFor, promiseMs: 0, lostUpTo: null };
@@ -59,7 +59,7 @@ describe('election safety', () => {
     votes(1, 4, 1);
     votes(3, 4, 3);
     assertViolates('leaders are elected', () => leads(4));
-    // Given in a batch that ended in a later term: that one is on the disk.
+    // The vote was granted in a batch that ended in a later term, and only that term is on disk.
     votes(1, 5, 1);
     const granted = {
       type: 'vote-response',
@@ -74,22 +74,22 @@ describe('election safety', () => {
     leads(5);
   });
 
-  test('a second vote in a term, written by a later life', () => {
+  test('reports a second vote in a term after a restart', () => {
     const oracle = new ElectionSafety();
     const first = { term: 3, votedFor: 2, promiseMs: 0, lostUpTo: null };
     oracle.durable(viewOf({ disk: diskOf(first) }), { type: 'hard-state', hardState: first });
-    oracle.opened(viewOf({ life: 2, disk: diskOf(first) }));
+    oracle.opened(viewOf({ incarnation: 2, disk: diskOf(first) }));
     const second = { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null };
-    assertViolates('one vote a term', () =>
-      oracle.durable(viewOf({ life: 2, disk: diskOf(second) }), { type: 'hard-state', hardState: second }),
+    assertViolates('one vote per term', () =>
+      oracle.durable(viewOf({ incarnation: 2, disk: diskOf(second) }), { type: 'hard-state', hardState: second }),
     );
   });
 
-  test('a disk on which the vote is missing', () => {
+  test('reports a disk that lost its vote', () => {
     const oracle = new ElectionSafety();
     const first = { term: 3, votedFor: 2, promiseMs: 0, lostUpTo: null };
     oracle.durable(viewOf({ disk: diskOf(first) }), { type: 'hard-state', hardState: first });
-    assertViolates('one vote a term', () => oracle.opened(viewOf({ life: 2, disk: diskOf({ term: 3 }) })));
+    assertViolates('one vote per term', () => oracle.opened(viewOf({ incarnation: 2, disk: diskOf({ term: 3 }) })));
   });
 });
 
@@ -97,7 +97,7 @@ describe('terms', () => {
   const enters = (oracle: ElectionSafety, id: number, hardState: HardState): void =>
     oracle.issued(viewOf({ id }), { type: 'hard-state', hardState });
 
-  test('a term that nobody campaigned for', () => {
+  test('reports a term that no candidate started', () => {
     const oracle = new ElectionSafety();
     enters(oracle, 1, { term: 3, votedFor: 1, promiseMs: 0, lostUpTo: null });
     enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0, lostUpTo: null });
@@ -106,13 +106,13 @@ describe('terms', () => {
     );
   });
 
-  test('a candidate may be heard before its vote for itself is written', () => {
+  test('accepts a term that peers see before the candidate has persisted its vote', () => {
     const oracle = new ElectionSafety();
     oracle.settled(viewOf({ id: 1, role: 'candidate', term: 3 }));
     assert.doesNotThrow(() => enters(oracle, 2, { term: 3, votedFor: null, promiseMs: 0, lostUpTo: null }));
   });
 
-  test('a candidate of an earlier term may be heard late', () => {
+  test('accepts a late message from a candidate of an earlier term', () => {
     const oracle = new ElectionSafety();
     enters(oracle, 1, { term: 5, votedFor: 1, promiseMs: 0, lostUpTo: null });
     enters(oracle, 2, { term: 4, votedFor: 3, promiseMs: 0, lostUpTo: null });
@@ -122,7 +122,7 @@ describe('terms', () => {
   });
 });
 
-test('a claim may lift the term, but not to its end', () => {
+test('lets a forged message raise the term, but not exhaust it', () => {
   const oracle = new ElectionSafety();
   const enters = (term: number): void =>
     oracle.issued(viewOf({}), {
@@ -135,28 +135,28 @@ test('a claim may lift the term, but not to its end', () => {
 });
 
 describe('kept promises', () => {
-  test('any node that claimed to lead may have asked for an election', () => {
+  test('accepts an election requested by a forged leader', () => {
     const oracle = new KeptPromises();
     oracle.forged({ type: 'timeout-now', term: 3 });
-    assert.doesNotThrow(() => votes(oracle, { id: 1, quietMs: 5 }, 1));
+    assert.doesNotThrow(() => votes(oracle, { id: 1, promiseLeftMs: 5 }, 1));
   });
 
   const votes = (oracle: KeptPromises, init: ViewInit, votedFor: number): void =>
     oracle.issued(viewOf(init), { type: 'hard-state', hardState: { term: 4, votedFor, promiseMs: 0, lostUpTo: null } });
 
-  test('a vote while a leader relies on silence, for another node or for itself', () => {
+  test('reports a vote, for any candidate, during a promise not to vote', () => {
     for (const votedFor of [1, 2]) {
-      assertViolates('promises are kept', () => votes(new KeptPromises(), { id: 1, quietMs: 5 }, votedFor));
+      assertViolates('promises are kept', () => votes(new KeptPromises(), { id: 1, promiseLeftMs: 5 }, votedFor));
     }
   });
 
-  test('the leader may have asked for it, and what is over is over', () => {
+  test('accepts a vote that the leader requested or that follows an expired promise', () => {
     const oracle = new KeptPromises();
-    votes(oracle, { id: 1, quietMs: 0 }, 2);
-    votes(oracle, { id: 1, quietMs: 5 }, 2);
+    votes(oracle, { id: 1, promiseLeftMs: 0 }, 2);
+    votes(oracle, { id: 1, promiseLeftMs: 5 }, 2);
     oracle.sent(viewOf({ id: 3, term: 3 }), 2, { type: 'timeout-now', term: 3 });
-    votes(oracle, { id: 2, quietMs: 5 }, 2);
-    assertViolates('promises are kept', () => votes(oracle, { id: 4, quietMs: 5 }, 4));
+    votes(oracle, { id: 2, promiseLeftMs: 5 }, 2);
+    assertViolates('promises are kept', () => votes(oracle, { id: 4, promiseLeftMs: 5 }, 4));
   });
 });
 
@@ -183,14 +183,14 @@ describe('durable promises', () => {
     promiseMs: 0,
   } as const;
 
-  test('a vote that is not on the disk', () => {
+  test('reports a vote that is not durable', () => {
     const oracle = new DurablePromises();
     oracle.sent(viewOf({ disk: diskOf({ term: 3, votedFor: 2 }) }), 2, vote);
     assertViolates('durable promises', () => oracle.sent(viewOf({ disk: diskOf({ term: 3 }) }), 2, vote));
     assertViolates('durable promises', () => oracle.sent(viewOf({ disk: diskOf({ term: 3, votedFor: 5 }) }), 2, vote));
   });
 
-  test('an acknowledgement of what is not on the disk', () => {
+  test('reports an acknowledgement of entries that are not durable', () => {
     const oracle = new DurablePromises();
     const one = diskOf({ term: 3, entries: [blank(3, 1)] });
     const two = diskOf({ term: 3, entries: [blank(3, 1), blank(3, 2)] });
@@ -198,7 +198,7 @@ describe('durable promises', () => {
     assertViolates('durable promises', () => oracle.sent(viewOf({ disk: one }), 2, ack));
   });
 
-  test('a promise to keep still that a restart would shorten', () => {
+  test('reports a promise not to vote that a restart would shorten', () => {
     const oracle = new DurablePromises();
     const answer = heartbeatResponse(3, { promiseMs: 500 });
     oracle.sent(viewOf({ disk: diskOf({ term: 3, promiseMs: 500 }) }), 2, answer);
@@ -206,7 +206,7 @@ describe('durable promises', () => {
     assertViolates('durable promises', () => oracle.sent(shorter, 2, answer));
   });
 
-  test('a candidate that does not remember its own vote', () => {
+  test('reports a candidate whose own vote is not durable', () => {
     const oracle = new DurablePromises();
     const request = { type: 'vote-request', term: 3, lastLogId: NO_LOG_ID, transfer: false } as const;
     assertViolates('durable promises', () => oracle.sent(viewOf({ disk: diskOf({ term: 2 }) }), 2, request));
@@ -214,14 +214,14 @@ describe('durable promises', () => {
 });
 
 describe('leader append-only', () => {
-  test('a leader that loses an entry', () => {
+  test('reports a leader that loses an entry', () => {
     const oracle = new LeaderAppendOnly();
     oracle.settled(viewOf({ role: 'leader', term: 2, terms: [1, 2] }));
     oracle.settled(viewOf({ role: 'leader', term: 2, terms: [1, 2, 2] }));
     assertViolates('leader append-only', () => oracle.settled(viewOf({ role: 'leader', term: 2, terms: [1, 2] })));
   });
 
-  test('a follower may lose entries', () => {
+  test('accepts a follower that loses entries', () => {
     const oracle = new LeaderAppendOnly();
     oracle.settled(viewOf({ role: 'leader', term: 2, terms: [1, 2, 2] }));
     assert.doesNotThrow(() => oracle.settled(viewOf({ role: 'follower', term: 3, terms: [1] })));
@@ -230,7 +230,7 @@ describe('leader append-only', () => {
 });
 
 describe('log matching', () => {
-  test('two entries with one LogId', () => {
+  test('reports two different entries with the same LogId', () => {
     const oracle = new LogMatching(new KnownEntries());
     oracle.issued(viewOf({ log: diskOf({ entries: [written(1, 1, 7)] }) }), {
       type: 'append',
@@ -240,7 +240,7 @@ describe('log matching', () => {
     assertViolates('log matching', () => oracle.sent(viewOf({ id: 2 }), 1, appendRequest(1, [other])));
   });
 
-  test('different entries before the same one', () => {
+  test('reports different predecessors of the same entry', () => {
     const oracle = new LogMatching(new KnownEntries());
     const first = [blank(1, 1), blank(3, 2)];
     const second = [blank(2, 1), blank(3, 2)];
@@ -250,7 +250,7 @@ describe('log matching', () => {
     );
   });
 
-  test('a hole, and a term that goes back', () => {
+  test('reports a gap and a decreasing term', () => {
     const oracle = new LogMatching(new KnownEntries());
     assertViolates('log matching', () => oracle.opened(viewOf({ log: diskOf({ entries: [blank(1, 2)] }) })));
     assertViolates('log matching', () =>
@@ -260,7 +260,7 @@ describe('log matching', () => {
 });
 
 describe('leader completeness', () => {
-  test('a leader without an entry that was committed before its term', () => {
+  test('reports a leader that lacks an entry committed before its term', () => {
     const committed = new CommittedLog();
     committed.commit(blank(1, 1), 1, 1);
     const oracle = new LeaderCompleteness(committed);
@@ -268,7 +268,7 @@ describe('leader completeness', () => {
     assertViolates('leader completeness', () => oracle.settled(viewOf({ id: 3, role: 'leader', term: 3, terms: [3] })));
   });
 
-  test('an outdated leader need not have what a later one committed', () => {
+  test('accepts a stale leader that lacks entries committed later', () => {
     const committed = new CommittedLog();
     committed.commit(blank(5, 1), 5, 1);
     const oracle = new LeaderCompleteness(committed);
@@ -277,7 +277,7 @@ describe('leader completeness', () => {
 });
 
 describe('commit rule', () => {
-  test('a leader that commits an entry of an earlier term by counting', () => {
+  test('reports a leader that commits an entry of an earlier term by counting replicas', () => {
     const oracle = new LeaderCompleteness(new CommittedLog());
     const leader = { role: 'leader', term: 4, terms: [1, 2, 4] } as const;
     oracle.settled(viewOf({ ...leader, commitIndex: 1 }));
@@ -292,21 +292,21 @@ describe('match indexes', () => {
   const leader = (matchIndex: number, epoch: number = 1) =>
     viewOf({ role: 'leader', terms: [1, 1, 1], progress: new Map([[2, { epoch, matchIndex }]]) });
 
-  test('a leader that counts what a peer does not have', () => {
+  test("reports a match index beyond the peer's durable log", () => {
     const oracle = new TrueMatch((id) => peers.get(id));
     oracle.settled(leader(2));
-    assertViolates('match indexes are true', () => oracle.settled(leader(3)));
+    assertViolates('match indexes are accurate', () => oracle.settled(leader(3)));
   });
 
-  test('a peer that lost its disk meanwhile, or follows a later leader, is no proof', () => {
+  test('ignores a peer that has since lost its disk or follows a later leader', () => {
     const lost = new Map([[2, viewOf({ id: 2, diskNumber: 2, disk: diskOf({}) })]]);
     let current = peers;
     const oracle = new TrueMatch((id) => current.get(id));
     oracle.settled(leader(1));
     current = lost;
     assert.doesNotThrow(() => oracle.settled(leader(3)));
-    // A new stream to the new disk must be true again.
-    assertViolates('match indexes are true', () => oracle.settled(leader(3, 2)));
+    // A new stream to the new disk is checked again.
+    assertViolates('match indexes are accurate', () => oracle.settled(leader(3, 2)));
     current = new Map([[2, viewOf({ id: 2, disk: diskOf({ term: 5, entries: [] }) })]]);
     assert.doesNotThrow(() => oracle.settled(leader(2, 3)));
   });
@@ -331,19 +331,19 @@ describe('state machine safety', () => {
     [2, diskOf({ entries })],
   ]);
 
-  test('a commit that no quorum has on disk', () => {
+  test('reports a commit that is not durable on a quorum', () => {
     const { oracle } = oracleOver(new Map([[1, diskOf({ entries })]]));
     const view = viewOf({ role: 'leader', terms: [1, 1], commitIndex: 2, committed: config });
     assertViolates('commits are durable', () => oracle.settled(view));
   });
 
-  test('a commit that a leader only tells of, before it dies', () => {
+  test('checks a commit that a leader only sends before it dies', () => {
     const told = { ...appendRequest(1), commitIndex: 2 };
     const newer = membershipAt(1, 2, [1, 2]);
     const leader = viewOf({ role: 'leader', terms: [1, 1], commitIndex: 2, committed: config, effective: newer });
     const lonely = oracleOver(new Map([[1, diskOf({ entries })]])).oracle;
     assertViolates('commits are durable', () => lonely.sent(leader, 3, told));
-    // The leader counts by its own config. A node that hears of it may still have an older one.
+    // The leader uses its own config. The receiver may still have an older one.
     const older = membershipAt(0, 0, [1, 2, 3, 4, 5]);
     const { oracle, committed } = oracleOver(quorum);
     oracle.sent(leader, 3, told);
@@ -351,14 +351,14 @@ describe('state machine safety', () => {
     assert.equal(committed.lastIndex, 2);
   });
 
-  test('a commit that a leader only notes on its disk, before it dies', () => {
+  test('checks a commit that a leader only persists before it dies', () => {
     const leader = viewOf({ role: 'leader', terms: [1, 1], commitIndex: 2, committed: config });
     const { oracle, committed } = oracleOver(quorum);
     oracle.committing(leader);
     assert.equal(committed.lastIndex, 2);
   });
 
-  test('two nodes that commit different entries', () => {
+  test('reports two nodes that commit different entries', () => {
     const { oracle } = oracleOver(quorum);
     oracle.settled(viewOf({ terms: [1, 1], commitIndex: 2, committed: config }));
     assertViolates('state machine safety', () =>
@@ -366,14 +366,14 @@ describe('state machine safety', () => {
     );
   });
 
-  test('an entry that is applied but not committed', () => {
+  test('reports an applied entry that is not committed', () => {
     const { oracle } = oracleOver(quorum);
     const view = viewOf({ terms: [1, 1], commitIndex: 1, committed: config });
     oracle.settled(view);
     assertViolates('state machine safety', () => oracle.applied(view, { entry: written(1, 2), response: null }));
   });
 
-  test('a state machine that answers otherwise than it should, or alone throws', () => {
+  test('reports a state machine that returns a different response or throws on only one node', () => {
     const { oracle } = oracleOver(quorum);
     const view = viewOf({ terms: [1, 1], commitIndex: 2, committed: config });
     for (const response of [99, THREW]) {
@@ -381,7 +381,7 @@ describe('state machine safety', () => {
     }
   });
 
-  test('a snapshot of other entries than the committed ones', () => {
+  test('reports a snapshot that does not match the committed entries', () => {
     const { oracle, committed } = oracleOver(quorum);
     oracle.settled(viewOf({ terms: [1, 1], commitIndex: 2, committed: config }));
     const digest = committed.at(2)?.digest ?? 0;
@@ -397,23 +397,23 @@ describe('state machine safety', () => {
 });
 
 describe('monotonic', () => {
-  test('a commit index that goes back', () => {
+  test('reports a decreasing commit index', () => {
     const oracle = new Monotonic();
     oracle.settled(viewOf({ commitIndex: 5 }));
     assertViolates('monotonic', () => oracle.settled(viewOf({ commitIndex: 4 })));
   });
 
-  test('a term on the disk that goes back, across a restart', () => {
+  test('reports a durable term that decreases across a restart', () => {
     const oracle = new Monotonic();
     oracle.durable(viewOf({ disk: diskOf({ term: 5 }) }));
-    assertViolates('monotonic', () => oracle.opened(viewOf({ life: 2, disk: diskOf({ term: 4 }) })));
+    assertViolates('monotonic', () => oracle.opened(viewOf({ incarnation: 2, disk: diskOf({ term: 4 }) })));
   });
 
-  test('a new process starts anew, and so does a new disk', () => {
+  test('resets its counters for a new process or a new disk', () => {
     const oracle = new Monotonic();
     oracle.settled(viewOf({ commitIndex: 5 }));
     oracle.durable(viewOf({ disk: diskOf({ term: 5 }) }));
-    assert.doesNotThrow(() => oracle.settled(viewOf({ life: 2, commitIndex: 0 })));
-    assert.doesNotThrow(() => oracle.opened(viewOf({ life: 3, diskNumber: 2, disk: diskOf({ term: 0 }) })));
+    assert.doesNotThrow(() => oracle.settled(viewOf({ incarnation: 2, commitIndex: 0 })));
+    assert.doesNotThrow(() => oracle.opened(viewOf({ incarnation: 3, diskNumber: 2, disk: diskOf({ term: 0 }) })));
   });
 });

@@ -6,7 +6,7 @@ import { LogTime } from '../../../simulator/oracles/log-time.ts';
 import { viewOf } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
-describe('time in the log', () => {
+describe('log time', () => {
   const YEAR_MS = 31_557_600_000;
 
   function writes(timeMs: number, ...aheadMs: readonly number[]): () => void {
@@ -19,11 +19,11 @@ describe('time in the log', () => {
     return () => oracle.issued(views[0] ?? viewOf(), { type: 'append', entries: [entry] });
   }
 
-  test('an entry that follows the one clock that is a year ahead', () => {
+  test('reports an entry that follows a single clock that is a year ahead', () => {
     assertViolates('no single clock moves the log', writes(YEAR_MS, YEAR_MS, 0, 0));
   });
 
-  test('an entry that follows most clocks, or the only one', () => {
+  test('accepts an entry that follows most clocks, or the only clock', () => {
     assert.doesNotThrow(writes(0, YEAR_MS, 0, 0));
     assert.doesNotThrow(writes(YEAR_MS, YEAR_MS, YEAR_MS, 0));
     assert.doesNotThrow(writes(YEAR_MS, YEAR_MS));

@@ -1,4 +1,4 @@
-/** Nodes as an oracle sees them, made up for tests. */
+/** Builds fake node views for the oracle tests. */
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../../packages/consensus/src/core/entry.ts';
 import {
   type LogIndex,
@@ -13,15 +13,15 @@ import {
   type StoredMembership,
 } from '../../../../packages/consensus/src/core/membership/membership.ts';
 import type { RoleName } from '../../../../packages/consensus/src/core/role/role.ts';
+import type { KvRequest } from '../../../simulator/kv/kv.ts';
 import { kvCodec } from '../../../simulator/kv/kv-codec.ts';
-import type { KvRequest } from '../../../simulator/kv/kv-types.ts';
 import type { SettledCall, StartedCall } from '../../../simulator/observation/client-call.ts';
 import { LogImage } from '../../../simulator/observation/log-image.ts';
 import type { CoreView, NodeView, ProgressView } from '../../../simulator/observation/node-view.ts';
 
 export interface ViewInit {
   readonly id?: NodeId;
-  readonly life?: number;
+  readonly incarnation?: number;
   readonly diskNumber?: number;
   readonly role?: RoleName;
   readonly term?: Term;
@@ -30,23 +30,23 @@ export interface ViewInit {
   readonly appliedIndex?: LogIndex;
   readonly purgedIndex?: LogIndex;
   readonly snapshotIndex?: LogIndex;
-  /** Terms of the entries from index 1 on. */
+  /** The terms of the entries, starting at index 1. */
   readonly terms?: readonly Term[];
   readonly committed?: StoredMembership;
   readonly effective?: StoredMembership;
   readonly disk?: LogImage;
-  /** For a leader: what it thinks of its peers. */
+  /** A leader's replication progress. */
   readonly progress?: ReadonlyMap<NodeId, ProgressView>;
   readonly log?: LogImage;
   readonly clock?: NodeView['clock'];
   readonly leaderId?: NodeId | null;
-  readonly quietMs?: number;
+  readonly promiseLeftMs?: number;
 }
 
 export function viewOf(init: ViewInit = {}): NodeView {
-  const { id = 1, life = 1, diskNumber = 1, disk = new LogImage(), log = disk } = init;
-  const { clock = { wallMs: 0, aheadMs: 0 }, quietMs = 0 } = init;
-  return { id, tailLosses: 0, life, diskNumber, core: coreOf(init), disk, log, clock, quietMs };
+  const { id = 1, incarnation = 1, diskNumber = 1, disk = new LogImage(), log = disk } = init;
+  const { clock = { wallMs: 0, aheadMs: 0 }, promiseLeftMs = 0 } = init;
+  return { id, tailLosses: 0, incarnation, diskNumber, core: coreOf(init), disk, log, clock, promiseLeftMs };
 }
 
 function coreOf(init: ViewInit): CoreView {
@@ -68,19 +68,19 @@ function coreOf(init: ViewInit): CoreView {
 }
 
 /** A disk with this term, vote and log. */
-export function diskOf(parts: {
+export function diskOf(deps: {
   readonly term?: Term;
   readonly votedFor?: NodeId | null;
   readonly promiseMs?: number;
   readonly entries?: readonly Entry[];
 }): LogImage {
   const hardState = {
-    term: parts.term ?? 0,
-    votedFor: parts.votedFor ?? null,
-    promiseMs: parts.promiseMs ?? 0,
+    term: deps.term ?? 0,
+    votedFor: deps.votedFor ?? null,
+    promiseMs: deps.promiseMs ?? 0,
     lostUpTo: null,
   };
-  return LogImage.of({ hardState, purged: NO_LOG_ID, entries: parts.entries ?? [] });
+  return LogImage.of({ hardState, purged: NO_LOG_ID, entries: deps.entries ?? [] });
 }
 
 export function blank(term: Term, index: LogIndex): Entry {
@@ -91,12 +91,12 @@ function request(callId: number, value: number = callId): KvRequest {
   return { callId, operation: 'set', key: 'r0', value, expected: null, padding: 0 };
 }
 
-/** A write of a client in the log. */
+/** A log entry with a client's write. */
 export function written(term: Term, index: LogIndex, callId: number = index): Entry {
   return normalEntry(logId(term, index), 0, kvCodec.encodeRequest(request(callId)));
 }
 
-/** A membership of these voter sets, as an entry at `index` made it. */
+/** A membership with these voter sets, stored at `index`. */
 export function membershipAt(term: Term, index: LogIndex, ...configs: readonly NodeId[][]): StoredMembership {
   return { logId: logId(term, index), membership: membershipOf(configs) };
 }

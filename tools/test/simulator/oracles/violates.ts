@@ -1,4 +1,4 @@
-/** Asserts that something is a violation of a property. */
+/** Asserts that a function throws a violation of the given property. */
 import assert from 'node:assert/strict';
 import { SafetyViolation } from '../../../simulator/oracles/oracle.ts';
 

@@ -1,4 +1,4 @@
-/** Clusters that look after their members by themselves, while these come and go. */
+/** Simulates clusters whose membership is managed by the autopilot while machines come and go. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runSeed } from '../../../simulator/run/run-seed.ts';
@@ -6,7 +6,7 @@ import type { FaultKind } from '../../../simulator/schedule/fault-item.ts';
 
 const CHURN: readonly FaultKind[] = ['crash', 'partition', 'loss', 'membership', 'transfer', 'move'];
 
-test('voters come and go with the machines, and nothing is lost', async () => {
+test('promotes and replaces voters without losing data', async () => {
   const changes: string[] = [];
   for (const seed of [6, 8, 10, 22]) {
     const { outcome, message } = await runSeed({

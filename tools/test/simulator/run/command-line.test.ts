@@ -1,4 +1,4 @@
-/** The command line of the simulator: what it takes, what it refuses, and what its exit codes say. */
+/** Tests of the simulator's command line: options, usage errors and exit codes. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -23,16 +23,16 @@ describe('arguments', () => {
     assert.equal(args.workers, 2);
   });
 
-  test('are checked, each with what is wrong', () => {
+  test('are validated with specific messages', () => {
     const refused: [string[], RegExp][] = [
       [['--bogus'], /bogus/],
       [['--seeds', '0'], /--seeds must be an integer from 1/],
       [['--seeds', 'many'], /--seeds must be an integer/],
       [['--nodes', '12'], /--nodes must be an integer from 1 to 9/],
       [['--intensity=-1'], /--intensity must be a number from 0 to 10/],
-      [['--faults', 'crash,fire'], /no such fault: fire; there are loss/],
+      [['--faults', 'crash,fire'], /unknown fault: fire; valid faults are loss/],
       [['--faults', 'disk-loss', '--nodes', '2'], /with 2 nodes no quorum is left/],
-      [['--schedule', '/no/such/file'], /can't be read/],
+      [['--schedule', '/no/such/file'], /cannot read/],
     ];
     for (const [args, message] of refused) {
       assert.throws(
@@ -43,13 +43,13 @@ describe('arguments', () => {
     }
   });
 
-  test('name faults in any order', () => {
+  test('accept faults in any order', () => {
     assert.deepEqual(parseArguments(['--faults', 'crash, loss'], 2).options.faults, ['loss', 'crash']);
   });
 });
 
 describe('the command', () => {
-  test('runs seeds in several processes and sums them up', () => {
+  test('runs seeds in several processes and prints a summary', () => {
     const { status, stdout, stderr } = run('--seeds', '4', '--duration-ms', '1000', '--workers', '2', '--json');
     assert.equal(status, 0, stderr);
     const { seeds, failures, virtualHours } = JSON.parse(stdout);
@@ -57,7 +57,7 @@ describe('the command', () => {
     assert.match(stderr, /4 of 4 seeds, .* seeds\/s, .* virtual hours, 0 failed/);
   });
 
-  test('runs a schedule from a file, and writes what happens', (t) => {
+  test('runs a schedule from a file and writes its trace', (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'sim-'));
     t.after(() => rmSync(directory, { recursive: true }));
     const [scheduleFile, traceFile] = [join(directory, 's.json'), join(directory, 't')];
@@ -68,7 +68,7 @@ describe('the command', () => {
     assert.match(readFileSync(traceFile, 'utf8'), /FAULT .*"crash"[\s\S]*n2 +crashes[\s\S]*HEALED[\s\S]*END ok/);
   });
 
-  test('says what is wrong with its arguments, and exits with 1', (t) => {
+  test('reports a usage error and exits with 1', (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'sim-'));
     t.after(() => rmSync(directory, { recursive: true }));
     const file = join(directory, 's.json');
@@ -84,7 +84,7 @@ describe('the command', () => {
     }
   });
 
-  test('explains itself', () => {
+  test('prints its help', () => {
     const { status, stdout } = run('--help');
     assert.equal(status, 0);
     assert.match(stdout, /Exit codes: 0 all seeds passed, 1 wrong usage, 2 a safety property/);

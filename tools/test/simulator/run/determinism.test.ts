@@ -1,4 +1,4 @@
-/** The same seed gives the same run: in one process, in two, and whether or not somebody watches. */
+/** Tests that a seed always produces the same run, across processes and with or without tracing. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { runSeed } from '../../../simulator/run/run-seed.ts';
 
 const OPTIONS = { seed: 5, durationMs: 4000 };
 
-test('the same seed gives the same run, also when it is traced', async () => {
+test('produces the same run for the same seed, with or without tracing', async () => {
   const lines: string[] = [];
   const first = await runSeed(OPTIONS);
   const traced = await runSeed({ ...OPTIONS, trace: (line) => lines.push(line) });
@@ -18,20 +18,20 @@ test('the same seed gives the same run, also when it is traced', async () => {
   assert.ok(lines.length > 100);
 });
 
-test('another seed gives another run', async () => {
+test('produces a different run for a different seed', async () => {
   const first = await runSeed(OPTIONS);
   const second = await runSeed({ ...OPTIONS, seed: OPTIONS.seed + 1 });
   assert.notEqual(second.hash, first.hash);
 });
 
-test('a drawn schedule can be given instead', async () => {
+test('produces the same run when the drawn schedule is passed explicitly', async () => {
   const drawn = await runSeed(OPTIONS);
   const { schedule } = drawn;
   const given = await runSeed({ ...OPTIONS, schedule: JSON.parse(JSON.stringify(schedule)), intensity: 0 });
   assert.equal(given.hash, drawn.hash);
 });
 
-test('two processes write the same trace, byte for byte', (t) => {
+test('writes byte-identical traces in two processes', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'sim-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const script = join(import.meta.dirname, '../../../simulator/main.ts');

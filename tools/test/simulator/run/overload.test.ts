@@ -3,25 +3,25 @@ import { test } from 'node:test';
 import { runSeed } from '../../../simulator/run/run-seed.ts';
 import type { SimOptions, SimResult } from '../../../simulator/run/sim-options.ts';
 
-/** Writes offered in a second: five times what the processors can apply. */
+/** Writes offered per second: five times what the CPUs can apply. */
 function overloaded(msPerApply: number, settings: SimOptions['settings'] = {}): Promise<SimResult> {
   const action = { type: 'overload', msPerMessage: 0.1, msPerApply, times: 5, forMs: 1500 } as const;
   return runSeed({ seed: 4, nodes: 3, durationMs: 3000, schedule: [{ id: 1, atMs: 1000, action }], settings });
 }
 
-test('more writes than can be done cost only the excess: it is refused as such', async () => {
+test('rejects only the excess writes under overload, with BUSY', async () => {
   const { outcome, message, history } = await overloaded(6);
   assert.deepEqual([outcome, message], ['ok', null]);
   const crowd = history.filter(({ client }) => client === 99);
   const done = crowd.filter((call) => call.outcome === 'ok');
-  assert.ok(done.length > 100, `${done.length} were done`);
+  assert.ok(done.length > 100, `${done.length} succeeded`);
   assert.deepEqual(new Set(crowd.map(({ error }) => error)), new Set([null, 'BUSY']));
 });
 
-test('a leader that is lost to nothing but load is a failure', async () => {
+test('fails a run in which load alone deposes the leader', async () => {
   const { outcome, property, message } = await overloaded(1000, {
     config: { electionTimeoutMinMs: 150, electionTimeoutMaxMs: 300, heartbeatIntervalMs: 30 },
   });
   assert.deepEqual([outcome, property], ['liveness', 'overload costs only the excess']);
-  assert.match(message ?? '', /the leader of term \d+ was lost|none was done/);
+  assert.match(message ?? '', /the leader of term \d+ was lost|none succeeded/);
 });

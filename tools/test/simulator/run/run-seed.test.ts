@@ -1,4 +1,4 @@
-/** Whole runs: what they report, what they refuse, and how failures are made small. */
+/** Tests of whole runs: their results, invalid schedules, and shrinking. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,6 +7,8 @@ import { test } from 'node:test';
 import { SeededRandom } from '../../../../packages/testing/src/seeded-random.ts';
 import { writeTimeline } from '../../../simulator/cli/failure-report.ts';
 import { ClientCalls } from '../../../simulator/clients/client-calls.ts';
+import { Operator } from '../../../simulator/cluster/operator.ts';
+import { SimCluster } from '../../../simulator/cluster/sim-cluster.ts';
 import { checkCalls } from '../../../simulator/kv/kv-model.ts';
 import { HEALED_LIMITS, HealedPhase, LivenessFailure } from '../../../simulator/run/healed-phase.ts';
 import { runSeed } from '../../../simulator/run/run-seed.ts';
@@ -15,10 +17,8 @@ import type { SimOptions, SimResult } from '../../../simulator/run/sim-options.t
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../../../simulator/schedule/check-schedule.ts';
 import type { FaultItem } from '../../../simulator/schedule/fault-item.ts';
 import { drawSettings, timeUnitMs } from '../../../simulator/settings.ts';
-import { Operator } from '../../../simulator/world/operator.ts';
-import { SimCluster } from '../../../simulator/world/sim-cluster.ts';
 
-test('clusters under all kinds of faults keep every property, and serve when they are healed', async () => {
+test('preserves every property under all kinds of faults, and serves after healing', async () => {
   const results: SimResult[] = [];
   for (let seed = 1; seed <= 12; seed += 1) {
     results.push(await runSeed({ seed, durationMs: 5000 }));
@@ -30,19 +30,19 @@ test('clusters under all kinds of faults keep every property, and serve when the
   assert.ok(results.some(({ counts }) => counts.memberships > 5));
 });
 
-test('a state that goes its own way is found and replaced, also when no answer tells', async () => {
-  // Without the comparison of states this one fails.
+test('detects and replaces a diverged state that no response reveals', async () => {
+  // This seed fails without state comparison.
   const { outcome, message } = await runSeed({ seed: 9, faults: ['wrong-state'] });
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
-test('no disk is taken away that a membership needs which only the log on another disk still has', async () => {
+test('does not wipe a disk that is needed by a membership which survives only in another durable log', async () => {
   // A leader that removed itself loses that entry, and crashes before the truncation is durable.
   const { outcome, message } = await runSeed({ seed: 291_828, durationMs: 6000 });
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
-test('values that no majority takes are refused, and hold up nothing', async () => {
+test('rejects values that are too large for a majority, without blocking other writes', async () => {
   const condition = { maxBytes: 1024 };
   const action = { type: 'link', links: { type: 'all' }, condition, forMs: 3000 } as const;
   const { outcome, counts, history } = await runSeed({ seed: 4, nodes: 3, schedule: [{ id: 1, atMs: 0, action }] });
@@ -52,7 +52,7 @@ test('values that no majority takes are refused, and hold up nothing', async () 
   assert.deepEqual([outcome, counts.unknown, refused.length > 0], ['ok', 0, true]);
 });
 
-test('what clients saw is linearizable, and would not be if an answer were another one', async (t) => {
+test('finds the history linearizable, and finds a violation if one result is altered', async (t) => {
   const result = await runSeed({ seed: 5, durationMs: 3000, nodes: 3, checksLinearizability: true });
   const { history } = result;
   assert.equal(result.linearizability?.verdict, 'linearizable');
@@ -66,7 +66,7 @@ test('what clients saw is linearizable, and would not be if an answer were anoth
   const linearizability = checkCalls(changed);
   assert.equal(linearizability.verdict, 'violation');
 
-  // What the command writes for people then.
+  // The timeline that the command would write.
   const directory = mkdtempSync(join(tmpdir(), 'sim-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const file = join(directory, 'timeline.html');
@@ -76,7 +76,7 @@ test('what clients saw is linearizable, and would not be if an answer were anoth
   assert.match(readFileSync(file, 'utf8'), /Seed 5: not linearizable[\s\S]*get → 4000000000/);
 });
 
-test('nodes that stay down for good are not waited for, as long as a quorum is left', async () => {
+test('does not wait for nodes that stay down, as long as a quorum remains', async () => {
   const schedule: FaultItem[] = [
     { id: 1, atMs: 100, action: { type: 'crash', target: 1, afterCalls: 0, downMs: null } },
   ];
@@ -85,19 +85,19 @@ test('nodes that stay down for good are not waited for, as long as a quorum is l
   assert.ok(counts.ok > 0);
 });
 
-test('a schedule that leaves no quorum in the healed phase is refused', async () => {
+test('rejects a schedule that leaves no quorum in the healed phase', async () => {
   const schedule: FaultItem[] = [1, 2].map((target, id) => ({
     id,
     atMs: 100,
     action: { type: 'crash', target, afterCalls: 0, downMs: null },
   }));
-  const error = { name: 'ScheduleError', message: /of 3 nodes 2 stay down for good, and no quorum is left/ };
+  const error = { name: 'ScheduleError', message: /2 of 3 nodes stay down permanently, so no quorum is left/ };
   assert.throws(() => checkQuorumLeft(schedule, 3), error);
   assert.doesNotThrow(() => checkQuorumLeft(schedule, 5));
   await assert.rejects(runSeed({ seed: 1, nodes: 3, schedule }), error);
 });
 
-test('a schedule that is not one is refused with all of its problems', () => {
+test('rejects a malformed schedule and lists all its problems', () => {
   const good = { id: 1, atMs: 5, action: { type: 'stall', target: 'leader', forMs: 10 } };
   assert.deepEqual(parseSchedule([good]), [good]);
   assert.throws(() => parseSchedule({}), ScheduleError);
@@ -113,7 +113,7 @@ test('a schedule that is not one is refused with all of its problems', () => {
   );
 });
 
-test('a healed cluster that elects nobody in time fails, and says how the nodes are', async () => {
+test('fails and describes the nodes if the healed cluster elects no leader in time', async () => {
   const settings = drawSettings(new SeededRandom('settings'), 3);
   const cluster = new SimCluster(settings, new SeededRandom('cluster'), null);
   const node = cluster.addNode();
@@ -124,8 +124,8 @@ test('a healed cluster that elects nobody in time fails, and says how the nodes 
     cluster,
     operator,
     calls,
-    forever: new Set(),
-    crowdPatienceMs: 0,
+    downForever: new Set(),
+    overloadTimeoutMs: 0,
     repairOverlooked: () => undefined,
   });
   const failure = assert.rejects(phase.run(), (error) => {
@@ -136,10 +136,10 @@ test('a healed cluster that elects nobody in time fails, and says how the nodes 
   await failure;
 });
 
-test('a failing schedule is made as small as it can be', async () => {
+test('shrinks a schedule to a minimal one', async () => {
   const options: SimOptions = { seed: 12, nodes: 3, durationMs: 1500 };
   const passed = await runSeed(options);
-  // What is looked for is a run that ends well: of such a schedule nothing is needed.
+  // The outcome to preserve here is a successful run, which needs no faults at all.
   const { result, runs } = await shrink({ options, failed: passed });
   assert.equal(passed.outcome, 'ok');
   assert.ok(passed.schedule.length > 3);

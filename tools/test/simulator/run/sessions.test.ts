@@ -1,9 +1,9 @@
-/** Clients with sessions on whole clusters: the oracles compare with a model of its own what is applied, and once. */
+/** Simulates clients with sessions. The oracles check exactly-once application against an independent model. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runSeed } from '../../../simulator/run/run-seed.ts';
 
-test('requests of client sessions are applied once under all kinds of faults, also when sessions expire', async () => {
+test('applies session requests exactly once under all kinds of faults, even when sessions expire', async () => {
   for (const [seed, sessionTtlMs] of [
     [2, 20_000],
     [7, 20_000],

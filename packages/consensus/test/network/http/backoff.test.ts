@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { heartbeat, heartbeatAnswer, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { heartbeat, heartbeatReply, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
 import { ManualTime } from './manual-time.ts';
@@ -31,7 +31,7 @@ test('doubles the backoff up to its limit, randomizes its upper half, and resets
   assert.deepEqual(pauses, [100, 200, 400, 800, 1000, 1000, 500]);
 
   const handler = new RecordingHandler(2);
-  handler.onMessage = ({ reply }) => reply(heartbeatAnswer(2));
+  handler.onMessage = ({ reply }) => reply(heartbeatReply(2));
   const served = await serve(handler, { port: Number(addr.split(':')[1]) });
   drawn = 1;
   connection.send(heartbeat(2));

@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   bulkRequest,
   heartbeat,
-  heartbeatAnswer,
+  heartbeatReply,
   neverAborted,
   RecordingEvents,
-} from '../../../../testing/src/conformance/network-world.ts';
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 import { listen, serve } from './http-fixture.ts';
@@ -32,7 +32,7 @@ interface Link {
 async function openLink(t: TestContext): Promise<Link> {
   const time = new ManualTime();
   const handler = new RecordingHandler(2);
-  handler.onMessage = ({ reply }) => reply(heartbeatAnswer(1));
+  handler.onMessage = ({ reply }) => reply(heartbeatReply(1));
   const served = await serve(handler, { clock: time, timers: time });
   const changes: Changes = { out: (chunk) => chunk, back: (chunk) => chunk };
   const pass = (from: Socket, to: Socket, direction: keyof Changes): void => {

@@ -3,16 +3,16 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createNetServer } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
   bulkRequest,
   heartbeat,
-  heartbeatAnswer,
+  heartbeatReply,
   neverAborted,
   RecordingEvents,
   URGENT_REQUEST,
-} from '../../../../testing/src/conformance/network-world.ts';
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import {
   ConsensusError,
   PayloadTooLargeError,
@@ -48,7 +48,7 @@ function replyingHandler(): RecordingHandler {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => {
     if ('round' in message) {
-      reply(heartbeatAnswer(message.round));
+      reply(heartbeatReply(message.round));
     }
   };
   return handler;

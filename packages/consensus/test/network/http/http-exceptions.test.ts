@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { createServer, type RequestListener } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { heartbeat, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { closeServer, listen, serve } from './http-fixture.ts';

@@ -1,8 +1,9 @@
 /** The fixture for the network conformance suite on loopback, and helpers for starting servers. */
+
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
-import type { NetworkEndpoint, NetworkWorld } from '../../../../testing/src/conformance/network-world.ts';
+import type { NetworkEndpoint, NetworkFixture } from '../../../../testing/src/conformance/network/fixture.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
@@ -15,7 +16,7 @@ export interface HttpFixtureOptions {
   readonly service?: RaftServiceOptions;
 }
 
-export async function createHttpFixture(options: HttpFixtureOptions = {}): Promise<NetworkWorld> {
+export async function createHttpFixture(options: HttpFixtureOptions = {}): Promise<NetworkFixture> {
   const closers: (() => Promise<void>)[] = [];
   return {
     maxQueueBytes: MAX_QUEUE_BYTES,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import * as fc from 'fast-check';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network-world.ts';
+import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';

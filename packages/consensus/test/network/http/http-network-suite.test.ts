@@ -1,6 +1,6 @@
 import { describe, test } from 'node:test';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
-import { networkSuite } from '../../../../testing/src/conformance/network-suite.ts';
+import { networkSuite } from '../../../../testing/src/conformance/network/suite.ts';
 import { createHttpFixture } from './http-fixture.ts';
 
 describe('HttpNetwork conforms to the network port', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { blankEntry, normalEntry } from '../../../src/core/entry.ts';
 import { COUNTER_MAX, logId } from '../../../src/core/ids.ts';
 import type { Message } from '../../../src/core/message.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { Input } from '../../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';

@@ -1,8 +1,13 @@
 import assert from 'node:assert/strict';
 import { createServer, type ServerOptions } from 'node:https';
 import { describe, type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
-import { append, heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network-world.ts';
+import {
+  append,
+  heartbeat,
+  neverAborted,
+  RecordingEvents,
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';

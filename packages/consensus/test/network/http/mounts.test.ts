@@ -8,13 +8,13 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import express from 'express';
 import fastify from 'fastify';
 import { Hono } from 'hono';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
   bulkRequest,
   neverAborted,
   RecordingEvents,
-} from '../../../../testing/src/conformance/network-world.ts';
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';

@@ -9,7 +9,6 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
   bulkRequest,
@@ -17,7 +16,8 @@ import {
   neverAborted,
   RecordingEvents,
   URGENT_REQUEST,
-} from '../../../../testing/src/conformance/network-world.ts';
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConsensusNodeBuilder } from '../../../src/index.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { MemStateMachine, MemStorage } from '../../../src/storage/memory/index.ts';

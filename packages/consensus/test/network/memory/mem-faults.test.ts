@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { RecordingHandler } from '../../../../testing/src/conformance/network-handler.ts';
 import {
   append,
   heartbeat,
   neverAborted,
   RecordingEvents,
   URGENT_REQUEST,
-} from '../../../../testing/src/conformance/network-world.ts';
+} from '../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
 import type { MemNetwork } from '../../../src/network/memory/mem-hub.ts';
 import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';

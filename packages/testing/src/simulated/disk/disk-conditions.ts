@@ -1,19 +1,19 @@
-/** What is wrong with one simulated disk, and how long its operations take. */
+/** The latency and the injected faults of one simulated disk. */
 
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
 import { type DiskFault, type DiskFaults, type DiskOperation, systemError } from './disk-faults.ts';
 
-/** Operations that wait for the disk itself. */
+/** Operations that wait for the device rather than the page cache. */
 const DURABLE_OPERATIONS: ReadonlySet<DiskOperation['type']> = new Set(['commit', 'sync', 'sync-directory']);
 const WRITE_OPERATIONS: ReadonlySet<DiskOperation['type']> = new Set(['commit', 'write', 'truncate', 'rename']);
 
-/** Which operations fail: `write` also stands for the commits of a database. */
+/** A kind of disk operation to fail. `write` and `sync` both include database commits. */
 export type FailingOperation = 'write' | 'sync' | 'read';
 
 export interface PlannedFailure {
   readonly operation: FailingOperation;
-  /** How many such operations still succeed. */
+  /** Number of such operations that succeed before the failure. */
   readonly after: number;
 }
 
@@ -32,18 +32,18 @@ export class DiskConditions implements DiskFaults {
     this.#syncMaxMs = syncMaxMs;
   }
 
-  /** How many operations have failed in this life of the node. */
+  /** Number of operations that have failed in the current process. */
   get failures(): number {
     return this.#failures;
   }
 
-  /** A new process uses the disk. */
+  /** Hands the disk to a new process. */
   attach(process: SimProcess): void {
     this.#process = process;
     this.#failures = 0;
   }
 
-  /** Everything that must reach the disk takes this much longer. */
+  /** Adds latency to every operation that waits for the device. */
   slowDown(extraMs: number): void {
     this.#extraMs = extraMs;
   }
@@ -52,7 +52,7 @@ export class DiskConditions implements DiskFaults {
     this.#isFull = isFull;
   }
 
-  /** Everything still fits, but little more would. */
+  /** Reports no free space, although writes still succeed. */
   setLow(isLow: boolean): void {
     this.#isLow = isLow;
   }
@@ -100,7 +100,7 @@ export class DiskConditions implements DiskFaults {
       return { error: systemError('ENOSPC', operation), doneBytes: 0 };
     }
     const failure = this.#failure;
-    if (failure === null || !isMeant(failure.operation, operation)) {
+    if (failure === null || !isAffected(failure.operation, operation)) {
       return null;
     }
     failure.left -= 1;
@@ -112,7 +112,7 @@ export class DiskConditions implements DiskFaults {
   }
 }
 
-function isMeant(failing: FailingOperation, { type }: DiskOperation): boolean {
+function isAffected(failing: FailingOperation, { type }: DiskOperation): boolean {
   switch (failing) {
     case 'write':
       return WRITE_OPERATIONS.has(type);

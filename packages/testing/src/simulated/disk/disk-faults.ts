@@ -1,7 +1,7 @@
-/** What can go wrong with a simulated disk: asked before each operation. */
+/** The hook through which a simulated disk is made to fail or stall. */
 
 export interface DiskOperation {
-  /** `commit` is that of a state's database, all others are those of a file system. */
+  /** `commit` is a commit of the state machine's database. All other types are file system calls. */
   readonly type:
     | 'open'
     | 'list'
@@ -15,26 +15,26 @@ export interface DiskOperation {
     | 'sync-directory'
     | 'commit';
   readonly path: string;
-  /** How many bytes are to be read or written; 0 for the rest. */
+  /** Number of bytes to read or write, or 0 for other operations. */
   readonly bytes: number;
 }
 
 /** A failed operation. */
 export interface DiskFault {
   readonly error: Error;
-  /** How many bytes took effect before it failed: a short write. */
+  /** Number of bytes that were written before the failure (a short write). */
   readonly doneBytes: number;
 }
 
-/** Lets operations fail or wait. Must be deterministic where the simulation is. */
+/** Injects failures and delays. It must be deterministic when used in a simulation. */
 export interface DiskFaults {
-  /** `null`: it succeeds. A promise delays it. */
+  /** Called before each operation. Returns `null` to let it succeed, or a promise to delay it. */
   before(operation: DiskOperation): DiskFault | null | Promise<DiskFault | null>;
 }
 
 export const NO_DISK_FAULTS: DiskFaults = Object.freeze({ before: () => null });
 
-/** An error as Node.js gives it for a failed system call. */
+/** Creates an error like the one that Node.js throws for a failed system call. */
 export function systemError(code: 'EIO' | 'ENOSPC' | 'ENOENT' | 'EROFS', operation: DiskOperation): Error {
   const error = new Error(`${code}: ${operation.type} '${operation.path}'`);
   return Object.assign(error, { code, syscall: operation.type, path: operation.path });

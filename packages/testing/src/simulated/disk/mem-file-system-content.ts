@@ -1,7 +1,7 @@
-/** The bytes of a simulated file: what is on the disk, and what only the page cache holds. */
+/** The contents of a simulated file: the durable bytes, and the changes that are only in the page cache. */
 import type { Random } from 'zlayer-consensus/ports';
 
-/** A disk writes whole sectors: power may fail between two of them, never within one. */
+/** Sector writes are atomic: a power failure can occur between two sectors, but not within one. */
 const SECTOR_BYTES = 512;
 
 type Change =
@@ -10,7 +10,7 @@ type Change =
 
 interface PendingChange {
   readonly change: Change;
-  /** A failed sync let go of it: readers see it still, but no later sync brings it to the disk. */
+  /** Dropped by a failed sync. Readers still see the change, but no later sync makes it durable. */
   isLost: boolean;
 }
 
@@ -28,7 +28,7 @@ export class FileContent {
     return this.#current.sizeBytes;
   }
 
-  /** A copy. */
+  /** Returns a copy of the bytes. */
   read(position: number, length: number): Uint8Array {
     return this.#current.slice(position, length);
   }
@@ -54,7 +54,7 @@ export class FileContent {
     this.#pending = [];
   }
 
-  /** The first `doneBytes` that were written reach the disk; the rest never does, whatever is synced afterwards. */
+  /** Fails a sync: the first `doneBytes` of pending data become durable, and the rest never will. */
   failSync(doneBytes: number): void {
     let leftBytes = doneBytes;
     for (const pending of this.#pending) {
@@ -68,7 +68,7 @@ export class FileContent {
     }
   }
 
-  /** Damages what is stored, wherever it is stored. */
+  /** Flips a bit both on disk and in the page cache. */
   flipBit(position: number): void {
     const [at, mask] = [Math.floor(position / 8), 1 << (position % 8)];
     if (at >= this.sizeBytes) {
@@ -87,7 +87,7 @@ export class FileContent {
     }
   }
 
-  /** What is there after a power failure: without `random` only what was synced, else some of the rest too. */
+  /** Returns the contents after a power failure: the synced data, plus some unsynced data if `random` is given. */
   survivor(random: Random | null): FileContent {
     const bytes = new GrowingBytes(this.#durable.slice(0, this.#durable.sizeBytes));
     const changes = this.#pending.map(({ change }) => change);
@@ -111,7 +111,7 @@ function apply(bytes: GrowingBytes, change: Change): void {
   }
 }
 
-/** None, all, a prefix whose last write is torn, or any sectors in any order of arrival. */
+/** Picks the surviving changes: none, all, a prefix with a torn last write, or an arbitrary subset of sectors. */
 function someOf(changes: readonly Change[], random: Random): readonly Change[] {
   switch (Math.floor(random.next() * 4)) {
     case 0:
@@ -142,7 +142,7 @@ function inSectors(change: Change): readonly Change[] {
   return parts;
 }
 
-/** Bytes that can be written anywhere; a gap holds zeros. */
+/** A growable byte array. Writing past the end fills the gap with zeros. */
 class GrowingBytes {
   #bytes: Uint8Array;
   #sizeBytes: number;

@@ -1,42 +1,43 @@
-/** One open file of a simulated file system. */
+/** An open file of a `MemFileSystem`. */
+
 import type { OpenFile } from 'zlayer-consensus/ports';
 import { type DiskFault, type DiskOperation, systemError } from './disk-faults.ts';
 import type { MemFile } from './mem-file-system-tree.ts';
 
-/** The file system of a handle, as far as its handles need it. */
+/** The part of the file system that its handles use. */
 export interface MemHandleOwner {
   checkAlive(operation: DiskOperation): void;
-  /** Rejects when the file system is dead; the fault that the operation meets, or `null`. */
+  /** Resolves with the fault to inject, or `null`. Rejects if the file system has crashed. */
   before(operation: DiskOperation): Promise<DiskFault | null>;
   freeBytes(): number;
   use(bytes: number): void;
-  /** A handle of the file was closed. */
+  /** Called when a handle of the file is closed. */
   release(file: MemFile): void;
 }
 
-export interface MemHandleParts {
+export interface MemHandleDeps {
   readonly file: MemFile;
   readonly path: string;
   readonly isWritable: boolean;
-  /** Each write ends with a sync. Default false. */
+  /** If true, every write is followed by a sync. Default false. */
   readonly isDurable?: boolean;
 }
 
 export class MemHandle implements OpenFile {
-  readonly #parts: MemHandleParts;
+  readonly #deps: MemHandleDeps;
   readonly #owner: MemHandleOwner;
   #isClosed = false;
 
-  constructor(parts: MemHandleParts, owner: MemHandleOwner) {
-    this.#parts = parts;
+  constructor(deps: MemHandleDeps, owner: MemHandleOwner) {
+    this.#deps = deps;
     this.#owner = owner;
-    parts.file.openHandles += 1;
+    deps.file.openHandles += 1;
   }
 
   async sizeBytes(): Promise<number> {
     this.#checkOpen();
-    this.#owner.checkAlive({ type: 'read', path: this.#parts.path, bytes: 0 });
-    return this.#parts.file.content.sizeBytes;
+    this.#owner.checkAlive({ type: 'read', path: this.#deps.path, bytes: 0 });
+    return this.#deps.file.content.sizeBytes;
   }
 
   async read(position: number, length: number): Promise<Uint8Array> {
@@ -44,7 +45,7 @@ export class MemHandle implements OpenFile {
     if (fault !== null) {
       throw fault.error;
     }
-    return this.#parts.file.content.read(position, length);
+    return this.#deps.file.content.read(position, length);
   }
 
   async write(position: number, bytes: Uint8Array): Promise<void> {
@@ -56,7 +57,7 @@ export class MemHandle implements OpenFile {
     if (this.#put(position, bytes) < bytes.byteLength) {
       throw this.#noSpace('write', bytes.byteLength);
     }
-    if (this.#parts.isDurable === true) {
+    if (this.#deps.isDurable === true) {
       await this.sync();
     }
   }
@@ -66,7 +67,7 @@ export class MemHandle implements OpenFile {
     if (fault !== null) {
       throw fault.error;
     }
-    const { content } = this.#parts.file;
+    const { content } = this.#deps.file;
     const growth = sizeBytes - content.sizeBytes;
     if (growth > Math.max(0, this.#owner.freeBytes())) {
       throw this.#noSpace('truncate', 0);
@@ -77,7 +78,7 @@ export class MemHandle implements OpenFile {
 
   async sync(): Promise<void> {
     const fault = await this.#before('sync', 0);
-    const { content } = this.#parts.file;
+    const { content } = this.#deps.file;
     if (fault !== null) {
       content.failSync(fault.doneBytes);
       throw fault.error;
@@ -90,15 +91,15 @@ export class MemHandle implements OpenFile {
       return;
     }
     this.#isClosed = true;
-    this.#owner.release(this.#parts.file);
+    this.#owner.release(this.#deps.file);
   }
 
-  /** As much as there is room for; returns how much that was. */
+  /** Writes as many bytes as fit, and returns that number. */
   #put(position: number, bytes: Uint8Array): number {
-    const { content } = this.#parts.file;
+    const { content } = this.#deps.file;
     const sizeBefore = content.sizeBytes;
-    const room = Math.max(sizeBefore - position, sizeBefore + this.#owner.freeBytes() - position, 0);
-    const fitting = bytes.subarray(0, room);
+    const spaceBytes = Math.max(sizeBefore - position, sizeBefore + this.#owner.freeBytes() - position, 0);
+    const fitting = bytes.subarray(0, spaceBytes);
     content.write(position, fitting);
     this.#owner.use(content.sizeBytes - sizeBefore);
     return fitting.byteLength;
@@ -106,10 +107,10 @@ export class MemHandle implements OpenFile {
 
   async #before(type: 'read' | 'write' | 'truncate' | 'sync', bytes: number): Promise<DiskFault | null> {
     this.#checkOpen();
-    if (type !== 'read' && !this.#parts.isWritable) {
+    if (type !== 'read' && !this.#deps.isWritable) {
       throw this.#notUsable(`${type}: opened for reading`);
     }
-    const fault = await this.#owner.before({ type, path: this.#parts.path, bytes });
+    const fault = await this.#owner.before({ type, path: this.#deps.path, bytes });
     this.#checkOpen();
     return fault;
   }
@@ -121,10 +122,10 @@ export class MemHandle implements OpenFile {
   }
 
   #notUsable(why: string): Error {
-    return Object.assign(new Error(`EBADF: '${this.#parts.path}': ${why}`), { code: 'EBADF', path: this.#parts.path });
+    return Object.assign(new Error(`EBADF: '${this.#deps.path}': ${why}`), { code: 'EBADF', path: this.#deps.path });
   }
 
   #noSpace(type: 'write' | 'truncate', bytes: number): Error {
-    return systemError('ENOSPC', { type, path: this.#parts.path, bytes });
+    return systemError('ENOSPC', { type, path: this.#deps.path, bytes });
   }
 }

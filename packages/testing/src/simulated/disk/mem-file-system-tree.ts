@@ -1,10 +1,12 @@
-/** The directories of a simulated file system: which names are on the disk, and which only in memory. */
+/** The directory tree of a `MemFileSystem`, which tracks durable and unsynced names, and path lookup in it. */
+
 import type { Random } from 'zlayer-consensus/ports';
+import { type DiskOperation, systemError } from './disk-faults.ts';
 import { FileContent } from './mem-file-system-content.ts';
 
 export type MemNode = MemFile | MemDirectory;
 
-/** A file, whatever its name is. One that was removed lives on until its last handle is closed. */
+/** A file, independent of its name (an inode). A removed file exists until its last handle is closed. */
 export class MemFile {
   readonly type = 'file';
   readonly content: FileContent;
@@ -20,12 +22,12 @@ export class MemFile {
   }
 }
 
-/** What one call did to the names of a directory: all of it survives, or nothing. `null` is a name that is gone. */
+/** An atomic change to the names in a directory. A `null` value removes the name. */
 export type NameChange = ReadonlyMap<string, MemNode | null>;
 
 interface PendingChange {
   readonly change: NameChange;
-  /** A failed sync let go of it: it may still happen to be on the disk, but no later sync brings it there. */
+  /** Dropped by a failed sync. The change may still survive a crash, but no later sync makes it durable. */
   isLost: boolean;
 }
 
@@ -40,7 +42,7 @@ export class MemDirectory {
     this.#durable = new Map(entries);
   }
 
-  /** Sorted. */
+  /** The names, sorted. */
   get names(): readonly string[] {
     return [...this.#current.keys()].sort();
   }
@@ -69,7 +71,7 @@ export class MemDirectory {
     }
   }
 
-  /** All files below, with their paths. */
+  /** Yields all files in this subtree with their paths. */
   *files(path: string): Generator<readonly [string, MemFile], void> {
     for (const name of this.names) {
       const node = this.#current.get(name);
@@ -81,7 +83,9 @@ export class MemDirectory {
     }
   }
 
-  /** What is there after a power failure: the synced names and, with `random`, the first few changes after them. */
+  /**
+   * Returns the directory after a power failure: the synced names, plus a prefix of later changes if `random` is given.
+   */
   survivor(random: Random | null): MemDirectory {
     const count = random === null ? 0 : Math.floor(random.next() * (this.#pending.length + 1));
     const entries = new Map(this.#durable);
@@ -108,4 +112,73 @@ function apply(entries: Map<string, MemNode>, change: NameChange): void {
       entries.set(name, node);
     }
   }
+}
+
+/** A name in a directory, which may not exist. */
+export interface MemEntry {
+  readonly parent: MemDirectory;
+  readonly name: string;
+  /** `undefined` if the name does not exist. */
+  readonly node: MemNode | undefined;
+}
+
+export function findEntry(root: MemDirectory, operation: DiskOperation): MemEntry {
+  const names = namesOf(operation.path);
+  const name = names.pop();
+  if (name === undefined) {
+    throw failure('EISDIR', operation);
+  }
+  const parent = asDirectory(walk(root, names), operation);
+  return { parent, name, node: parent.get(name) };
+}
+
+export function findFile(root: MemDirectory, operation: DiskOperation): MemFile {
+  const node = walk(root, namesOf(operation.path));
+  if (node === undefined) {
+    throw systemError('ENOENT', operation);
+  }
+  if (node.type !== 'file') {
+    throw failure('EISDIR', operation);
+  }
+  return node;
+}
+
+export function findDirectory(root: MemDirectory, operation: DiskOperation): MemDirectory {
+  return asDirectory(walk(root, namesOf(operation.path)), operation);
+}
+
+/** Returns `undefined` if the path does not exist. */
+export function findNode(root: MemDirectory, path: string): MemNode | undefined {
+  return walk(root, namesOf(path));
+}
+
+/** Splits a path into its components. */
+export function namesOf(path: string): string[] {
+  return path.split(/[\\/]/).filter((name) => name !== '' && name !== '.');
+}
+
+/** Creates an error like the one that Node.js throws for a failed system call. */
+export function failure(code: string, { type, path }: DiskOperation): Error {
+  return Object.assign(new Error(`${code}: ${type} '${path}'`), { code, syscall: type, path });
+}
+
+function asDirectory(node: MemNode | undefined, operation: DiskOperation): MemDirectory {
+  if (node === undefined) {
+    throw systemError('ENOENT', operation);
+  }
+  if (node.type !== 'directory') {
+    throw failure('ENOTDIR', operation);
+  }
+  return node;
+}
+
+function walk(root: MemDirectory, names: readonly string[]): MemNode | undefined {
+  let node: MemNode | undefined = root;
+  for (const name of names) {
+    if (node?.type !== 'directory') {
+      return undefined;
+    }
+    node = node.get(name);
+  }
+  return node;
 }

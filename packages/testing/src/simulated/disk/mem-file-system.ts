@@ -1,30 +1,41 @@
-/** A disk in memory that forgets what was not synced when its power fails. */
+/** An in-memory file system that loses unsynced data in a simulated power failure. */
 
 import type { FileSystem, OpenFile, Random } from 'zlayer-consensus/ports';
 import { type DiskFault, type DiskFaults, type DiskOperation, NO_DISK_FAULTS, systemError } from './disk-faults.ts';
 import { MemHandle, type MemHandleOwner } from './mem-file-system-handle.ts';
-import { failure, findDirectory, findFile, findNode, findPlace, namesOf } from './mem-file-system-paths.ts';
-import { MemDirectory, MemFile, type MemNode } from './mem-file-system-tree.ts';
+import {
+  failure,
+  findDirectory,
+  findEntry,
+  findFile,
+  findNode,
+  MemDirectory,
+  MemFile,
+  type MemNode,
+  namesOf,
+} from './mem-file-system-tree.ts';
 
 export interface MemFileSystemOptions {
-  /** Asked before each operation but `sizeBytes` and `close`. A delayed operation takes effect when its delay is over. */
+  /**
+   * Consulted before every operation except `sizeBytes` and `close`. A delayed operation takes effect after its delay.
+   */
   readonly faults?: DiskFaults;
-  /** Room for the bytes of all files; a write that does not fit is cut short and fails with `ENOSPC`. */
+  /** Total capacity. A write that does not fit is cut short and fails with `ENOSPC`. */
   readonly capacityBytes?: number;
 }
 
 /**
- * What a write, a rename or a removal did is seen at once, but on the disk only after `sync` of the file, or
- * `syncDirectory` of the directory, as on a real one; a directory that was made is there to stay, as the port demands.
- * After a failed sync what it should have made durable never is, also when a later one succeeds.
+ * As on a real file system, writes, renames and removals are visible immediately, but durable only after `sync` of the
+ * file or `syncDirectory` of the directory. New directories are durable immediately, as the port requires. Data that a
+ * failed sync should have written never becomes durable, even if a later sync succeeds.
  *
- * `crash` and `kill` return what the next process finds. The object itself is dead then, with all its handles: every
- * call rejects, also one that is under way, so that nothing of the old process reaches into the life of the new one.
+ * `crash` and `kill` return the file system that the next process sees. The old object and its handles then reject
+ * every call, including calls in flight, so that the old process cannot affect the new one.
  *
- * Deterministic: it chooses nothing itself. Paths are separated by `/` or `\`; a rename stays within its directory.
+ * The class is deterministic. Paths are separated by `/` or `\`, and renames must stay within one directory.
  */
 export class MemFileSystem implements FileSystem {
-  /** May be changed at any time. */
+  /** The total capacity. Tests may change it at any time. */
   capacityBytes: number;
   readonly #faults: DiskFaults;
   readonly #owner: MemHandleOwner;
@@ -32,7 +43,7 @@ export class MemFileSystem implements FileSystem {
   #usedBytes = 0;
   #isDead = false;
 
-  /** `root` is for its own use: what a process before this one left. */
+  /** `root` is internal: the tree that the previous process left. */
   constructor(options: MemFileSystemOptions = {}, root: MemDirectory = new MemDirectory()) {
     const { faults = NO_DISK_FAULTS, capacityBytes = Number.POSITIVE_INFINITY } = options;
     this.#faults = faults;
@@ -53,25 +64,25 @@ export class MemFileSystem implements FileSystem {
     };
   }
 
-  /** Of all files, also of removed ones that are still open. */
+  /** The size of all files, including removed files that are still open. */
   get usedBytes(): number {
     return this.#usedBytes;
   }
 
   /**
-   * The power fails: without `random`, nothing is left of what was not synced. With it, anything may be: of a file any
-   * sectors that were written, or a first part; of a directory the first few changes.
+   * Simulates a power failure. Without `random`, all unsynced data is lost. With it, any subset of a file's unsynced
+   * sectors may survive, and any prefix of a directory's unsynced changes.
    */
   crash(random: Random | null = null): MemFileSystem {
     return this.#successor(this.#root.survivor(random));
   }
 
-  /** The process ends: the page cache stays, and what was not synced is still to be. */
+  /** Simulates a process kill. The page cache survives, and unsynced data stays unsynced. */
   kill(): MemFileSystem {
     return this.#successor(this.#root);
   }
 
-  /** Flips one bit of a file, counted from its start: what the disk holds is damaged. */
+  /** Corrupts a file by flipping the bit at the given bit offset. */
   flipBit(path: string, position: number): void {
     findFile(this.#root, { type: 'write', path, bytes: 0 }).content.flipBit(position);
   }
@@ -83,17 +94,17 @@ export class MemFileSystem implements FileSystem {
     content.sync();
   }
 
-  /** A separate disk with everything that was synced, as a snapshot of a volume has it. */
+  /** Returns an independent copy of the synced data, like a volume snapshot. */
   copy(): MemFileSystem {
     return new MemFileSystem({ faults: this.#faults, capacityBytes: this.capacityBytes }, this.#root.survivor(null));
   }
 
-  /** All files, sorted. */
+  /** Returns the paths of all files, sorted. */
   filePaths(): readonly string[] {
     return [...this.#root.files('')].map(([path]) => path);
   }
 
-  /** What readers see of a file; a copy. */
+  /** Returns a copy of a file as readers see it. */
   fileBytes(path: string): Uint8Array {
     const { content } = findFile(this.#root, { type: 'read', path, bytes: 0 });
     return content.read(0, content.sizeBytes);
@@ -127,7 +138,7 @@ export class MemFileSystem implements FileSystem {
 
   async openForWriting(path: string): Promise<OpenFile> {
     const operation = await this.#begin('open', path);
-    const { parent, name, node } = findPlace(this.#root, operation);
+    const { parent, name, node } = findEntry(this.#root, operation);
     if (node === undefined) {
       parent.change(new Map([[name, new MemFile()]]));
     }
@@ -142,8 +153,8 @@ export class MemFileSystem implements FileSystem {
 
   async rename(from: string, to: string): Promise<void> {
     const operation = await this.#begin('rename', from);
-    const { parent, name, node } = findPlace(this.#root, operation);
-    const target = findPlace(this.#root, { ...operation, path: to });
+    const { parent, name, node } = findEntry(this.#root, operation);
+    const target = findEntry(this.#root, { ...operation, path: to });
     if (node === undefined) {
       throw systemError('ENOENT', operation);
     }
@@ -153,7 +164,7 @@ export class MemFileSystem implements FileSystem {
     if (target.name === name) {
       return;
     }
-    this.#makeWay(operation, node, target.node);
+    this.#replaceTarget(operation, node, target.node);
     const change: [string, MemNode | null][] = [
       [name, null],
       [target.name, node],
@@ -171,7 +182,7 @@ export class MemFileSystem implements FileSystem {
     if (findNode(this.#root, path) === undefined) {
       return;
     }
-    const { parent, name, node } = findPlace(this.#root, operation);
+    const { parent, name, node } = findEntry(this.#root, operation);
     if (node !== undefined) {
       this.#removeNode(parent, name, node);
     }
@@ -188,7 +199,7 @@ export class MemFileSystem implements FileSystem {
     directory.sync();
   }
 
-  /** For operations that have no effect at all when they fail. */
+  /** Starts an operation that has no effect if it fails. */
   async #begin(type: DiskOperation['type'], path: string): Promise<DiskOperation> {
     const operation: DiskOperation = { type, path, bytes: 0 };
     const fault = await this.#before(operation);
@@ -216,7 +227,7 @@ export class MemFileSystem implements FileSystem {
     return new MemFileSystem({ faults: this.#faults, capacityBytes: this.capacityBytes }, root);
   }
 
-  #makeWay(operation: DiskOperation, node: MemNode, replaced: MemNode | undefined): void {
+  #replaceTarget(operation: DiskOperation, node: MemNode, replaced: MemNode | undefined): void {
     if (replaced === undefined) {
       return;
     }
@@ -231,7 +242,7 @@ export class MemFileSystem implements FileSystem {
     }
   }
 
-  /** Bottom up, as a real one does it: a crash in between leaves a part of it. */
+  /** Removes a tree bottom-up, so that a crash can leave part of it. */
   #removeNode(parent: MemDirectory, name: string, node: MemNode): void {
     if (node.type === 'file') {
       this.#forget(node);

@@ -1,5 +1,4 @@
 /** The disk of one simulated node: the real stores over a simulated file system. */
-
 import { NO_LOG_ID } from 'zlayer-consensus/core';
 import {
   BATCH_HEADER_BYTES,
@@ -11,18 +10,56 @@ import {
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
 } from 'zlayer-consensus/internal';
-import type { NodeStorage } from 'zlayer-consensus/ports';
+import type { AppliedState, FileSystem, NodeStorage, OpenFile } from 'zlayer-consensus/ports';
 import { FileLogStore, FileSnapshotStore } from 'zlayer-consensus/storage/files';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
 import { DiskConditions } from './disk-conditions.ts';
 import { MemFileSystem } from './mem-file-system.ts';
-import { processFileSystem } from './process-file-system.ts';
-import { StateDisk } from './state-disk.ts';
 
-export interface SimDiskParts {
+/**
+ * Wraps a file system so that its calls never settle once the process has died. Code of a dead process may still run
+ * until its next await, and must not see errors that a real process never would.
+ */
+function processFileSystem(inner: FileSystem, process: SimProcess, conditions: DiskConditions): FileSystem {
+  const alive: WhileAlive = async (call) => {
+    try {
+      const result = await call();
+      return process.isAlive ? result : await new Promise<never>(() => undefined);
+    } catch (error) {
+      return process.isAlive ? Promise.reject(error) : await new Promise<never>(() => undefined);
+    }
+  };
+  const opened = async (open: () => Promise<OpenFile>): Promise<OpenFile> => processFile(await alive(open), alive);
+  return {
+    makeDirectory: (path) => alive(() => inner.makeDirectory(path)),
+    list: (path) => alive(() => inner.list(path)),
+    openForReading: (path) => opened(() => inner.openForReading(path)),
+    openForWriting: (path) => opened(() => inner.openForWriting(path)),
+    openForDurableWriting: (path) => opened(() => inner.openForDurableWriting(path)),
+    rename: (from, to) => alive(() => inner.rename(from, to)),
+    remove: (path) => alive(() => inner.remove(path)),
+    freeBytes: async () => conditions.freeBytes,
+    syncDirectory: (path) => alive(() => inner.syncDirectory(path)),
+  };
+}
+
+type WhileAlive = <T>(call: () => Promise<T>) => Promise<T>;
+
+function processFile(inner: OpenFile, alive: WhileAlive): OpenFile {
+  return {
+    sizeBytes: () => alive(() => inner.sizeBytes()),
+    read: (position, length) => alive(() => inner.read(position, length)),
+    write: (position, bytes) => alive(() => inner.write(position, bytes)),
+    truncate: (sizeBytes) => alive(() => inner.truncate(sizeBytes)),
+    sync: () => alive(() => inner.sync()),
+    close: () => alive(() => inner.close()),
+  };
+}
+
+export interface SimDiskDeps {
   readonly random: SeededRandom;
-  /** The slowest usual sync, ms. */
+  /** The maximum sync latency without faults. */
   readonly syncMaxMs: number;
 }
 
@@ -39,24 +76,24 @@ const LOST_BATCHES_MAX = 3;
 const SNAPSHOT_DIRECTORY = '/snapshots';
 const LOG_DIRECTORY = '/log';
 
-/** Small, so that a node begins many segments and gives them back. */
+/** Small, so that nodes create and recycle many segments. */
 const SEGMENT_BYTES: number = 64 * 1024;
 
 export class SimDisk<State = never> {
   readonly conditions: DiskConditions;
-  /** For a state machine that is durable by itself. */
+  /** The storage of a durable state machine. */
   readonly stateDisk: StateDisk<State>;
   readonly #random: SeededRandom;
   #fileSystem: MemFileSystem;
 
-  constructor({ random, syncMaxMs }: SimDiskParts) {
+  constructor({ random, syncMaxMs }: SimDiskDeps) {
     this.#random = random;
     this.conditions = new DiskConditions(random.fork('conditions'), syncMaxMs);
     this.stateDisk = new StateDisk(this.conditions);
     this.#fileSystem = new MemFileSystem({ faults: this.conditions });
   }
 
-  /** Stores for a new process. */
+  /** Creates the stores for a new process. */
   openStores(process: SimProcess): NodeStorage {
     this.conditions.attach(process);
     const inner = this.#fileSystem;
@@ -72,7 +109,7 @@ export class SimDisk<State = never> {
     };
   }
 
-  /** Turns over a bit of the log or of a snapshot. Returns whether there was any. */
+  /** Flips a bit in the log or in a snapshot. Returns false if there is no data to corrupt. */
   flipBit(): boolean {
     const paths = this.#fileSystem.filePaths().filter((path) => this.#flippableBytes(path) > 0);
     if (paths.length === 0) {
@@ -128,7 +165,7 @@ export class SimDisk<State = never> {
     return true;
   }
 
-  /** Copies the disk. The returned function puts the copy in its place; call it once, while no process runs. */
+  /** Copies the disk. The returned function restores the copy; call it once, while no process is running. */
   snapshot(): () => void {
     const [files, state] = [this.#fileSystem.copy(), this.stateDisk.saved];
     return () => {
@@ -138,8 +175,8 @@ export class SimDisk<State = never> {
   }
 
   /**
-   * How much of a file `flipBit` may corrupt. The last batch of a segment is left to `corruptTail`, because the node
-   * recovers from that instead of refusing to start.
+   * Returns how much of a file `flipBit` may corrupt. The last batch of a segment is left to `corruptTail`, because the
+   * node recovers from that instead of failing to start.
    */
   #flippableBytes(path: string): number {
     const bytes = this.#fileSystem.fileBytes(path);
@@ -154,14 +191,56 @@ export class SimDisk<State = never> {
     return batches.at(-2)?.end ?? 0;
   }
 
-  /**
-   * The process died, or the power failed: of what was not synced nothing is left, or some of it, or, if the system
-   * lives on, all.
-   */
+  /** Simulates a process kill, which preserves unsynced data, or a power failure, which loses some or all of it. */
   crash(): void {
     const random = this.#random;
     this.stateDisk.crash(random.chance(0.5));
     const before = this.#fileSystem;
     this.#fileSystem = random.chance(0.5) ? before.kill() : before.crash(random.chance(0.5) ? random : null);
+  }
+}
+
+/** A state and its applied position, which are saved atomically. */
+export interface SavedState<State> {
+  readonly state: State;
+  readonly applied: AppliedState;
+}
+
+/** The part of a simulated disk that holds the state of a durable state machine. */
+export class StateDisk<State> {
+  readonly #conditions: DiskConditions;
+  #saved: SavedState<State> | null = null;
+  #inFlight: SavedState<State> | null = null;
+
+  constructor(conditions: DiskConditions) {
+    this.#conditions = conditions;
+  }
+
+  get saved(): SavedState<State> | null {
+    return this.#saved;
+  }
+
+  /** Resolves once the state is durable. The caller must not modify it afterwards. */
+  async save(next: SavedState<State>): Promise<void> {
+    this.#inFlight = next;
+    const fault = await this.#conditions.before({ type: 'commit', path: 'state', bytes: 0 });
+    if (fault !== null) {
+      throw fault.error;
+    }
+    this.#saved = next;
+    this.#inFlight = null;
+  }
+
+  /** Replaces the saved state with an earlier one. */
+  rollBack(saved: SavedState<State> | null): void {
+    this.#saved = saved;
+  }
+
+  /** Simulates a crash. A save in flight either completes or is lost. */
+  crash(isLastSaveDone: boolean): void {
+    if (isLastSaveDone && this.#inFlight !== null) {
+      this.#saved = this.#inFlight;
+    }
+    this.#inFlight = null;
   }
 }

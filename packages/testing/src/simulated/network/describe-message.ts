@@ -1,4 +1,4 @@
-/** A message in a line. */
+/** Formats a Raft message as one line of a trace. */
 import type { LogId } from 'zlayer-consensus';
 import type { Message } from 'zlayer-consensus/ports';
 
@@ -15,7 +15,7 @@ export function describeMessage(message: Message): string {
       const { success, matchIndex, prevIndex, conflictHint, lastIndex, epoch, round } = message;
       const outcome = success
         ? `match ${matchIndex}`
-        : `refused, hint ${conflictHint === null ? 'none' : at(conflictHint)}`;
+        : `rejected, hint ${conflictHint === null ? 'none' : at(conflictHint)}`;
       return `${start} ${outcome} prev ${prevIndex} last ${lastIndex} epoch ${epoch} round ${round}`;
     }
     case 'heartbeat-request':
@@ -28,7 +28,7 @@ export function describeMessage(message: Message): string {
       return `${start} last ${at(message.lastLogId)}`;
     case 'vote-response':
     case 'pre-vote-response':
-      return `${start} ${message.granted ? 'granted' : 'refused'}${message.lostUpTo === null ? '' : `, lost up to ${at(message.lostUpTo)}`}`;
+      return `${start} ${message.granted ? 'granted' : 'rejected'}${message.lostUpTo === null ? '' : `, lost up to ${at(message.lostUpTo)}`}`;
     case 'snapshot-response':
       return `${start} match ${message.matchIndex} epoch ${message.epoch}`;
     case 'timeout-now':

@@ -1,25 +1,24 @@
-/** A question to another process and its answer, over a connection that may break on the way. */
+/** A request to another process and its response, over a connection that may break at any point. */
 import { IndeterminateError, type NodeId, UnreachableError } from 'zlayer-consensus';
-import type { SimEndpoint } from './sim-endpoint.ts';
-import type { LossReason, SimFabric } from './sim-fabric.ts';
+import type { LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';
 
 export interface ExchangeOptions<T> {
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly own: SimEndpoint;
   readonly to: { readonly nodeId: NodeId; readonly addr: string };
   readonly signal: AbortSignal;
   /** Aborted when the connection is closed. */
   readonly closing: AbortSignal;
-  /** Runs in the process that is asked. Its signal aborts when the asker left. */
+  /** Runs in the remote process. Its signal is aborted when the caller stops waiting. */
   readonly work: (endpoint: SimEndpoint, signal: AbortSignal) => Promise<T>;
-  /** The answer was ready, but nobody got it. Runs in the process that was asked. */
+  /** Called in the remote process if the response was produced but not delivered. */
   readonly onOrphaned?: (value: T) => void;
 }
 
 /**
- * @throws UnreachableError when nobody was asked for certain
- * @throws IndeterminateError when somebody may have been
- * @throws the signal's reason, or what the other process answered
+ * @throws UnreachableError if the request was definitely not delivered.
+ * @throws IndeterminateError if it may have been delivered.
+ * @throws The signal's reason, or the error from the remote process.
  */
 export function exchange<T>(options: ExchangeOptions<T>): Promise<T> {
   return new Promise((resolve, reject) => new Exchange(options, resolve, reject).start());
@@ -43,7 +42,7 @@ class Exchange<T> {
   }
 
   start(): void {
-    const { fabric, own, to, signal, closing } = this.#options;
+    const { network, own, to, signal, closing } = this.#options;
     if (signal.aborted || closing.aborted) {
       this.#reject(signal.aborted ? signal.reason : closing.reason);
       return;
@@ -51,85 +50,85 @@ class Exchange<T> {
     signal.addEventListener('abort', this.#onAbort, { once: true });
     closing.addEventListener('abort', this.#onClosing, { once: true });
     this.#stopWatchingOwn = own.onGone(() => this.#onOwnEnd());
-    fabric.carry({
+    network.transmit({
       from: own.nodeId,
       to: to.nodeId,
       addr: to.addr,
       lane: 'large',
       isDuplicable: false,
       deliver: (endpoint) => this.#arrive(endpoint),
-      lose: (reason) => this.#loseQuestion(reason),
+      lose: (reason) => this.#loseRequest(reason),
     });
   }
 
-  /** A process that is gone learns nothing any more, not even this. */
+  /** A dead process receives no error. Only the remote side is notified. */
   #onOwnEnd(): void {
     const { own } = this.#options;
     if (own.process.isAlive) {
       this.#leave(new IndeterminateError(`the network of node ${own.nodeId} was closed`));
     } else {
-      this.#finish(() => this.#tellRemote());
+      this.#finish(() => this.#abortRemote());
     }
   }
 
   #leave(reason: unknown): void {
     this.#finish(() => this.#reject(reason));
-    this.#tellRemote();
+    this.#abortRemote();
   }
 
-  /** Without a peer there never was a connection, and nothing that could have left. */
+  /** If no peer is listening, no connection was established, so the request cannot have been delivered. */
   #onClosed(): void {
-    const { fabric, to, closing } = this.#options;
-    const isUnsent = !this.#hasArrived && !fabric.isListening(to.nodeId, to.addr);
-    this.#leave(isUnsent ? new UnreachableError(to.addr, 'nobody was there') : closing.reason);
+    const { network, to, closing } = this.#options;
+    const isUnsent = !this.#hasArrived && !network.isListening(to.nodeId, to.addr);
+    this.#leave(isUnsent ? new UnreachableError(to.addr, 'no process is listening') : closing.reason);
   }
 
   #arrive(endpoint: SimEndpoint): void {
     this.#hasArrived = true;
-    const stopWatching = endpoint.onGone(() => this.#failLater('the peer has gone'));
+    const stopWatching = endpoint.onGone(() => this.#failLater('the peer terminated'));
     const { work } = this.#options;
-    const answer = (settle: () => void, onLost: () => void): void => {
+    const respond = (settle: () => void, onLost: () => void): void => {
       stopWatching();
-      this.#answer(endpoint, settle, onLost);
+      this.#respond(endpoint, settle, onLost);
     };
     try {
       work(endpoint, this.#remote.signal).then(
         (value) =>
-          answer(
+          respond(
             () => this.#resolve(value),
             () => this.#options.onOrphaned?.(value),
           ),
         (error: unknown) =>
-          answer(
+          respond(
             () => this.#reject(error),
             () => undefined,
           ),
       );
     } catch (error) {
-      answer(
+      respond(
         () => this.#reject(error),
         () => undefined,
       );
     }
   }
 
-  #answer(endpoint: SimEndpoint, settle: () => void, onLost: () => void): void {
-    const { fabric, own } = this.#options;
+  #respond(endpoint: SimEndpoint, settle: () => void, onLost: () => void): void {
+    const { network, own } = this.#options;
     const lose = (): void => {
       endpoint.process.io(onLost);
-      this.#failLater('the answer was lost');
+      this.#failLater('the response was lost');
     };
     if (this.#isDone || !endpoint.isOpen) {
       onLost();
       return;
     }
-    fabric.carry({
+    network.transmit({
       from: endpoint.nodeId,
       to: own.nodeId,
       lane: 'large',
       isDuplicable: false,
-      deliver: (asker) => {
-        if (asker === own && !this.#isDone) {
+      deliver: (caller) => {
+        if (caller === own && !this.#isDone) {
           this.#finish(settle);
         } else {
           endpoint.process.io(onLost);
@@ -139,10 +138,10 @@ class Exchange<T> {
     });
   }
 
-  #loseQuestion(reason: LossReason): void {
-    const { fabric, own, to } = this.#options;
-    if (reason !== 'nobody' || fabric.isCut(to.nodeId, own.nodeId)) {
-      this.#failLater('the question may have been lost');
+  #loseRequest(reason: LossReason): void {
+    const { network, own, to } = this.#options;
+    if (reason !== 'no-listener' || network.isCut(to.nodeId, own.nodeId)) {
+      this.#failLater('the request may have been lost');
       return;
     }
     own.process.ioAfter(REFUSAL_MS, () =>
@@ -150,18 +149,18 @@ class Exchange<T> {
     );
   }
 
-  /** Nobody knows before the connection is found to be broken. */
+  /** The caller sees the failure only after the time that it takes to detect a broken connection. */
   #failLater(reason: string): void {
-    const { fabric, own, to } = this.#options;
-    own.process.ioAfter(fabric.detectionMs(), () =>
+    const { network, own, to } = this.#options;
+    own.process.ioAfter(network.detectionMs(), () =>
       this.#finish(() => this.#reject(new IndeterminateError(`the connection to ${to.addr} broke: ${reason}`))),
     );
   }
 
-  #tellRemote(): void {
-    const { fabric, own, to } = this.#options;
-    const abort = (): void => this.#remote.abort(new Error(`node ${own.nodeId} does not wait any more`));
-    fabric.carry({
+  #abortRemote(): void {
+    const { network, own, to } = this.#options;
+    const abort = (): void => this.#remote.abort(new Error(`node ${own.nodeId} stopped waiting`));
+    network.transmit({
       from: own.nodeId,
       to: to.nodeId,
       lane: 'large',
@@ -183,5 +182,5 @@ class Exchange<T> {
   }
 }
 
-/** How long it takes to hear that nobody listens. */
+/** The time until a connection to a closed port is refused. */
 const REFUSAL_MS = 0.5;

@@ -1,37 +1,38 @@
-/** One direction between two nodes, and what is wrong with it. */
+/** One direction of the connection between two nodes, with its latency and faults. */
 import type { NodeId } from 'zlayer-consensus';
 import type { SeededRandom } from '../../seeded-random.ts';
 
-/** What is left out is as usual. */
+/** Faults of a simulated link. An omitted field means no fault of that kind. */
 export interface LinkCondition {
-  /** Nothing passes. */
+  /** If true, every message is dropped. */
   readonly isCut?: boolean;
-  /** Shares of the messages, 0 to 1. */
+  /** Fraction of messages that are lost, from 0 to 1. */
   readonly lossRate?: number;
+  /** Fraction of messages that are delivered twice, from 0 to 1. */
   readonly duplicateRate?: number;
-  /** Share of the messages that may overtake others, or be overtaken. */
+  /** Fraction of messages that are delayed so that later ones can overtake them. */
   readonly reorderRate?: number;
-  /** Added to the usual way. */
+  /** The range of extra latency. */
   readonly delayMinMs?: number;
   readonly delayMaxMs?: number;
-  /** Larger messages don't get through: the other side takes no more at once. */
+  /** The largest message that the receiver accepts. */
   readonly maxBytes?: number;
 }
 
-/** A condition and the links that have it. */
+/** A condition and the links to which it applies. */
 export interface LinkRule {
   readonly applies: (from: NodeId, to: NodeId) => boolean;
   readonly condition: LinkCondition;
 }
 
-/** Large messages and small ones keep their order among themselves only. */
+/** Messages are ordered only within their lane, so small messages can overtake large ones. */
 export type Lane = 'small' | 'large';
 
-/** One message in so many takes much longer than usual. */
+/** Tail latency: this fraction of messages is slower by the factor below. */
 const TAIL_RATE = 0.01;
 const TAIL_FACTOR = 10;
 
-/** How much later something arrives that does not keep its order. */
+/** The factor by which a reordered message is slower. */
 const REORDER_FACTOR = 8;
 
 export class Link {
@@ -39,7 +40,7 @@ export class Link {
   readonly to: NodeId;
   readonly #random: SeededRandom;
   readonly #usual: { readonly minMs: number; readonly maxMs: number };
-  /** When the last message of each lane arrives: the next one comes after it. */
+  /** The latest arrival time in each lane. Later messages arrive no earlier. */
   readonly #lastMs = { small: 0, large: 0 };
   isCut = false;
   lossRate = 0;
@@ -57,7 +58,7 @@ export class Link {
     this.#usual = { minMs: fastestMs, maxMs: fastestMs + random.between(0.05, maxMs) };
   }
 
-  /** Takes over what the rules say; of several, the worst of each. */
+  /** Applies the matching rules. If several set the same field, the worst value wins. */
   update(rules: Iterable<LinkRule>): void {
     this.isCut = false;
     this.lossRate = 0;
@@ -68,7 +69,7 @@ export class Link {
     this.#delayMaxMs = 0;
     for (const { applies, condition } of rules) {
       if (applies(this.from, this.to)) {
-        this.#suffer(condition);
+        this.#applyCondition(condition);
       }
     }
   }
@@ -81,7 +82,7 @@ export class Link {
     return this.duplicateRate > 0 && this.#random.chance(this.duplicateRate);
   }
 
-  /** Chooses when a message that leaves now arrives. */
+  /** Draws the arrival time of a message that is sent now. */
   arrivalMs(nowMs: number, lane: Lane): number {
     const random = this.#random;
     const delayMs = this.#delayMs();
@@ -97,13 +98,13 @@ export class Link {
     const random = this.#random;
     const { minMs, maxMs } = this.#usual;
     const share = random.next();
-    // Most are fast.
+    // Squaring makes most messages fast.
     const usualMs = minMs + (maxMs - minMs) * share * share * (random.chance(TAIL_RATE) ? TAIL_FACTOR : 1);
     const extraMs = this.#delayMaxMs > 0 ? random.between(this.#delayMinMs, this.#delayMaxMs) : 0;
     return usualMs + extraMs;
   }
 
-  #suffer(condition: LinkCondition): void {
+  #applyCondition(condition: LinkCondition): void {
     this.isCut ||= condition.isCut === true;
     this.lossRate = Math.max(this.lossRate, condition.lossRate ?? 0);
     this.duplicateRate = Math.max(this.duplicateRate, condition.duplicateRate ?? 0);

@@ -1,4 +1,4 @@
-/** A line from one simulated node to another. */
+/** A connection from one simulated node to another. */
 
 import { IndeterminateError, PayloadTooLargeError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import { encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
@@ -11,45 +11,44 @@ import type {
   PeerRequest,
   PeerResponse,
 } from 'zlayer-consensus/ports';
-import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';
-import type { SimEndpoint } from './sim-endpoint.ts';
-import type { LossReason, SimFabric } from './sim-fabric.ts';
+import type { LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';
+import { machineAt } from './virtual-network.ts';
 
-export interface SimConnectionParts {
-  readonly fabric: SimFabric;
+export interface SimConnectionDeps {
+  readonly network: VirtualNetwork;
   readonly own: SimEndpoint;
   readonly peer: Peer;
   readonly events: PeerEvents;
-  /** Messages that may be on their way; beyond, `send` declines. */
+  /** Maximum number of messages in flight. Beyond it, `send` returns false. */
   readonly maxInFlight: number;
 }
 
-/** How often a lost message is noticed at all. */
+/** Only every nth randomly lost message is reported to the sender. */
 const NOTICED_LOSS_EVERY = 2;
 
 export class SimConnection implements PeerConnection {
-  readonly #parts: SimConnectionParts;
+  readonly #deps: SimConnectionDeps;
   readonly #target: { readonly nodeId: number; readonly addr: string };
   readonly #closing = new AbortController();
   #inFlight = 0;
   #losses = 0;
   #isReportPending = false;
-  /** The node that agreed to talk to us, and as whom. */
+  /** The endpoint that admitted this connection, and the identity that it admitted. */
   #admitted: { readonly endpoint: SimEndpoint; readonly as: LocalIdentity } | null = null;
   #reportedRefusal: string | null = null;
-  /** As it was when the peer was last heard: it may have changed since. */
+  /** The peer's limit as of its last reply. It may have changed since. */
   maxMessageBytes: number | null = null;
 
-  constructor(parts: SimConnectionParts) {
-    this.#parts = parts;
-    const { peer } = parts;
+  constructor(deps: SimConnectionDeps) {
+    this.#deps = deps;
+    const { peer } = deps;
     this.#target = { nodeId: machineAt(peer.addr) ?? peer.nodeId, addr: peer.addr };
   }
 
   send(message: Message): boolean {
-    const { fabric, own, peer, maxInFlight } = this.#parts;
+    const { network, own, peer, maxInFlight } = this.#deps;
     if (!own.process.portCall() || this.#closing.signal.aborted || !own.isOpen) {
       return false;
     }
@@ -57,13 +56,13 @@ export class SimConnection implements PeerConnection {
       return false;
     }
     if (bytesOf(message) > this.#limitBytes) {
-      this.#report(0, new UnreachableError(peer.addr, 'the message is larger than the peer takes'));
+      this.#report(0, new UnreachableError(peer.addr, 'the message is larger than the peer accepts'));
       return true;
     }
     const as = own.inbound.identity();
     this.#inFlight += 1;
-    fabric.onSend(own.nodeId, peer.nodeId, message);
-    fabric.carry({
+    network.onSend(own.nodeId, peer.nodeId, message);
+    network.transmit({
       from: own.nodeId,
       to: this.#target.nodeId,
       addr: this.#target.addr,
@@ -83,7 +82,7 @@ export class SimConnection implements PeerConnection {
       throw new PayloadTooLargeError(request.body.byteLength, this.#limitBytes, 'the limit of the peer');
     }
     return await this.#exchange(signal, async (endpoint, remoteSignal) => {
-      const from = this.#admit(endpoint, this.#parts.own.inbound.identity());
+      const from = this.#admit(endpoint, this.#deps.own.inbound.identity());
       try {
         return { type: 'ok', body: await endpoint.inbound.request(from, request, { signal: remoteSignal }) };
       } catch (error) {
@@ -93,24 +92,24 @@ export class SimConnection implements PeerConnection {
   }
 
   close(): void {
-    this.#closing.abort(new IndeterminateError(`the connection to ${this.#parts.peer.addr} was closed`));
+    this.#closing.abort(new IndeterminateError(`the connection to ${this.#deps.peer.addr} was closed`));
   }
 
   get #limitBytes(): number {
-    const { fabric, own } = this.#parts;
-    return fabric.maxBytes(own.nodeId, this.#target.nodeId);
+    const { network, own } = this.#deps;
+    return network.maxBytes(own.nodeId, this.#target.nodeId);
   }
 
   async #exchange<T>(
     signal: AbortSignal,
     work: (endpoint: SimEndpoint, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {
-    const { fabric, own, peer } = this.#parts;
+    const { network, own, peer } = this.#deps;
     if (this.#closing.signal.aborted) {
       throw new UnreachableError(peer.addr, 'the connection is closed');
     }
     return await exchange({
-      fabric,
+      network,
       own,
       to: this.#target,
       signal,
@@ -119,78 +118,81 @@ export class SimConnection implements PeerConnection {
     });
   }
 
-  /** In the process of the peer. */
+  /** Runs in the peer's process. */
   #arrive(endpoint: SimEndpoint, as: LocalIdentity, message: Message): void {
-    const { fabric, own, peer } = this.#parts;
-    fabric.onArrive(own.nodeId, endpoint.nodeId, message);
+    const { network, own, peer } = this.#deps;
+    network.onArrive(own.nodeId, endpoint.nodeId, message);
     try {
       const from = this.#admit(endpoint, as);
       this.#reportedRefusal = null;
-      endpoint.inbound.receive(from, message, (answer) => this.#reply(endpoint, answer));
+      endpoint.inbound.receive(from, message, (reply) => this.#reply(endpoint, reply));
     } catch (error) {
-      fabric.onNews(endpoint.nodeId, `refuses n${own.nodeId}: ${String(error)}`);
+      network.onEvent(endpoint.nodeId, `rejects n${own.nodeId}: ${String(error)}`);
       if (!(error instanceof PeerRefusedError)) {
-        this.#report(fabric.detectionMs(), new UnreachableError(peer.addr, 'the peer is shutting down'));
+        this.#report(network.detectionMs(), new UnreachableError(peer.addr, 'the peer is shutting down'));
       } else if (this.#reportedRefusal !== error.message) {
         this.#reportedRefusal = error.message;
-        this.#report(fabric.detectionMs(), error);
+        this.#report(network.detectionMs(), error);
       }
     }
   }
 
   #admit(endpoint: SimEndpoint, as: LocalIdentity): number {
     if (this.#admitted?.endpoint !== endpoint || this.#admitted.as !== as) {
-      endpoint.inbound.admit(envelopeTo(this.#parts.peer, as));
+      endpoint.inbound.admit(envelopeTo(this.#deps.peer, as));
       this.#admitted = { endpoint, as };
     }
     return as.nodeId;
   }
 
   #reply(endpoint: SimEndpoint, message: Message): void {
-    const { fabric, own, events } = this.#parts;
+    const { network, own, events } = this.#deps;
     if (!endpoint.process.portCall() || !endpoint.isOpen) {
       return;
     }
-    fabric.onSend(endpoint.nodeId, own.nodeId, message);
-    fabric.carry({
+    network.onSend(endpoint.nodeId, own.nodeId, message);
+    network.transmit({
       from: endpoint.nodeId,
       to: own.nodeId,
       lane: laneOf(message),
       isDuplicable: true,
-      deliver: (asker) => {
+      deliver: (caller) => {
         // The caller may have been restarted meanwhile.
-        if (asker !== own || this.#closing.signal.aborted) {
+        if (caller !== own || this.#closing.signal.aborted) {
           return;
         }
-        fabric.onArrive(endpoint.nodeId, own.nodeId, message);
+        network.onArrive(endpoint.nodeId, own.nodeId, message);
         this.maxMessageBytes = this.#limitBytes;
         events.onMessage(message);
       },
-      // Nobody can tell a lost answer from a slow one.
+      // A lost reply is indistinguishable from a slow one, so it is not reported.
       lose: () => undefined,
     });
   }
 
   #onLost(reason: LossReason): void {
-    const { fabric, own, peer } = this.#parts;
+    const { network, own, peer } = this.#deps;
     this.#losses += 1;
     if (reason === 'lost' && this.#losses % NOTICED_LOSS_EVERY !== 0) {
       return;
     }
-    const isRefused = reason === 'nobody' && !fabric.isCut(this.#target.nodeId, own.nodeId);
-    this.#report(isRefused ? 0.5 : fabric.detectionMs(), new UnreachableError(peer.addr, `the message was ${reason}`));
+    const isRefused = reason === 'no-listener' && !network.isCut(this.#target.nodeId, own.nodeId);
+    this.#report(
+      isRefused ? 0.5 : network.detectionMs(),
+      new UnreachableError(peer.addr, `the message was not delivered (${reason})`),
+    );
   }
 
-  /** One report covers all that was lost until it comes. */
+  /** Reports a failure after a delay. That one report covers all losses until then. */
   #report(delayMs: number, error: Error): void {
     if (this.#isReportPending) {
       return;
     }
     this.#isReportPending = true;
-    this.#parts.own.process.ioAfter(delayMs, () => {
+    this.#deps.own.process.ioAfter(delayMs, () => {
       this.#isReportPending = false;
       if (!this.#closing.signal.aborted) {
-        this.#parts.events.onUnreachable(error);
+        this.#deps.events.onUnreachable(error);
       }
     });
   }

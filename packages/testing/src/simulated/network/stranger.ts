@@ -1,25 +1,25 @@
-/** Somebody who is no member and says what only members should: a hostile program, or one with a wrong configuration. */
+/** Messages from a non-member, such as a malicious or misconfigured program. */
 
 import type { NodeId, Term } from 'zlayer-consensus';
 import { logId } from 'zlayer-consensus/core';
 import type { Message } from 'zlayer-consensus/ports';
-import type { SimFabric } from './sim-fabric.ts';
+import type { VirtualNetwork } from './virtual-network.ts';
 
-/** No run has so many nodes. */
+/** The ID of the non-member. No run has this many nodes. */
 export const STRANGER: NodeId = 4000;
 
 export const CLAIMS = ['leads', 'take-over', 'wants-votes', 'refuses'] as const;
 
 /**
- * What a node that is no member says in a message:
- * - `leads`: that it leads the term.
- * - `take-over`: that the node shall campaign.
- * - `wants-votes`: that it is a candidate.
- * - `refuses`: that it refuses its vote.
+ * The kind of message that a simulated non-member sends:
+ * - `leads`: a heartbeat that claims leadership of the term.
+ * - `take-over`: a request to start an election immediately.
+ * - `wants-votes`: a vote request.
+ * - `refuses`: a rejected pre-vote.
  */
 export type Claim = (typeof CLAIMS)[number];
 
-/** Nobody's bytes are checked here: the numbers may be larger than what a network lets in. */
+/** These messages bypass the wire codec, so their numbers may exceed what a real network would accept. */
 export function messageOf(claim: Claim, term: Term): Message {
   switch (claim) {
     case 'leads':
@@ -43,14 +43,14 @@ export function messageOf(claim: Claim, term: Term): Message {
   }
 }
 
-/** Sends what nobody answers to. `onArrive` is asked when it is there: does the node hear it? */
+/** Sends a message and ignores the reply. `onArrive` runs on arrival, and returns whether the node receives it. */
 export function sendAs(
-  fabric: SimFabric,
+  network: VirtualNetwork,
   { from, to }: { readonly from: NodeId; readonly to: NodeId },
   message: Message,
   onArrive: () => boolean,
 ): void {
-  fabric.carry({
+  network.transmit({
     from,
     to,
     lane: 'small',
@@ -59,7 +59,7 @@ export function sendAs(
       if (!onArrive()) {
         return;
       }
-      fabric.onArrive(from, to, message);
+      network.onArrive(from, to, message);
       inbound.receive(from, message, () => undefined);
     },
     lose: () => undefined,

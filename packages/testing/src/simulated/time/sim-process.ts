@@ -1,14 +1,14 @@
 /**
- * One process of the simulation: an event loop and clocks of its own, as Node.js has them. Each turn runs the timers
- * that are due, then what waits in the sockets and of the disk, then what was put off to the end of the turn.
+ * A simulated process with its own clocks and an event loop like that of Node.js. Each iteration runs the due timers,
+ * then I/O callbacks, then immediates.
  */
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
 import { type Runnable, roundUp, type Timeline } from './timeline.ts';
 
-/** The wall clock of a node whose clock is right, when the simulation starts. */
+/** The correct wall clock time at the start of a simulation. */
 const WALL_START_MS = 1_700_000_000_000;
 
-/** What a timer may be early by, because its time was computed from another clock. */
+/** A timer may fire this much early, to absorb rounding errors in the conversion between clocks. */
 const TOLERANCE_MS = 1e-6;
 
 interface SimTimer {
@@ -16,37 +16,37 @@ interface SimTimer {
   readonly callback: () => void;
 }
 
-export interface SimProcessParts {
+export interface SimProcessDeps {
   readonly timeline: Timeline;
-  /** After each callback of the process, once its promises have nothing left to do. */
+  /** Called after each callback of the process, once the microtask queue is empty. */
   readonly onSettled: () => void;
-  /** Monotonic time at the start: unrelated between processes. */
+  /** The initial value of the monotonic clock, which is unrelated between processes. */
   readonly startMs: number;
-  /** Speed of the clock; 1 is right. */
+  /** The speed of the monotonic clock relative to global time. */
   readonly rate: number;
-  /** By how much the wall clock is wrong. */
+  /** The error of the wall clock. */
   readonly wallOffsetMs: number;
 }
 
-type Phase = 'idle' | 'timers' | 'io' | 'turns';
+type Phase = 'idle' | 'timers' | 'io' | 'immediates';
 
 export class SimProcess implements Clock, Timers, Runnable {
   readonly #timeline: Timeline;
   readonly #onSettled: () => void;
   #rate: number;
-  /** Where this process' clock stood when the rate last changed. */
+  /** The local and global times of the last rate change. */
   #baseLocalMs: number;
   #baseGlobalMs: number;
   #wallOffsetMs: number;
-  /** Sorted by due time, the next one last. */
+  /** Sorted by due time, with the earliest last. */
   readonly #timers: SimTimer[] = [];
   #io: (() => void)[] = [];
-  #turns: (() => void)[] = [];
+  #immediates: (() => void)[] = [];
   #phase: Phase = 'idle';
-  /** Of what the phase found when it began. */
+  /** The callbacks that were queued when the current phase began. */
   #batch: (() => void)[] = [];
   #batchAt = 0;
-  /** How far the running callback has come in global time. */
+  /** The global time that the running callback has reached through `spend`. */
   #aheadMs = 0;
   /** Global time until which the loop is blocked. */
   #busyUntilMs = 0;
@@ -54,17 +54,17 @@ export class SimProcess implements Clock, Timers, Runnable {
   #isReady = false;
   #wakeAtMs = Number.POSITIVE_INFINITY;
   #isAlive = true;
-  /** How many more calls of its ports the process lives to make. */
+  /** Number of port calls left before a scheduled crash. */
   #callsLeft = Number.POSITIVE_INFINITY;
-  #onDoom: () => void = () => undefined;
+  #onCrash: () => void = () => undefined;
 
-  constructor(parts: SimProcessParts) {
-    this.#timeline = parts.timeline;
-    this.#onSettled = parts.onSettled;
-    this.#rate = parts.rate;
-    this.#baseLocalMs = parts.startMs;
-    this.#baseGlobalMs = parts.timeline.nowMs;
-    this.#wallOffsetMs = parts.wallOffsetMs;
+  constructor(deps: SimProcessDeps) {
+    this.#timeline = deps.timeline;
+    this.#onSettled = deps.onSettled;
+    this.#rate = deps.rate;
+    this.#baseLocalMs = deps.startMs;
+    this.#baseGlobalMs = deps.timeline.nowMs;
+    this.#wallOffsetMs = deps.wallOffsetMs;
   }
 
   get isAlive(): boolean {
@@ -83,7 +83,7 @@ export class SimProcess implements Clock, Timers, Runnable {
     return Math.floor(WALL_START_MS + this.#globalMs() + this.#wallOffsetMs);
   }
 
-  /** A timer never fires in the turn that set it, and not before a millisecond has passed. */
+  /** As in Node.js, the delay is at least one millisecond, so a timer never fires in the iteration that set it. */
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     if (!this.#isAlive) {
       return { cancel: () => undefined };
@@ -100,13 +100,13 @@ export class SimProcess implements Clock, Timers, Runnable {
     if (!this.#isAlive) {
       return;
     }
-    this.#turns.push(callback);
+    this.#immediates.push(callback);
     if (!this.#isRunning) {
       this.#schedule();
     }
   }
 
-  /** Something arrived from outside: it is taken in the next I/O phase. */
+  /** Queues a callback for the next I/O phase. */
   io(callback: () => void): void {
     if (!this.#isAlive) {
       return;
@@ -117,18 +117,18 @@ export class SimProcess implements Clock, Timers, Runnable {
     }
   }
 
-  /** As `io`, later. Returns what cancels it. */
+  /** Queues an I/O callback after a delay. Returns a function that cancels it. */
   ioAfter(delayMs: number, callback: () => void): () => void {
     return this.#timeline.after(delayMs, () => this.io(callback));
   }
 
-  /** The running callback takes so long: the clock moves on, and nothing else happens in this process. */
+  /** Charges CPU time to the running callback. The clock advances and the event loop is blocked meanwhile. */
   spend(ms: number): void {
     this.#aheadMs = roundUp(this.#globalMs() + ms);
     this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#aheadMs);
   }
 
-  /** The loop stops where it is, as for a long computation or a stopped process. */
+  /** Blocks the event loop, as a long computation or SIGSTOP would. */
   stall(ms: number): void {
     this.#busyUntilMs = Math.max(this.#busyUntilMs, roundUp(this.#timeline.nowMs + ms));
   }
@@ -151,30 +151,28 @@ export class SimProcess implements Clock, Timers, Runnable {
     this.#wallOffsetMs += ms;
   }
 
-  /**
-   * The process makes so many calls of its ports; before the one after that `onDoom` is called, which is to kill it.
-   */
-  doom(calls: number, onDoom: () => void): void {
+  /** Allows `calls` more port calls, and calls `onCrash` before the next one. `onCrash` must kill the process. */
+  crashAfter(calls: number, onCrash: () => void): void {
     this.#callsLeft = calls;
-    this.#onDoom = onDoom;
+    this.#onCrash = onCrash;
   }
 
-  /** A port is called: disk or network. Returns whether the process is still there to do it. */
+  /** Counts a disk or network call. Returns false if the process is dead and must not perform it. */
   portCall(): boolean {
     this.#callsLeft -= 1;
     if (this.#callsLeft < 0 && this.#isAlive) {
       this.#callsLeft = Number.POSITIVE_INFINITY;
-      this.#onDoom();
+      this.#onCrash();
     }
     return this.#isAlive;
   }
 
-  /** The process is gone: nothing of it happens any more. */
+  /** Kills the process and drops all its pending callbacks. */
   kill(): void {
     this.#isAlive = false;
     this.#timers.length = 0;
     this.#io = [];
-    this.#turns = [];
+    this.#immediates = [];
     this.#batch = [];
     this.#batchAt = 0;
     this.#phase = 'idle';
@@ -223,10 +221,10 @@ export class SimProcess implements Clock, Timers, Runnable {
       if (callback !== null) {
         return callback;
       }
-      this.#phase = 'turns';
-      this.#batch = this.#turns;
+      this.#phase = 'immediates';
+      this.#batch = this.#immediates;
       this.#batchAt = 0;
-      this.#turns = [];
+      this.#immediates = [];
     }
     const callback = this.#nextOfBatch();
     if (callback !== null) {
@@ -252,7 +250,7 @@ export class SimProcess implements Clock, Timers, Runnable {
   }
 
   #hasWork(): boolean {
-    return this.#io.length > 0 || this.#turns.length > 0;
+    return this.#io.length > 0 || this.#immediates.length > 0;
   }
 
   #insert(timer: SimTimer): void {
@@ -279,7 +277,7 @@ export class SimProcess implements Clock, Timers, Runnable {
     return Math.max(this.#timeline.nowMs, this.#aheadMs);
   }
 
-  /** Makes sure that the timeline asks this process when it has something to do. */
+  /** Arranges for the timeline to run this process when it next has work. */
   #schedule(): void {
     if (!this.#isAlive || this.#isReady) {
       return;
@@ -298,7 +296,7 @@ export class SimProcess implements Clock, Timers, Runnable {
   }
 
   #wake(atMs: number): void {
-    // An earlier wake-up or a new rate took the place of this one.
+    // This wake-up was superseded by an earlier one or by a rate change.
     if (this.#wakeAtMs !== atMs) {
       return;
     }

@@ -1,36 +1,36 @@
 /**
- * Virtual time for a whole cluster: what is due next happens next, and time jumps there. Between two steps everything
- * that promises can do without I/O is done, as between two callbacks of a real event loop.
+ * Virtual time for a whole cluster, as a discrete-event loop that jumps from one event to the next. The microtask queue
+ * is drained between steps, as it is between callbacks of a real event loop.
  */
 
-/** Something that happens at a time. */
+/** A scheduled event. */
 export interface TimelineEvent {
   readonly atMs: number;
-  /** In which order events of the same time were set. */
+  /** Breaks ties: events with equal times run in the order in which they were scheduled. */
   readonly order: number;
   run: (() => void) | null;
 }
 
 /** A process with callbacks to run. */
 export interface Runnable {
-  /** Runs one callback; `false` when there is none to run now. Asked again as long as there is one. */
+  /** Runs one callback, or returns false if none is ready. Called repeatedly until it returns false. */
   runOne(): boolean;
-  /** The callback and all that its promises led to is over. */
+  /** Called when the callback and all its microtasks have finished. */
   settled(): void;
 }
 
-/** Something goes round in circles, or feeds on itself. */
-export class StandstillError extends Error {
+/** The simulation takes too many steps for the virtual time that passes, which indicates a livelock. */
+export class LivelockError extends Error {
   constructor(nowMs: number, steps: number) {
-    super(`time hardly goes on at ${nowMs} ms, after ${steps} steps`);
-    this.name = 'StandstillError';
+    super(`livelock: virtual time has stalled at ${nowMs} ms, after ${steps} steps`);
+    this.name = 'LivelockError';
   }
 }
 
-/** Times are multiples of this, so that they are exact and short in a trace. */
+/** The resolution of virtual time. A power of two keeps times exact. */
 const STEPS_PER_MS = 1024;
 
-/** So much never happens, unless something is wrong: at one time, and in a second on average. */
+/** Livelock thresholds: steps at a single instant, steps per second on average, and an allowance for startup. */
 const STEPS_AT_ONE_TIME_MAX = 100_000;
 const STEPS_PER_SECOND_MAX = 40_000;
 const STEPS_FOR_A_START = 500_000;
@@ -44,21 +44,21 @@ export class Timeline {
   #steps = 0;
   #stepsAtNow = 0;
   #stepsMax = STEPS_FOR_A_START;
-  /** Who took the step before. */
+  /** The process that ran the previous step. */
   #last: Runnable | null = null;
   #isHalted = false;
 
-  /** Global time; no node sees it. */
+  /** Global time, which is not visible to nodes. */
   get nowMs(): number {
     return this.#nowMs;
   }
 
-  /** Callbacks and events so far. */
+  /** Number of callbacks and events run so far. */
   get steps(): number {
     return this.#steps;
   }
 
-  /** Runs the callback once, `delayMs` from now. Returns what cancels it. */
+  /** Runs the callback after `delayMs`. Returns a function that cancels it. */
   after(delayMs: number, run: () => void): () => void {
     const event: TimelineEvent = { atMs: roundUp(this.#nowMs + Math.max(0, delayMs)), order: this.#order, run };
     this.#order += 1;
@@ -68,19 +68,19 @@ export class Timeline {
     };
   }
 
-  /** The process has something to run now. It says so once, until it had nothing more to run. */
+  /** Marks a process as ready. It must not call this again until its `runOne` has returned false. */
   ready(process: Runnable): void {
     this.#ready.push(process);
   }
 
-  /** No further step is taken by the `run` under way. */
+  /** Stops the current `run` before its next step. */
   halt(): void {
     this.#isHalted = true;
   }
 
   /**
-   * Takes steps until the time has come, nothing is left to do, or `halt` is called. Rejects with what a step throws.
-   * Each step starts when all microtasks of the one before are done.
+   * Runs steps until `untilMs`, until no events are left, or until `halt` is called. Each step starts after all
+   * microtasks of the previous one. Rejects if a step throws.
    */
   run(untilMs: number): Promise<void> {
     this.#isHalted = false;
@@ -96,7 +96,7 @@ export class Timeline {
           reject(error);
           return;
         }
-        // A tick waits until the microtasks are done, but not for I/O: there is none.
+        // A nextTick scheduled from a microtask runs after all microtasks, without the cost of a real loop iteration.
         queueMicrotask(again);
       };
       process.nextTick(pump);
@@ -113,7 +113,7 @@ export class Timeline {
     this.#steps += 1;
     this.#stepsAtNow += 1;
     if (this.#stepsAtNow > STEPS_AT_ONE_TIME_MAX || this.#steps > this.#stepsMax) {
-      throw new StandstillError(this.#nowMs, this.#steps);
+      throw new LivelockError(this.#nowMs, this.#steps);
     }
     if (this.#runReady()) {
       return true;
@@ -159,7 +159,7 @@ export class Timeline {
   }
 }
 
-/** The first time from `ms` on that the timeline knows. */
+/** Rounds a time up to the resolution of the timeline. */
 export function roundUp(ms: number): number {
   return Math.ceil(ms * STEPS_PER_MS) / STEPS_PER_MS;
 }

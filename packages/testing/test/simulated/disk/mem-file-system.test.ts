@@ -22,7 +22,7 @@ describe('MemFileSystem', () => {
     });
   }
 
-  test('refuses what it does not model: a rename to another directory', async () => {
+  test('rejects a rename to another directory, which it does not model', async () => {
     const { fileSystem } = await withFile();
     await fileSystem.makeDirectory('/b');
     await assert.rejects(() => fileSystem.rename('/d/file', '/b/file'), { code: 'EXDEV' });
@@ -30,7 +30,7 @@ describe('MemFileSystem', () => {
 });
 
 describe('a power failure', () => {
-  test('takes what was not synced', async () => {
+  test('loses unsynced data', async () => {
     const { fileSystem, file } = await withFile(1, 2, 3);
     await file.sync();
     await fileSystem.syncDirectory('/d');
@@ -39,14 +39,14 @@ describe('a power failure', () => {
     assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes(1, 2, 3));
   });
 
-  test('leaves what was written through a file that was opened for durable writing', async () => {
+  test('retains data written through a file opened for durable writing', async () => {
     const { fileSystem } = await withSyncedFile(1, 2, 3);
     const durable = await fileSystem.openForDurableWriting('/d/file');
     await durable.write(1, bytes(9));
     assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes(1, 9, 3));
   });
 
-  test('takes a file whose name was not synced, whatever was synced of its content', async () => {
+  test('loses a file whose name was not synced, even if its content was', async () => {
     const { fileSystem, file } = await withFile(1, 2, 3);
     await file.sync();
     assert.deepEqual(fileSystem.crash().filePaths(), []);
@@ -58,7 +58,7 @@ describe('a power failure', () => {
     assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes());
   });
 
-  test('takes back renames and removals that were not synced', async () => {
+  test('undoes unsynced renames and removals', async () => {
     const { fileSystem } = await withSyncedFile(1);
     await fileSystem.openForWriting('/d/other');
     await fileSystem.syncDirectory('/d');
@@ -68,13 +68,13 @@ describe('a power failure', () => {
     assert.deepEqual(fileSystem.crash().filePaths(), ['/d/file', '/d/other']);
   });
 
-  test('leaves directories, which are durable when they are made', async () => {
+  test('retains new directories', async () => {
     const fileSystem = new MemFileSystem();
     await fileSystem.makeDirectory('/a/b');
     assert.deepEqual(await fileSystem.crash().list('/a'), ['b']);
   });
 
-  test('may leave any sectors of what was written, but no part of one', async () => {
+  test('may retain any unsynced sectors, but never part of a sector', async () => {
     const seen = new Set<string>();
     for (let seed = 0; seed < 300; seed += 1) {
       const { fileSystem, file } = await withSyncedFile(...new Array<number>(4 * SECTOR).fill(1));
@@ -94,7 +94,7 @@ describe('a power failure', () => {
     assert.equal(seen.size, 16);
   });
 
-  test('may leave the first few changes of a directory, never a later one without those before it', async () => {
+  test("may retain a prefix of a directory's unsynced changes", async () => {
     const seen = new Set<string>();
     for (let seed = 0; seed < 100; seed += 1) {
       const { fileSystem } = await withSyncedFile(1);
@@ -106,7 +106,7 @@ describe('a power failure', () => {
     assert.deepEqual([...seen].sort(), ['', '/d/file', '/d/second', '/d/third']);
   });
 
-  test('is the same for the same seed', async () => {
+  test('is deterministic for a seed', async () => {
     const crash = async (seed: number): Promise<unknown> => {
       const { fileSystem, file } = await withSyncedFile(1);
       for (let n = 0; n < 20; n += 1) {
@@ -118,7 +118,7 @@ describe('a power failure', () => {
     assert.notDeepEqual(await crash(5), await crash(6));
   });
 
-  test('ends the old process: what it has open and what it begins is refused', async () => {
+  test("makes the old process's handles and new calls fail", async () => {
     const { fileSystem, file } = await withSyncedFile(1);
     const next = fileSystem.crash();
     await assert.rejects(() => file.write(0, bytes(2)), { code: 'EBADF' });
@@ -128,7 +128,7 @@ describe('a power failure', () => {
     assert.deepEqual(next.fileBytes('/d/file'), bytes(1));
   });
 
-  test('ends a call under way without effect', async () => {
+  test('fails a call in flight without applying it', async () => {
     const waiting = Promise.withResolvers<null>();
     const fileSystem = new MemFileSystem({
       faults: { before: ({ type }) => (type === 'rename' ? waiting.promise : null) },
@@ -141,7 +141,7 @@ describe('a power failure', () => {
     assert.deepEqual(next.filePaths(), ['/a']);
   });
 
-  test('is survived by what was synced after it', async () => {
+  test('does not affect data synced afterwards', async () => {
     const { fileSystem } = await withSyncedFile(1);
     const second = fileSystem.crash();
     const file = await second.openForWriting('/d/file');
@@ -151,15 +151,15 @@ describe('a power failure', () => {
   });
 });
 
-describe('the end of a process', () => {
-  test('leaves everything, and what was not synced is still to be', async () => {
+describe('a process kill', () => {
+  test('retains all data, and unsynced data stays unsynced', async () => {
     const { fileSystem } = await withFile(1, 2);
     const next = fileSystem.kill();
     assert.deepEqual(next.fileBytes('/d/file'), bytes(1, 2));
     assert.deepEqual(next.kill().crash().filePaths(), []);
   });
 
-  test('frees what only it had open', async () => {
+  test('frees removed files that only the process had open', async () => {
     const { fileSystem } = await withSyncedFile(1, 2);
     await fileSystem.remove('/d/file');
     assert.equal(fileSystem.usedBytes, 2);
@@ -168,10 +168,10 @@ describe('the end of a process', () => {
 });
 
 describe('faults', () => {
-  test('are asked before every operation', async () => {
-    const asked: string[] = [];
+  test('are consulted before every operation', async () => {
+    const seen: string[] = [];
     const faults = faultsOf(({ type, path, bytes: count }) => {
-      asked.push(`${type} ${path} ${count}`);
+      seen.push(`${type} ${path} ${count}`);
       return null;
     });
     const fileSystem = new MemFileSystem({ faults });
@@ -188,7 +188,7 @@ describe('faults', () => {
     await fileSystem.syncDirectory('/d');
     const expected = ['make-directory /d 0', 'open /d/a 0', 'write /d/a 2', 'read /d/a 7', 'truncate /d/a 0'];
     expected.push('sync /d/a 0', 'rename /d/a 0', 'list /d 0', 'open /d/b 0', 'remove /d/b 0', 'sync-directory /d 0');
-    assert.deepEqual(asked, expected);
+    assert.deepEqual(seen, expected);
   });
 
   test('a short write leaves the bytes that were written', async () => {
@@ -198,7 +198,7 @@ describe('faults', () => {
     assert.deepEqual(fileSystem.fileBytes('/short'), bytes(1, 2));
   });
 
-  test('what a failed sync did not bring to the disk is lost, also after a later sync', async () => {
+  test('a failed sync loses its data even if a later sync succeeds', async () => {
     let isFailing = true;
     const faults = faultsOf((operation) => {
       const fails = operation.type === 'sync' && isFailing;
@@ -216,7 +216,7 @@ describe('faults', () => {
     assert.deepEqual(fileSystem.crash().fileBytes('/a'), bytes(1, 2, 0, 4));
   });
 
-  test('what a failed sync of a directory did not bring to the disk is lost, also after a later sync', async () => {
+  test('a failed directory sync loses its changes even if a later sync succeeds', async () => {
     let isFailing = true;
     const faults = faultsOf((operation) => {
       const fails = operation.type === 'sync-directory' && isFailing;
@@ -231,7 +231,7 @@ describe('faults', () => {
     assert.deepEqual(fileSystem.crash().filePaths(), ['/b']);
   });
 
-  test('an operation that fails has no effect', async () => {
+  test('a failed operation has no effect', async () => {
     for (const type of ['open', 'make-directory', 'rename', 'remove', 'truncate', 'read', 'list'] as const) {
       const fileSystem = new MemFileSystem({ faults: faultsOf(failAfterSetup(type)) });
       const file = await fileSystem.openForWriting('/setup');
@@ -251,7 +251,7 @@ describe('faults', () => {
   });
 });
 
-describe('room', () => {
+describe('capacity', () => {
   test('a write that does not fit is cut short and fails', async () => {
     const fileSystem = new MemFileSystem({ capacityBytes: 5 });
     const [a, b] = [await fileSystem.openForWriting('/a'), await fileSystem.openForWriting('/b')];
@@ -267,7 +267,7 @@ describe('room', () => {
     assert.deepEqual([fileSystem.usedBytes, await fileSystem.freeBytes('/')], [3, 2]);
   });
 
-  test('a replaced file and a cut one give their room back', async () => {
+  test('replacing or truncating a file frees its space', async () => {
     const { fileSystem, file } = await withFile(1, 2, 3);
     const other = await fileSystem.openForWriting('/d/other');
     await other.write(0, bytes(1, 2));
@@ -281,7 +281,7 @@ describe('room', () => {
 });
 
 describe('flipBit', () => {
-  test('damages what is stored, synced or not', async () => {
+  test('corrupts both synced and unsynced data', async () => {
     const { fileSystem, file } = await withSyncedFile(1, 1);
     await file.write(1, bytes(8));
     fileSystem.flipBit('/d/file', 0);
@@ -291,7 +291,7 @@ describe('flipBit', () => {
     assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes(0, 10));
   });
 
-  test('refuses a place beyond the end', async () => {
+  test('rejects a position beyond the end of the file', async () => {
     const { fileSystem } = await withSyncedFile(1);
     assert.throws(() => fileSystem.flipBit('/d/file', 8), RangeError);
   });
@@ -326,7 +326,7 @@ function failOn(type: DiskOperation['type'], doneBytes: number): DiskFaults {
   );
 }
 
-/** The first operations prepare what is tested. */
+/** Lets the operations that set up the test succeed. */
 function failAfterSetup(type: DiskOperation['type']): (operation: DiskOperation) => DiskFault | null {
   let count = 0;
   return (operation) => {

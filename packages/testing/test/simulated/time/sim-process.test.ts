@@ -1,4 +1,4 @@
-/** A simulated process has the event loop of Node.js: timers, then I/O, then what was put off. */
+/** Tests that a simulated process has the event loop of Node.js: timers, then I/O, then immediates. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimProcess } from '../../../src/simulated/time/sim-process.ts';
@@ -19,7 +19,7 @@ function setUp(rate: number = 1): {
   return { timeline, process, seen, note };
 }
 
-test('a turn runs timers, then I/O, then what was put off to its end', async () => {
+test('runs timers, then I/O, then immediates', async () => {
   const { timeline, process, seen, note } = setUp();
   process.setTimer(5, note('timer'));
   timeline.after(2, () => process.stall(10));
@@ -29,7 +29,7 @@ test('a turn runs timers, then I/O, then what was put off to its end', async () 
   assert.deepEqual(seen, ['timer 12', 'io 12', 'turn 12']);
 });
 
-test('what is put off at the end of a turn waits for the I/O of the next one', async () => {
+test('runs an immediate scheduled by an immediate after the next I/O phase', async () => {
   const { timeline, process, seen, note } = setUp();
   process.scheduleImmediate(() => {
     note('first')();
@@ -40,7 +40,7 @@ test('what is put off at the end of a turn waits for the I/O of the next one', a
   assert.deepEqual(seen, ['first 0', 'io 0', 'second 0']);
 });
 
-test('a timer takes a millisecond at least, keeps its order, and can be cancelled', async () => {
+test('delays timers by at least a millisecond, preserves their order, and can cancel them', async () => {
   const { timeline, process, seen, note } = setUp();
   process.setTimer(0, note('a'));
   process.setTimer(1, note('b'));
@@ -49,7 +49,7 @@ test('a timer takes a millisecond at least, keeps its order, and can be cancelle
   assert.deepEqual(seen, ['a 1', 'b 1']);
 });
 
-test('clocks run at their own rate, from then on when it changes', async () => {
+test('runs its clock at its own rate, and applies a new rate from then on', async () => {
   const { timeline, process, seen, note } = setUp(2);
   process.setTimer(10, note('fast'));
   await timeline.run(5);
@@ -61,7 +61,7 @@ test('clocks run at their own rate, from then on when it changes', async () => {
   assert.deepEqual(seen, ['fast 5', 'slow 25']);
 });
 
-test('the wall clock jumps without the monotonic one', () => {
+test('moves the wall clock without the monotonic clock', () => {
   const { process } = setUp();
   const [wallMs, nowMs] = [process.wallMs(), process.nowMs()];
   process.jumpWallClock(-5000);
@@ -69,7 +69,7 @@ test('the wall clock jumps without the monotonic one', () => {
   assert.equal(process.nowMs(), nowMs);
 });
 
-test('a callback that takes long moves its clock on and holds up the rest', async () => {
+test('advances its clock and blocks other callbacks during a slow callback', async () => {
   const { timeline, process, seen, note } = setUp();
   process.io(() => {
     process.spend(7);
@@ -80,7 +80,7 @@ test('a callback that takes long moves its clock on and holds up the rest', asyn
   assert.deepEqual(seen, ['after 1007', 'next 7']);
 });
 
-test('nothing of a dead process happens any more', async () => {
+test('runs nothing after it is killed', async () => {
   const { timeline, process, seen, note } = setUp();
   process.setTimer(1, note('timer'));
   process.io(() => process.kill());
@@ -93,9 +93,9 @@ test('nothing of a dead process happens any more', async () => {
   assert.deepEqual(seen, []);
 });
 
-test('a doomed process makes so many calls of its ports, and no more', () => {
+test('crashes after the given number of port calls', () => {
   const { process } = setUp();
-  process.doom(2, () => process.kill());
+  process.crashAfter(2, () => process.kill());
   assert.deepEqual(
     [process.portCall(), process.portCall(), process.portCall(), process.portCall()],
     [true, true, false, false],

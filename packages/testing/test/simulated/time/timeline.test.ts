@@ -1,9 +1,9 @@
-/** Virtual time: in order, with all promises done between two steps. */
+/** Tests of virtual time: event order, and draining of microtasks between steps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { StandstillError, Timeline } from '../../../src/simulated/time/timeline.ts';
+import { LivelockError, Timeline } from '../../../src/simulated/time/timeline.ts';
 
-test('events happen at their times, and those of one time in the order in which they were set', async () => {
+test('runs events in time order, and simultaneous events in scheduling order', async () => {
   const timeline = new Timeline();
   const seen: string[] = [];
   const note = (name: string) => () => seen.push(`${name} ${timeline.nowMs}`);
@@ -16,7 +16,7 @@ test('events happen at their times, and those of one time in the order in which 
   assert.equal(timeline.nowMs, 10);
 });
 
-test('what was cancelled does not happen, and what comes later waits for the next run', async () => {
+test('skips cancelled events, and leaves later events for the next run', async () => {
   const timeline = new Timeline();
   const seen: string[] = [];
   const cancel = timeline.after(1, () => seen.push('cancelled'));
@@ -28,7 +28,7 @@ test('what was cancelled does not happen, and what comes later waits for the nex
   assert.deepEqual(seen, ['later']);
 });
 
-test('a step starts when nothing is left of the promises of the one before', async () => {
+test('starts a step only after the microtasks of the previous one', async () => {
   const timeline = new Timeline();
   const seen: string[] = [];
   const hop = (left: number): void => {
@@ -44,7 +44,7 @@ test('a step starts when nothing is left of the promises of the one before', asy
   assert.deepEqual(seen, ['promises', 'next']);
 });
 
-test('a run ends when it is halted, and rejects with what a step throws', async () => {
+test('stops on halt, and rejects if a step throws', async () => {
   const timeline = new Timeline();
   const seen: string[] = [];
   timeline.after(1, () => timeline.halt());
@@ -57,11 +57,11 @@ test('a run ends when it is halted, and rejects with what a step throws', async 
   await assert.rejects(timeline.run(10), /broken/);
 });
 
-test('what goes round in circles is noticed', async () => {
+test('detects a livelock', async () => {
   const timeline = new Timeline();
   const again = (): void => {
     timeline.after(0, again);
   };
   again();
-  await assert.rejects(timeline.run(1), StandstillError);
+  await assert.rejects(timeline.run(1), LivelockError);
 });

@@ -1,23 +1,23 @@
-/** Messages: order, answers, refusal, loss. */
+/** Network cases for messages: ordering, replies, rejection and loss. */
 
 import assert from 'node:assert/strict';
 import { ConsensusError, PeerRefusedError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import { COUNTER_MAX } from 'zlayer-consensus/internal';
 import type { LocalIdentity, Message, Peer } from 'zlayer-consensus/ports';
-import { RecordingHandler } from './network-handler.ts';
 import {
   append,
   heartbeat,
-  heartbeatAnswer,
-  type NetworkWorld,
+  heartbeatReply,
+  type NetworkFixture,
   neverAborted,
   RecordingEvents,
   startNode,
   startNodeAt,
   startPair,
   URGENT_REQUEST,
-} from './network-world.ts';
+} from './fixture.ts';
+import { RecordingHandler } from './recording-handler.ts';
 
 const MAX = COUNTER_MAX;
 const MAX_ID = Number.MAX_SAFE_INTEGER;
@@ -108,8 +108,8 @@ const ALL_MESSAGES: readonly Message[] = [
   { type: 'snapshot-response', term: 4, epoch: 8, matchIndex: MAX },
 ];
 
-export async function deliversInOrder(world: NetworkWorld): Promise<void> {
-  const { two, connection } = await startPair(world);
+export async function deliversInOrder(fixture: NetworkFixture): Promise<void> {
+  const { two, connection } = await startPair(fixture);
   const rounds = Array.from({ length: 500 }, (_, index) => index + 1);
   for (const round of rounds) {
     assert.equal(connection.send(heartbeat(round)), true);
@@ -130,40 +130,40 @@ export async function deliversInOrder(world: NetworkWorld): Promise<void> {
   );
 }
 
-export async function deliversEveryKind(world: NetworkWorld): Promise<void> {
-  const { two, connection, events } = await startPair(world);
+export async function deliversEveryKind(fixture: NetworkFixture): Promise<void> {
+  const { two, connection, events } = await startPair(fixture);
   two.handler.onMessage = ({ message, reply }) => reply(message);
   for (const [index, message] of ALL_MESSAGES.entries()) {
     connection.send(message);
     const received = await two.handler.messages.reach(index + 1);
     assert.deepEqual(plain(received[index]?.message), plain(message));
-    const answers = await events.messages.reach(index + 1);
-    assert.deepEqual(plain(answers[index]), plain(message));
+    const replies = await events.messages.reach(index + 1);
+    assert.deepEqual(plain(replies[index]), plain(message));
   }
 }
 
-export async function routesAnswers(world: NetworkWorld): Promise<void> {
-  const { one, two, connection, events } = await startPair(world);
-  const three = await startNode(world, new RecordingHandler(3));
+export async function routesReplies(fixture: NetworkFixture): Promise<void> {
+  const { one, two, connection, events } = await startPair(fixture);
+  const three = await startNode(fixture, new RecordingHandler(3));
   const otherEvents = new RecordingEvents();
   const other = three.network.connect({ nodeId: 2, addr: two.addr, instanceId: 'instance-2' }, otherEvents);
   connection.send(heartbeat(1));
   other.send(heartbeat(2));
   const received = await two.handler.messages.reach(2);
-  // The later question is answered first.
+  // Reply to the second sender first.
   for (const { from, reply } of [...received].sort((a, b) => b.from - a.from)) {
-    reply(heartbeatAnswer(from));
+    reply(heartbeatReply(from));
   }
   assert.deepEqual((await events.messages.reach(1)).map(roundOf), [1]);
   assert.deepEqual((await otherEvents.messages.reach(1)).map(roundOf), [3]);
-  assert.equal(one.handler.messages.items.length, 0, 'an answer is no message of its own');
+  assert.equal(one.handler.messages.items.length, 0, 'a reply must not reach the inbound handler');
 }
 
-export async function unansweredMessageBlocksNothing(world: NetworkWorld): Promise<void> {
-  const { two, connection, events } = await startPair(world);
+export async function missingReplyBlocksNothing(fixture: NetworkFixture): Promise<void> {
+  const { two, connection, events } = await startPair(fixture);
   two.handler.onMessage = ({ message, reply }) => {
     if (roundOf(message) === 2) {
-      reply(heartbeatAnswer(2));
+      reply(heartbeatReply(2));
     }
   };
   connection.send(heartbeat(1));
@@ -171,9 +171,9 @@ export async function unansweredMessageBlocksNothing(world: NetworkWorld): Promi
   assert.equal(roundOf(await events.messages.first()), 2);
 }
 
-/** BUG-2: bodies above 2 MB were refused. */
-export async function deliversBigAppends(world: NetworkWorld): Promise<void> {
-  const { two, connection, events } = await startPair(world);
+/** Guards against the default body size limits of HTTP libraries, which are often 2 MB or less. */
+export async function deliversBigAppends(fixture: NetworkFixture): Promise<void> {
+  const { two, connection, events } = await startPair(fixture);
   two.handler.onMessage = ({ reply }) => reply(heartbeat(1));
   const messages = [append(1, 300, 16 * 1024), append(2, 1, BIG_BYTES)];
   for (const [index, message] of messages.entries()) {
@@ -184,9 +184,9 @@ export async function deliversBigAppends(world: NetworkWorld): Promise<void> {
   }
 }
 
-export async function reportsUnreachable(world: NetworkWorld): Promise<void> {
-  const one = await startNode(world, new RecordingHandler(1));
-  const addr = await world.reserveAddr();
+export async function reportsUnreachable(fixture: NetworkFixture): Promise<void> {
+  const one = await startNode(fixture, new RecordingHandler(1));
+  const addr = await fixture.reserveAddr();
   const events = new RecordingEvents();
   one.network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(heartbeat(1));
   const error = await events.unreachable.first();
@@ -194,27 +194,34 @@ export async function reportsUnreachable(world: NetworkWorld): Promise<void> {
   assert.match(error.message, new RegExp(escapeRegExp(addr)));
 }
 
-export async function comesBackByItself(world: NetworkWorld): Promise<void> {
-  const one = await startNode(world, new RecordingHandler(1));
-  const addr = await world.reserveAddr();
+export async function reconnects(fixture: NetworkFixture): Promise<void> {
+  const one = await startNode(fixture, new RecordingHandler(1));
+  const addr = await fixture.reserveAddr();
   const events = new RecordingEvents();
   const connection = one.network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
   connection.send(heartbeat(1));
   await events.unreachable.first();
-  const two = await startNodeAt(world, addr, new RecordingHandler(2));
+  const two = await startNodeAt(fixture, addr, new RecordingHandler(2));
   for (let round = 2; two.handler.messages.items.length === 0; round += 1) {
     connection.send(heartbeat(round));
-    // Lets time pass for an adapter that waits before it tries again.
+    // Lets time pass for an adapter that backs off before reconnecting.
     await one.network.handshake(addr, { signal: neverAborted() });
   }
-  assert.notEqual(roundOf((await two.handler.messages.first()).message), 1, 'the lost message stays lost');
+  assert.notEqual(
+    roundOf((await two.handler.messages.first()).message),
+    1,
+    'a message reported as lost must not be delivered later',
+  );
 }
 
-export async function deadPeerDisturbsNoOther(world: NetworkWorld): Promise<void> {
-  const { one, two, connection } = await startPair(world);
+export async function deadPeerDisturbsNoOther(fixture: NetworkFixture): Promise<void> {
+  const { one, two, connection } = await startPair(fixture);
   const events = new RecordingEvents();
-  const hanging = one.network.connect({ nodeId: 3, addr: await world.hangingAddr(), instanceId: 'instance-3' }, events);
-  const dead = one.network.connect({ nodeId: 4, addr: await world.reserveAddr(), instanceId: 'instance-4' }, events);
+  const hanging = one.network.connect(
+    { nodeId: 3, addr: await fixture.hangingAddr(), instanceId: 'instance-3' },
+    events,
+  );
+  const dead = one.network.connect({ nodeId: 4, addr: await fixture.reserveAddr(), instanceId: 'instance-4' }, events);
   for (let round = 1; round <= 50; round += 1) {
     hanging.send(append(round, 1, 1000));
     dead.send(append(round, 1, 1000));
@@ -223,72 +230,72 @@ export async function deadPeerDisturbsNoOther(world: NetworkWorld): Promise<void
   assert.equal((await two.handler.messages.reach(50)).length, 50);
 }
 
-/** BUG-14: a wrong or recycled address was accepted. */
-export async function refusesStrangers(world: NetworkWorld): Promise<void> {
-  const two = await startNode(world, new RecordingHandler(2));
+/** A wrong or reused address must not connect a node to the wrong peer. */
+export async function rejectsWrongPeer(fixture: NetworkFixture): Promise<void> {
+  const two = await startNode(fixture, new RecordingHandler(2));
   const cases: readonly { reason: string; own: Partial<LocalIdentity>; peer: Omit<Peer, 'addr'> }[] = [
     { reason: 'cluster', own: { clusterId: 'cluster-b' }, peer: { nodeId: 2, instanceId: 'instance-2' } },
     { reason: 'node', own: {}, peer: { nodeId: 7, instanceId: 'instance-7' } },
     { reason: 'instance', own: {}, peer: { nodeId: 2, instanceId: 'wiped' } },
   ];
   for (const { reason, own, peer } of cases) {
-    const one = await startNode(world, new RecordingHandler(1, own));
+    const one = await startNode(fixture, new RecordingHandler(1, own));
     const events = new RecordingEvents();
     const connection = one.network.connect({ ...peer, addr: two.addr }, events);
     connection.send(heartbeat(1));
     const error = await events.unreachable.first();
     assert.ok(error instanceof PeerRefusedError, String(error));
     assert.equal(error.reason, reason);
-    const askedBefore = two.handler.refused.items.length;
+    const refusedBefore = two.handler.refused.items.length;
     for (let round = 2; round <= 30; round += 1) {
       connection.send(heartbeat(round));
       await one.network.handshake(two.addr, { signal: neverAborted() });
     }
-    assert.equal(events.unreachable.items.length, 1, 'a refusal is reported once');
-    // An address may lead elsewhere a moment later: whoever is not the one that was meant may be asked again.
+    assert.equal(events.unreachable.items.length, 1, 'a rejection must be reported only once');
+    // After reaching the wrong node an adapter may retry, because the address may soon lead to the right one.
     if (reason !== 'node') {
-      assert.equal(two.handler.refused.items.length, askedBefore, 'a node that refused is not asked again');
+      assert.equal(two.handler.refused.items.length, refusedBefore, 'a rejected connection must not be retried');
     }
     const response = connection.request(URGENT_REQUEST, { signal: neverAborted() });
     await assert.rejects(response, PeerRefusedError);
     await one.close();
   }
-  assert.equal(two.handler.messages.items.length, 0, 'no message reaches a node that it is not meant for');
+  assert.equal(two.handler.messages.items.length, 0, 'a message reached the wrong node');
   assert.equal(two.handler.requests.items.length, 0);
 }
 
-export async function boundsItsQueue(world: NetworkWorld): Promise<void> {
-  const one = await startNode(world, new RecordingHandler(1));
-  const addr = await world.hangingAddr();
+export async function boundsItsQueue(fixture: NetworkFixture): Promise<void> {
+  const one = await startNode(fixture, new RecordingHandler(1));
+  const addr = await fixture.hangingAddr();
   const connection = one.network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, new RecordingEvents());
-  const bytesEach = Math.ceil(world.maxQueueBytes / 16);
+  const bytesEach = Math.ceil(fixture.maxQueueBytes / 16);
   let sent = 0;
   while (connection.send(append(sent, 1, bytesEach))) {
     sent += 1;
-    assert.ok(sent <= 17, `${sent} messages of ${bytesEach} bytes are waiting`);
+    assert.ok(sent <= 17, `${sent} messages of ${bytesEach} bytes are queued`);
   }
-  assert.ok(sent >= 1, 'there is room for one message');
+  assert.ok(sent >= 1, 'the queue must accept at least one message');
 }
 
-export async function closedConnectionSendsNothing(world: NetworkWorld): Promise<void> {
-  const { one, two, connection, events } = await startPair(world);
+export async function closedConnectionSendsNothing(fixture: NetworkFixture): Promise<void> {
+  const { one, two, connection, events } = await startPair(fixture);
   connection.send(heartbeat(1));
   const { reply } = await two.handler.messages.first();
   connection.close();
   connection.close();
-  reply(heartbeatAnswer(1));
+  reply(heartbeatReply(1));
   assert.equal(connection.send(heartbeat(2)), false);
   await one.network.handshake(two.addr, { signal: neverAborted() });
   assert.equal(two.handler.messages.items.length, 1);
-  assert.equal(events.messages.items.length, 0, 'a closed connection reports no answers');
-  assert.equal(events.unreachable.items.length, 0, 'closing is no failure of the peer');
+  assert.equal(events.messages.items.length, 0, 'a closed connection must not report replies');
+  assert.equal(events.unreachable.items.length, 0, 'closing must not be reported as a peer failure');
 }
 
 function roundOf(message: Message): number {
   return 'round' in message ? message.round : -1;
 }
 
-/** Views, Buffers and Maps as plain values. */
+/** Converts payloads to strings, so that a `Buffer` and a `Uint8Array` compare equal. */
 function plain(message: Message | undefined): unknown {
   if (message?.type !== 'append-request') {
     return message;

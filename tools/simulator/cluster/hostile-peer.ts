@@ -1,6 +1,6 @@
 /**
- * A stranger that reaches the nodes without being one. It has heard what they say, and sends it again: as it was, much
- * later; or changed, under an id of its own; or it asks for what only members get, and hands in what no client wrote.
+ * A non-member that can reach the nodes and eavesdrop on them. It replays old messages, sends modified ones under its
+ * own ID, makes requests that only members may make, and proposes entries that no client wrote.
  */
 
 import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
@@ -21,7 +21,7 @@ import type { SimNode } from './sim-node.ts';
 
 type HostileAction = Extract<FaultAction, { type: 'hostile' | 'stranger' }>;
 
-/** No client makes so many calls. */
+/** A call ID that no client reaches. */
 const UNKNOWN_CALL = 0xffff_fff0;
 
 export class HostilePeer {
@@ -56,12 +56,12 @@ export class HostilePeer {
     }
   }
 
-  /** Its sender said it, so that it may have any effect that it could have had then. */
+  /** Replays a real message. This is equivalent to an arbitrarily delayed duplicate, which Raft must tolerate. */
   #repeat(node: SimNode, random: SeededRandom): void {
-    const { overheard, fabric } = this.#cluster;
+    const { overheard, network } = this.#cluster;
     const heard = overheard.pick(random, ({ to, diskNumber }) => to === node.id && diskNumber === node.diskNumber);
     if (heard !== null) {
-      sendAs(fabric, heard, heard.message, () => node.diskNumber === heard.diskNumber);
+      sendAs(network, heard, heard.message, () => node.diskNumber === heard.diskNumber);
     }
   }
 
@@ -73,15 +73,15 @@ export class HostilePeer {
     }
     const bytes = mutateBytes(bytesOf(heard.message), random, bytesOf(other.message));
     repairMessage(bytes);
-    const message = decodeOrRefuse(bytes);
+    const message = tryDecode(bytes);
     if (message !== null) {
       this.#sendAsStranger(node, message);
     }
   }
 
   #sendAsStranger(node: SimNode, message: Message): void {
-    const { board, fabric } = this.#cluster;
-    sendAs(fabric, { from: STRANGER, to: node.id }, message, () => {
+    const { board, network } = this.#cluster;
+    sendAs(network, { from: STRANGER, to: node.id }, message, () => {
       if (wouldLead(node.core, message)) {
         return false;
       }
@@ -93,7 +93,7 @@ export class HostilePeer {
   #ask(node: SimNode, random: SeededRandom): void {
     const members = [...(this.#cluster.membership()?.nodes.keys() ?? [])];
     const junk = mutateBytes(new Uint8Array(random.below(40)), random, new Uint8Array(4));
-    // A member hands in what its client wrote: no request, but with a checksum that is right.
+    // A member forwards a client's payload that is not a valid request, although its checksum is correct.
     if (members.length > 0 && random.chance(0.5) && !isRequest(junk)) {
       const request: PeerRequest =
         junk.byteLength % 2 === 0
@@ -127,9 +127,9 @@ export class HostilePeer {
     this.#request(node, STRANGER, request);
   }
 
-  /** What comes back is of no interest: what it leads to is. */
+  /** Ignores the response, because only the request's effect on the node matters. */
   #request({ id }: SimNode, from: NodeId, request: PeerRequest): void {
-    this.#cluster.fabric.carry({
+    this.#cluster.network.transmit({
       from,
       to: id,
       lane: 'large',
@@ -143,9 +143,9 @@ export class HostilePeer {
 }
 
 /**
- * Whoever reaches a node with the ids of its cluster may lead it: a new leader can be unknown to one that was away. That
- * is for authentication to prevent, and would end all safety here. A node that knows no leader may have taken the
- * stranger for it after a heartbeat.
+ * True if the node would accept entries or a recovery from the non-member. Such messages are not sent: a node must
+ * accept an unknown leader, because it may have missed a membership change, so only authentication can prevent this
+ * attack. A node without a leader may already have accepted the non-member after a forged heartbeat.
  */
 export function wouldLead(
   core: Pick<NonNullable<SimNode['core']>, 'hardState' | 'termLeaderId'> | null,
@@ -153,17 +153,17 @@ export function wouldLead(
 ): boolean {
   const term = core?.hardState.term ?? 0;
   const isLedByOther = (core?.termLeaderId ?? STRANGER) !== STRANGER;
-  const isRefused = message.term < term || (message.term === term && isLedByOther);
+  const isRejected = message.term < term || (message.term === term && isLedByOther);
   const isRecovery = message.type === 'heartbeat-request' && message.recovery !== null;
-  return (message.type === 'append-request' || isRecovery) && !isRefused;
+  return (message.type === 'append-request' || isRecovery) && !isRejected;
 }
 
 function bytesOf(message: Message): Uint8Array {
   return Buffer.concat(encodeMessage(message));
 }
 
-/** `null` for what no network lets in. */
-function decodeOrRefuse(bytes: Uint8Array): Message | null {
+/** Returns `null` for bytes that a real network would reject. */
+function tryDecode(bytes: Uint8Array): Message | null {
   try {
     return decodeMessage(bytes);
   } catch (error) {

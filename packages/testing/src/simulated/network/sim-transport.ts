@@ -1,4 +1,5 @@
-/** The network port of one life of a simulated node. */
+/** The `Network` port of one process of a simulated node. */
+
 import { type NodeId, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import type {
   HandshakeOptions,
@@ -10,46 +11,44 @@ import type {
   PeerEvents,
 } from 'zlayer-consensus/ports';
 import type { SimProcess } from '../time/sim-process.ts';
-import { machineAt } from './addresses.ts';
 import { exchange } from './exchange.ts';
 import { SimConnection } from './sim-connection.ts';
-import { SimEndpoint } from './sim-endpoint.ts';
-import type { SimFabric } from './sim-fabric.ts';
+import { machineAt, SimEndpoint, type VirtualNetwork } from './virtual-network.ts';
 
-export interface SimNetworkParts {
-  readonly fabric: SimFabric;
+export interface SimTransportDeps {
+  readonly network: VirtualNetwork;
   readonly process: SimProcess;
   readonly nodeId: NodeId;
   readonly addr: string;
   readonly maxInFlight: number;
 }
 
-export class SimNetwork implements Network {
-  readonly #parts: SimNetworkParts;
+export class SimTransport implements Network {
+  readonly #deps: SimTransportDeps;
   readonly #closing = new AbortController();
   #endpoint: SimEndpoint | null = null;
 
-  constructor(parts: SimNetworkParts) {
-    this.#parts = parts;
+  constructor(deps: SimTransportDeps) {
+    this.#deps = deps;
   }
 
   async open(inbound: InboundHandler): Promise<void> {
-    const { fabric, process } = this.#parts;
-    this.#endpoint = new SimEndpoint(this.#parts, process, inbound);
-    fabric.register(this.#endpoint);
+    const { network, process } = this.#deps;
+    this.#endpoint = new SimEndpoint(this.#deps, process, inbound);
+    network.register(this.#endpoint);
   }
 
   connect(peer: Peer, events: PeerEvents): PeerConnection {
-    const { fabric, maxInFlight } = this.#parts;
-    return new SimConnection({ fabric, own: this.#opened(), peer, events, maxInFlight });
+    const { network, maxInFlight } = this.#deps;
+    return new SimConnection({ network, own: this.#opened(), peer, events, maxInFlight });
   }
 
   addressProblem(address: string): string | null {
-    return machineAt(address) === null ? 'must be that of a simulated machine' : null;
+    return machineAt(address) === null ? 'must be the address of a simulated machine' : null;
   }
 
   async handshake(addr: string, { signal, caller }: HandshakeOptions): Promise<HandshakeResponse> {
-    const { fabric } = this.#parts;
+    const { network } = this.#deps;
     const nodeId = machineAt(addr);
     if (nodeId === null) {
       throw new UnreachableError(addr, 'there is no such machine');
@@ -62,11 +61,11 @@ export class SimNetwork implements Network {
     };
     const closing = this.#closing.signal;
     try {
-      return await exchange({ fabric, own: this.#opened(), to: { nodeId, addr }, signal, closing, work });
+      return await exchange({ network, own: this.#opened(), to: { nodeId, addr }, signal, closing, work });
     } catch (error) {
       signal.throwIfAborted();
-      const isAnswer = error instanceof UnreachableError || error instanceof PeerRefusedError;
-      throw isAnswer ? error : new UnreachableError(addr, 'the connection broke', error);
+      const isDefinite = error instanceof UnreachableError || error instanceof PeerRefusedError;
+      throw isDefinite ? error : new UnreachableError(addr, 'the connection broke', error);
     }
   }
 
@@ -74,7 +73,7 @@ export class SimNetwork implements Network {
     this.#endpoint?.close();
   }
 
-  /** The process is gone, and its connections with it. */
+  /** Breaks all connections because the process has died. */
   crash(): void {
     this.#endpoint?.close();
   }

@@ -1,4 +1,4 @@
-/** What the network suite asks of the adapter under test, and the helpers its cases share. */
+/** The fixture interface of the network suite, and the helpers that its cases share. */
 
 import {
   type AppendRequest,
@@ -8,36 +8,35 @@ import {
   normalEntry,
 } from 'zlayer-consensus/core';
 import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus/ports';
-import type { CaseContext } from './conformance-suite.ts';
-import { RecordingHandler } from './network-handler.ts';
-import { Journal } from './network-journal.ts';
+import type { CaseContext } from '../conformance-suite.ts';
+import { Journal, RecordingHandler } from './recording-handler.ts';
 
-/** One node of a world: its network is open, and what arrives at `addr` goes to its handler. */
+/** The open network of one node in a {@link NetworkFixture}. */
 export interface NetworkEndpoint {
   readonly network: Network;
   /** Stops listening and closes the network. */
   close(): Promise<void>;
 }
 
-/** A fresh surrounding for one case; `close` ends everything that the case left open. */
-export interface NetworkWorld extends CaseContext {
-  /** An address where nobody listens yet. */
+/** The environment of one network case. Its `close` must release everything that the case left open. */
+export interface NetworkFixture extends CaseContext {
+  /** Returns an address on which nothing is listening yet. */
   reserveAddr(): Promise<string>;
-  /** Opens the network of a node that is reached at `addr`. */
+  /** Opens a node's network, which passes everything that arrives at `addr` to `handler`. */
   listen(addr: string, handler: RecordingHandler): Promise<NetworkEndpoint>;
-  /** An address that takes everything and never answers. */
+  /** Returns an address that accepts connections but never responds. */
   hangingAddr(): Promise<string>;
-  /** How much may wait for one peer. */
+  /** The adapter's limit on the bytes queued for one peer. */
   readonly maxQueueBytes: number;
 }
 
-/** The networks that are tried. */
+/** Options of {@link networkSuite}. */
 export interface NetworkSuiteOptions {
-  /** Makes a world without nodes. Called for each case. */
-  create(): Promise<NetworkWorld>;
+  /** Creates a fixture without any nodes. Called once per case. */
+  create(): Promise<NetworkFixture>;
 }
 
-/** A listening node of a case. */
+/** A listening node in a case. */
 export interface TestNode {
   readonly addr: string;
   readonly handler: RecordingHandler;
@@ -45,12 +44,12 @@ export interface TestNode {
   close(): Promise<void>;
 }
 
-export async function startNode(world: NetworkWorld, handler: RecordingHandler): Promise<TestNode> {
-  return await startNodeAt(world, await world.reserveAddr(), handler);
+export async function startNode(fixture: NetworkFixture, handler: RecordingHandler): Promise<TestNode> {
+  return await startNodeAt(fixture, await fixture.reserveAddr(), handler);
 }
 
-export async function startNodeAt(world: NetworkWorld, addr: string, handler: RecordingHandler): Promise<TestNode> {
-  const endpoint = await world.listen(addr, handler);
+export async function startNodeAt(fixture: NetworkFixture, addr: string, handler: RecordingHandler): Promise<TestNode> {
+  const endpoint = await fixture.listen(addr, handler);
   return { addr, handler, network: endpoint.network, close: async () => await endpoint.close() };
 }
 
@@ -62,9 +61,9 @@ export interface Pair {
   readonly connection: PeerConnection;
 }
 
-export async function startPair(world: NetworkWorld): Promise<Pair> {
-  const one = await startNode(world, new RecordingHandler(1));
-  const two = await startNode(world, new RecordingHandler(2));
+export async function startPair(fixture: NetworkFixture): Promise<Pair> {
+  const one = await startNode(fixture, new RecordingHandler(1));
+  const two = await startNode(fixture, new RecordingHandler(2));
   const events = new RecordingEvents();
   const connection = one.network.connect({ nodeId: 2, addr: two.addr, instanceId: 'instance-2' }, events);
   return { one, two, events, connection };
@@ -97,7 +96,7 @@ export function heartbeat(round: number): HeartbeatRequest {
   };
 }
 
-export function heartbeatAnswer(round: number): HeartbeatResponse {
+export function heartbeatReply(round: number): HeartbeatResponse {
   return {
     type: 'heartbeat-response',
     term: 1,
@@ -110,7 +109,7 @@ export function heartbeatAnswer(round: number): HeartbeatResponse {
   };
 }
 
-/** An append with `count` entries of `bytesEach`. */
+/** An append request with `count` entries of `bytesEach` bytes. */
 export function append(round: number, count: number, bytesEach: number): AppendRequest {
   const entries: Entry[] = [];
   for (let index = 1; index <= count; index += 1) {
@@ -135,7 +134,7 @@ export function bulkRequest(body: Uint8Array): PeerRequest {
   return { method: 'bulk', body, timeoutMs: 60_000, isUrgent: false };
 }
 
-/** A signal that nobody aborts. */
+/** A signal that is never aborted. */
 export function neverAborted(): AbortSignal {
   return new AbortController().signal;
 }

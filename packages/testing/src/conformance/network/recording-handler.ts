@@ -1,4 +1,4 @@
-/** A node's inbound side for the network suite: checks and records everything, and answers as a case tells it. */
+/** An inbound handler for network tests, which records everything and responds as the test directs. */
 import { type ConsensusError, IndeterminateError, type NodeId, PeerRefusedError } from 'zlayer-consensus';
 import {
   type Envelope,
@@ -11,40 +11,74 @@ import {
   PROTOCOL_MAX,
   PROTOCOL_MIN,
 } from 'zlayer-consensus/ports';
-import { Journal } from './network-journal.ts';
 
-/** A message that reached a node, and the way back. */
+/** A list of recorded events that a test can wait on without polling. */
+export class Journal<T> {
+  readonly items: T[] = [];
+  readonly #waiting: { readonly count: number; readonly resolve: () => void }[] = [];
+
+  /** Appends an item, and resolves the waits that it satisfies. */
+  add(item: T): void {
+    this.items.push(item);
+    for (const waiter of [...this.#waiting]) {
+      if (this.items.length >= waiter.count) {
+        this.#waiting.splice(this.#waiting.indexOf(waiter), 1);
+        waiter.resolve();
+      }
+    }
+  }
+
+  /** Resolves with all items once there are at least `count`. */
+  async reach(count: number): Promise<readonly T[]> {
+    if (this.items.length < count) {
+      await new Promise<void>((resolve) => this.#waiting.push({ count, resolve }));
+    }
+    return this.items;
+  }
+
+  /** Resolves with the first item once there is one. */
+  async first(): Promise<T> {
+    const [item] = await this.reach(1);
+    return item as T;
+  }
+}
+
+/** A message that a {@link RecordingHandler} received. */
 export interface ReceivedMessage {
   readonly from: NodeId;
   readonly message: Message;
-  /** Sends a message back to the node that asked. */
+  /** Sends a reply over the connection on which the message arrived. */
   readonly reply: (message: Message) => void;
 }
 
-/** A request that reached a node; the test answers it, or lets it fail. */
+/** A request that a {@link RecordingHandler} received. It stays pending until the test calls `respond` or `fail`. */
 export interface ReceivedRequest {
   readonly from: NodeId;
   readonly request: PeerRequest;
   readonly signal: AbortSignal;
-  /** Answers the request. */
+  /** Completes the request with a response body. */
   readonly respond: (body: Uint8Array) => void;
-  /** Lets the request fail. */
+  /** Completes the request with an error. */
   readonly fail: (error: Error) => void;
 }
 
-/** What one node of a case has seen. */
+/** An `InboundHandler` that validates envelopes as a node would, and records everything that it receives. */
 export class RecordingHandler implements InboundHandler {
+  /** The identity that this handler reports. */
   readonly local: LocalIdentity;
+  /** The envelopes that passed validation. */
   readonly admitted: Journal<Envelope> = new Journal();
+  /** The envelopes that were rejected with a `PeerRefusedError`. */
   readonly refused: Journal<Envelope> = new Journal();
   readonly messages: Journal<ReceivedMessage> = new Journal();
   readonly requests: Journal<ReceivedRequest> = new Journal();
+  /** The callers that handshakes asked this node to call back. */
   readonly callers: Journal<Peer> = new Journal();
-  /** Set to answer messages. */
+  /** Called for each message, for example to reply to it. */
   onMessage: ((received: ReceivedMessage) => void) | null = null;
-  /** Set to answer requests. */
+  /** Called for each request, for example to respond to it. */
   onRequest: ((received: ReceivedRequest) => void) | null = null;
-  /** Set to reach no caller. */
+  /** If set, `callBack` rejects with this error. */
   callBackRefusal: PeerRefusedError | null = null;
 
   constructor(nodeId: NodeId, overrides: Partial<LocalIdentity> = {}) {
@@ -108,7 +142,7 @@ export class RecordingHandler implements InboundHandler {
     if (envelope.protocolMin > PROTOCOL_MAX || envelope.protocolMax < PROTOCOL_MIN) {
       return new PeerRefusedError(
         'version',
-        `protocol version mismatch: supported are ${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
+        `protocol version mismatch: supported versions are ${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
       );
     }
     if (envelope.clusterId !== null && clusterId !== null && envelope.clusterId !== clusterId) {

@@ -1,4 +1,4 @@
-/** What the program of a node does whose cluster looks after its members by itself. */
+/** The startup code of a node in a cluster whose membership is managed by the autopilot. */
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/cluster/autopilot.ts';
 import { type JoinClient, joinCluster } from '../../../packages/consensus/src/cluster/join-cluster.ts';
@@ -13,7 +13,7 @@ export interface ManagedNode {
   readonly autopilot: AutopilotOptions;
 }
 
-/** Resolves when the node is a member, whoever made it one. */
+/** Starts the autopilot and joins the cluster. Resolves once the node is a member. */
 export async function manageItself({ cluster, node, kvNode, autopilot }: ManagedNode): Promise<void> {
   startAutopilot(kvNode, autopilot);
   kvNode.raft.runtime.context.events.listen((event) => {
@@ -21,18 +21,18 @@ export async function manageItself({ cluster, node, kvNode, autopilot }: Managed
       cluster.trace.line(node.id, `promotes ${event.promoted} for ${event.replaced}: ${event.reason}`);
     }
   });
-  await joinCluster(kvNode.raft.runtime, doorOf(cluster));
+  await joinCluster(kvNode.raft.runtime, leaderClient(cluster));
 }
 
-/** Whoever leads, as a client finds it. */
-function doorOf(cluster: SimCluster): JoinClient {
+/** Returns a client that sends each call to the current leader. */
+function leaderClient(cluster: SimCluster): JoinClient {
   const atLeader = async <T>(call: (leader: KvNode) => Promise<T>): Promise<T> => {
     const leader = cluster.leader();
-    const answer = leader === null ? null : await callNode(leader, call);
-    if (answer?.isOk === true) {
-      return answer.value;
+    const result = leader === null ? null : await callNode(leader, call);
+    if (result?.isOk === true) {
+      return result.value;
     }
-    throw new ConsensusError('UNREACHABLE', answer?.message ?? 'nobody leads');
+    throw new ConsensusError('UNREACHABLE', result?.message ?? 'there is no leader');
   };
   return {
     status: () =>

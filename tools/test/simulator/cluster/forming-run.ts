@@ -1,28 +1,28 @@
-/** Nodes whose programs all call `bootstrapIfNeeded`, disturbed while the cluster forms: one run under one seed. */
+/** Runs one seed in which all nodes call `bootstrapIfNeeded` while faults are injected. */
 import type { NodeId } from '../../../../packages/consensus/src/core/ids.ts';
 import { SeededRandom } from '../../../../packages/testing/src/seeded-random.ts';
-import { addressOf } from '../../../../packages/testing/src/simulated/network/addresses.ts';
+import { addressOf } from '../../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { callNode } from '../../../simulator/cluster/call-node.ts';
+import { SimCluster } from '../../../simulator/cluster/sim-cluster.ts';
+import type { SimNode } from '../../../simulator/cluster/sim-node.ts';
 import { drawSettings, timeUnitMs } from '../../../simulator/settings.ts';
 import type { TraceSink } from '../../../simulator/trace.ts';
-import { callNode } from '../../../simulator/world/call-node.ts';
-import { SimCluster } from '../../../simulator/world/sim-cluster.ts';
-import type { SimNode } from '../../../simulator/world/sim-node.ts';
 
 export interface FormingOptions {
   readonly seed: number;
   readonly nodes: number;
-  /** Takes the disk of one node away, at any moment. */
+  /** Wipes the disk of one node at a random moment. */
   readonly isWiped: boolean;
   readonly sink?: TraceSink;
 }
 
 export interface FormingResult {
-  /** What an oracle or the simulator found; `null` when nothing is wrong. */
+  /** The failure that an oracle or the simulator found, or `null`. */
   readonly problem: string | null;
   readonly wiped: NodeId | null;
-  /** How the program of each node ended in the last life of its process: `served`, an error code, or `waits`. */
+  /** The outcome of each node's last process: `served`, an error code, or `waits`. */
   readonly ends: ReadonlyMap<NodeId, string>;
-  /** The clusters that ever committed anything. */
+  /** The clusters that committed at least one entry. */
   readonly clusters: ReadonlySet<string>;
   readonly voters: readonly NodeId[];
 }
@@ -40,18 +40,18 @@ export async function runForming({ seed, nodes: count, isWiped, sink }: FormingO
   const ends = new Map<NodeId, string>();
   const clusters = new Set<string>();
   const peers = nodes.map(({ id }) => addressOf(id));
-  // One node may be given another list at first.
+  // One node may initially be given a different list of peers.
   const mistaken = random.chance(0.2) ? random.pick(nodes) : null;
 
   cluster.onUp = (node) => {
     const isMistaken = node === mistaken && cluster.timeline.nowMs < DISTURBED * unitMs;
-    const { life } = node;
+    const { incarnation } = node;
     ends.set(node.id, 'waits');
     const call = callNode(node, (kvNode) =>
       kvNode.bootstrapIfNeeded({ peers: isMistaken ? [...peers, addressOf(99)] : peers }),
     );
     void call.then((answer) => {
-      if (node.life === life) {
+      if (node.incarnation === incarnation) {
         ends.set(node.id, answer.isOk ? 'served' : answer.code);
       }
     });
@@ -82,11 +82,11 @@ interface Disturbance {
   readonly unitMs: number;
 }
 
-/** Starts all nodes, each at its time, and does what may happen to them meanwhile. */
+/** Starts each node at a random time, and injects faults meanwhile. */
 function disturb({ cluster, random, wiped, mistaken, unitMs }: Disturbance): void {
-  const { timeline, fabric, nodes } = cluster;
+  const { timeline, network, nodes } = cluster;
   const at = (share: number, what: () => void): void => void timeline.after(share * DISTURBED * unitMs, what);
-  /** Most often early: then the cluster forms. */
+  /** Draws a time that is usually early, while the cluster is bootstrapping. */
   const moment = (): number => random.next() * random.pick([0.1, 0.3, 0.9]);
   const startSoon = (node: SimNode): void => at(random.next() * 0.1, () => node.start());
   const crash = (node: SimNode): void => {
@@ -99,10 +99,10 @@ function disturb({ cluster, random, wiped, mistaken, unitMs }: Disturbance): voi
   for (let crashes = random.below(4); crashes > 0; crashes -= 1) {
     const node = random.pick(nodes);
     const calls = random.below(40);
-    at(moment(), () => node.process?.doom(calls, () => crash(node)));
+    at(moment(), () => node.process?.crashAfter(calls, () => crash(node)));
   }
   const condition = { lossRate: random.pick([0, 0.2, 0.5]), delayMaxMs: random.pick([0, unitMs, 3 * unitMs]) };
-  const heal = fabric.add({ applies: () => true, condition });
+  const heal = network.add({ applies: () => true, condition });
   at(moment(), () => {
     if (wiped === null) {
       return;
@@ -114,7 +114,7 @@ function disturb({ cluster, random, wiped, mistaken, unitMs }: Disturbance): voi
   at(1, () => {
     heal();
     for (const node of nodes) {
-      node.process?.doom(Number.POSITIVE_INFINITY, () => undefined);
+      node.process?.crashAfter(Number.POSITIVE_INFINITY, () => undefined);
     }
     if (mistaken !== null) {
       crash(mistaken);

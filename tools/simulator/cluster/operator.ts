@@ -1,35 +1,35 @@
 /**
- * The operator looks after a simulated cluster: forms it, changes its members when the schedule says so, starts what
- * has stopped and replaces what is lost. Uses what an operator has: the calls of `ConsensusNode`, with deadlines and
- * retries.
+ * The simulated operator. It bootstraps the cluster, changes its membership as scheduled, and replaces nodes whose data
+ * is lost. Like a real operator, it uses the public methods of `ConsensusNode`, with deadlines and retries.
  */
+
 import type { NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import { learnerIds, voterIds } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { timeUnitMs } from '../settings.ts';
-import { callNode, type NodeAnswer } from './call-node.ts';
+import { type CallResult, callNode } from './call-node.ts';
 import { manageItself } from './manage-itself.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';
 
-/** A leader, as it was when it was asked for something. */
-interface Asked {
+/** Identifies the leadership term in which a request was made. */
+interface Leadership {
   readonly leader: SimNode;
-  readonly life: number;
+  readonly incarnation: number;
   readonly term: Term;
 }
 
-/** How often a node that lost its data tries to come back. */
+/** Number of attempts to add a node again after it lost its data. */
 const JOIN_ATTEMPTS = 5;
 
-/** Why a program may end before its node is part of the cluster. */
+/** The errors with which bootstrapping may legitimately end. */
 const PROGRAM_ENDS: ReadonlySet<string> = new Set(['CRASHED', 'DOWN', 'IDENTITY', 'STOPPED', 'FATAL']);
 
 /** After how many election timeouts the operator checks whether an election waits for a voter that is gone. */
 const STUCK_TIMEOUTS = 5;
 
-/** More nodes than this are never made. */
+/** The maximum number of nodes in a run. */
 const NODES_MAX = 12;
 
 export class Operator {
@@ -37,12 +37,12 @@ export class Operator {
   readonly #unitMs: number;
   readonly #random: SeededRandom;
   #jobs = 0;
-  /** Removed members that may come back. */
+  /** Removed members that may be added again. */
   readonly #removed = new Set<SimNode>();
-  /** Leaders that were asked to make the cluster smaller, and may do so yet. */
-  readonly #shrinking = new Set<Asked>();
-  /** Leaders that were asked to make a node a voter, and may do so yet. */
-  readonly #growing = new Map<Asked, NodeId>();
+  /** Leaders that may still carry out a request to shrink the cluster. */
+  readonly #shrinking = new Set<Leadership>();
+  /** Leaders that may still carry out a request to add a voter. */
+  readonly #growing = new Map<Leadership, NodeId>();
 
   constructor(cluster: SimCluster, random: SeededRandom) {
     this.#cluster = cluster;
@@ -50,63 +50,63 @@ export class Operator {
     this.#unitMs = timeUnitMs(cluster.settings);
   }
 
-  /** Is something of what the operator was asked to do still under way? */
+  /** True while any of the operator's tasks is in progress. */
   get isBusy(): boolean {
     return this.#jobs > 0 || this.#cluster.lost.size > 0;
   }
 
-  /** May the cluster get smaller without a further call? Then no node's data may be taken away. */
+  /** True if a pending request may still shrink the cluster. No node's data may be destroyed meanwhile. */
   get isShrinking(): boolean {
-    for (const asked of this.#shrinking) {
-      if (!isStillLeading(asked)) {
-        this.#shrinking.delete(asked);
+    for (const leadership of this.#shrinking) {
+      if (!isStillLeading(leadership)) {
+        this.#shrinking.delete(leadership);
       }
     }
     return this.#shrinking.size > 0;
   }
 
-  /** A node that may become a voter without a further call: its data counts as if it were one. */
+  /** The nodes that a pending request may still make voters. Their data must be treated like a voter's. */
   get coming(): readonly NodeId[] {
-    for (const asked of this.#growing.keys()) {
-      if (!isStillLeading(asked)) {
-        this.#growing.delete(asked);
+    for (const leadership of this.#growing.keys()) {
+      if (!isStillLeading(leadership)) {
+        this.#growing.delete(leadership);
       }
     }
     return [...new Set(this.#growing.values())];
   }
 
-  /** Makes the first nodes a cluster: they do it themselves, or one does and the others are added to it. */
+  /** Creates the initial cluster. Either all nodes bootstrap together, or one does and the others are added to it. */
   async form(count: number): Promise<void> {
     const nodes = Array.from({ length: count }, () => this.#cluster.addNode());
     const { isGrownOneByOne } = this.#cluster.settings;
-    const founders = isGrownOneByOne ? nodes.slice(0, 1) : nodes;
-    this.#cluster.onUp = (node) => this.#runProgram(node, founders);
+    const initialMembers = isGrownOneByOne ? nodes.slice(0, 1) : nodes;
+    this.#cluster.onUp = (node) => this.#runProgram(node, initialMembers);
     for (const node of nodes) {
       node.start();
     }
-    await this.#until(async () => founders.some(({ core }) => core !== null && core.log.lastIndex > 0));
-    for (const { id } of nodes.slice(founders.length)) {
+    await this.#until(async () => initialMembers.some(({ core }) => core !== null && core.log.lastIndex > 0));
+    for (const { id } of nodes.slice(initialMembers.length)) {
       await this.#until(() => this.#join(id));
     }
   }
 
   /**
-   * The same on every node at every start, also on those that lost their disk, and on those that come later. The operator
-   * keeps the list of whom to ask up to date.
+   * Runs on every node at every start, including wiped nodes and nodes that are added later. The operator keeps the
+   * list of peers up to date.
    */
-  #runProgram(node: SimNode, founders: readonly SimNode[]): void {
-    const others = this.#cluster.membership() === null ? founders : this.#cluster.nodes;
+  #runProgram(node: SimNode, initialMembers: readonly SimNode[]): void {
+    const others = this.#cluster.membership() === null ? initialMembers : this.#cluster.nodes;
     const peers = [...new Set([...others, node])].map(({ address }) => address);
     const { autopilot } = this.#cluster.settings;
     if (autopilot !== null) {
       void callNode(node, (kvNode) => manageItself({ cluster: this.#cluster, node, kvNode, autopilot }));
     }
     const call = callNode(node, (kvNode) => kvNode.bootstrapIfNeeded({ peers }));
-    void call.then((answer) => {
-      if (answer.isOk || PROGRAM_ENDS.has(answer.code)) {
+    void call.then((result) => {
+      if (result.isOk || PROGRAM_ENDS.has(result.code)) {
         return;
       }
-      this.#cluster.fail({ message: `a node can't begin: ${answer.code} ${answer.message}`, isInvariant: false });
+      this.#cluster.fail({ message: `bootstrapping failed: ${result.code} ${result.message}`, isInvariant: false });
     });
   }
 
@@ -149,25 +149,25 @@ export class Operator {
         // An earlier change may still be pending. A list based on the committed voters would undo it, and promote a node that is behind.
         const latest = leader.metrics().membership.membership.configs.at(-1) ?? [];
         const ids = latest.filter((id) => id !== node.id);
-        return leader.changeMembership(ids, { retain: true, timeoutMs: this.#patienceMs });
+        return leader.changeMembership(ids, { retain: true, timeoutMs: this.#timeoutMs });
       });
     });
   }
 
-  /** Leaves one voter at least. */
+  /** Removes a member, unless that would leave no quorum of intact voters. */
   async remove(node: SimNode): Promise<void> {
     if (!this.#mayRemove(node.id)) {
       return;
     }
     await this.#job(async () => {
-      const answer = await this.#shrink((leader) => leader.removeMember(node.id, { timeoutMs: this.#patienceMs }));
-      if (answer.isOk) {
+      const result = await this.#shrink((leader) => leader.removeMember(node.id, { timeoutMs: this.#timeoutMs }));
+      if (result.isOk) {
         this.#removed.add(node);
       }
     });
   }
 
-  /** Brings back a member that was removed, with the disk that it had. */
+  /** Adds a removed member again, with its old disk. */
   async addAgain(): Promise<void> {
     const candidates = [...this.#removed].filter((node) => node.isUp && !this.#cluster.lost.has(node));
     if (candidates.length === 0) {
@@ -175,8 +175,8 @@ export class Operator {
     }
     const node = this.#random.pick(candidates);
     await this.#job(async () => {
-      const answer = await this.#addVoter(node.id);
-      if (answer.isOk) {
+      const result = await this.#addVoter(node.id);
+      if (result.isOk) {
         this.#removed.delete(node);
       }
     });
@@ -191,21 +191,21 @@ export class Operator {
 
   async transfer(to: SimNode | null): Promise<void> {
     await this.#job(async () => {
-      await this.#atLeader((leader) => leader.transferLeadership(to?.id ?? null, { timeoutMs: this.#patienceMs }));
+      await this.#atLeader((leader) => leader.transferLeadership(to?.id ?? null, { timeoutMs: this.#timeoutMs }));
     });
   }
 
   /**
-   * The node's data is lost, or can't be read any more: another one takes its place, or it joins anew under its id. Until
-   * it is no member any more, this goes on.
+   * Replaces a node whose data is lost or corrupt, either with another node or by adding it again under its own ID.
+   * Retries until the old member is removed.
    */
   async repair(node: SimNode): Promise<void> {
     if (this.#cluster.lost.has(node)) {
       return;
     }
     this.#cluster.lost.add(node);
-    const joinsAnew = this.#random.chance(0.5);
-    let isReplaced = joinsAnew;
+    const rejoins = this.#random.chance(0.5);
+    let isReplaced = rejoins;
     await this.#until(async () => {
       if (!this.#isMember(node.id)) {
         return true;
@@ -213,11 +213,11 @@ export class Operator {
       if (!isReplaced) {
         isReplaced = await this.#addReplacement(node);
       }
-      const answer = await this.#atLeader((leader) => leader.removeMember(node.id, { timeoutMs: this.#patienceMs }));
-      return answer.isOk || !this.#isMember(node.id);
+      const result = await this.#atLeader((leader) => leader.removeMember(node.id, { timeoutMs: this.#timeoutMs }));
+      return result.isOk || !this.#isMember(node.id);
     });
     this.#cluster.lost.delete(node);
-    if (!joinsAnew) {
+    if (!rejoins) {
       return;
     }
     await this.#job(async () => {
@@ -251,22 +251,22 @@ export class Operator {
     }
   }
 
-  /** A node that lost its disk on the way must leave first. */
+  /** Adds a voter. A node that lost its disk during an earlier attempt has to be removed first. */
   async #join(id: NodeId): Promise<boolean> {
-    const answer = await this.#addVoter(id);
-    if (!answer.isOk && answer.code === 'PEER_REFUSED') {
-      await this.#atLeader((leader) => leader.removeMember(id, { timeoutMs: this.#patienceMs }));
+    const result = await this.#addVoter(id);
+    if (!result.isOk && result.code === 'PEER_REFUSED') {
+      await this.#atLeader((leader) => leader.removeMember(id, { timeoutMs: this.#timeoutMs }));
     }
-    return answer.isOk;
+    return result.isOk;
   }
 
   async #replace(node: SimNode): Promise<void> {
     if ((await this.#addReplacement(node)) && this.#mayRemove(node.id)) {
-      await this.#shrink((leader) => leader.removeMember(node.id, { timeoutMs: this.#patienceMs }));
+      await this.#shrink((leader) => leader.removeMember(node.id, { timeoutMs: this.#timeoutMs }));
     }
   }
 
-  /** A learner takes the place of a learner, a voter that of a voter. Without a spare machine the cluster shrinks. */
+  /** Adds a node with the same role. If no spare machine is left, the cluster shrinks instead. */
   async #addReplacement(node: SimNode): Promise<boolean> {
     const membership = this.#cluster.membership();
     const isVoter = membership?.configs.some((config) => config.includes(node.id)) === true;
@@ -274,8 +274,8 @@ export class Operator {
     if (spare === null) {
       return true;
     }
-    const answer = await (isVoter ? this.#addVoter(spare.id) : this.#addLearner(spare.id));
-    return answer.isOk;
+    const result = await (isVoter ? this.#addVoter(spare.id) : this.#addLearner(spare.id));
+    return result.isOk;
   }
 
   #newNode(): SimNode | null {
@@ -294,26 +294,29 @@ export class Operator {
     return node;
   }
 
-  /** Calls whoever leads, and remembers that it may still do as it was told when it has not answered. */
-  async #addVoter(id: NodeId): Promise<NodeAnswer<void>> {
-    this.#exchangeDamagedDisk(id);
-    const asked = this.#asked();
-    if (asked !== null) {
-      this.#growing.set(asked, id);
+  /** Calls the leader. After an unknown outcome, remembers that the leader may still add the voter. */
+  async #addVoter(id: NodeId): Promise<CallResult<void>> {
+    this.#replaceCorruptDisk(id);
+    const leadership = this.#currentLeadership();
+    if (leadership !== null) {
+      this.#growing.set(leadership, id);
     }
-    const options = { timeoutMs: this.#patienceMs };
-    const answer = await this.#atLeader((leader) => leader.addVoter(id, this.#addressOf(id), options));
-    const isOpen = !answer.isOk && (answer.code === 'INDETERMINATE' || answer.code === 'TIMEOUT');
-    if (asked !== null && !isOpen) {
-      this.#growing.delete(asked);
+    const options = { timeoutMs: this.#timeoutMs };
+    const result = await this.#atLeader((leader) => leader.addVoter(id, this.#addressOf(id), options));
+    const isOpen = !result.isOk && (result.code === 'INDETERMINATE' || result.code === 'TIMEOUT');
+    if (leadership !== null && !isOpen) {
+      this.#growing.delete(leadership);
     }
-    return answer;
+    return result;
   }
 
-  /** Nobody knows of the damage yet, but a quorum may come to rest on this disk. */
-  #exchangeDamagedDisk(id: NodeId): void {
+  /**
+   * Replaces a corrupt disk before the node is added. The corruption is undetected, but a quorum could come to depend
+   * on it.
+   */
+  #replaceCorruptDisk(id: NodeId): void {
     const node = this.#cluster.nodes.find((other) => other.id === id);
-    if (node?.isDamaged !== true) {
+    if (node?.isCorrupt !== true) {
       return;
     }
     node.crash();
@@ -321,9 +324,9 @@ export class Operator {
     node.start();
   }
 
-  #addLearner(id: NodeId): Promise<NodeAnswer<void>> {
+  #addLearner(id: NodeId): Promise<CallResult<void>> {
     const blocking = this.#random.chance(0.5);
-    const options = { blocking, timeoutMs: this.#patienceMs };
+    const options = { blocking, timeoutMs: this.#timeoutMs };
     return this.#atLeader((leader) => leader.addLearner(id, this.#addressOf(id), options));
   }
 
@@ -331,21 +334,21 @@ export class Operator {
     return this.#cluster.nodes.find((node) => node.id === id)?.address ?? addressOf(id);
   }
 
-  #asked(): Asked | null {
+  #currentLeadership(): Leadership | null {
     const leader = this.#cluster.leader();
     const term = leader?.core?.hardState.term;
-    return leader === null || term === undefined ? null : { leader, life: leader.life, term };
+    return leader === null || term === undefined ? null : { leader, incarnation: leader.incarnation, term };
   }
 
-  /** Also one whose addition is not committed yet, as far as the leader knows. */
+  /** Includes a node whose addition the leader has appended but not committed. */
   #isMember(id: NodeId): boolean {
     const decided = this.#cluster.membership();
     const planned = this.#cluster.leader()?.core?.membership.effective.membership;
-    // A cluster that is being formed may have it.
+    // While the cluster is bootstrapping, any node may be a member.
     return decided === null || decided.nodes.has(id) || planned?.nodes.has(id) === true;
   }
 
-  /** Voters that must stay: one, so that there is a cluster; more, if the data of some is lost. */
+  /** True if every voter set would still have a quorum of intact nodes without this one. */
   #mayRemove(id: NodeId): boolean {
     const cluster = this.#cluster;
     const sets = cluster.voterSets();
@@ -362,34 +365,34 @@ export class Operator {
     );
   }
 
-  /** Calls whoever leads, and remembers that it may still do as it was told when it has not answered. */
-  async #shrink<T>(call: (leader: KvNode) => Promise<T>): Promise<NodeAnswer<T>> {
-    const asked = this.#asked();
-    if (asked !== null) {
-      this.#shrinking.add(asked);
+  /** Calls the leader. After an unknown outcome, remembers that the leader may still shrink the cluster. */
+  async #shrink<T>(call: (leader: KvNode) => Promise<T>): Promise<CallResult<T>> {
+    const leadership = this.#currentLeadership();
+    if (leadership !== null) {
+      this.#shrinking.add(leadership);
     }
-    const answer = await this.#atLeader(call);
-    if (asked !== null && (answer.isOk || answer.code !== 'INDETERMINATE')) {
-      this.#shrinking.delete(asked);
+    const result = await this.#atLeader(call);
+    if (leadership !== null && (result.isOk || result.code !== 'INDETERMINATE')) {
+      this.#shrinking.delete(leadership);
     }
-    return answer;
+    return result;
   }
 
-  /** Calls whoever leads. */
-  async #atLeader<T>(call: (leader: KvNode) => Promise<T>): Promise<NodeAnswer<T>> {
+  /** Calls the current leader. */
+  async #atLeader<T>(call: (leader: KvNode) => Promise<T>): Promise<CallResult<T>> {
     const leader = this.#cluster.leader();
     if (leader === null) {
-      return { isOk: false, code: 'NO_LEADER', message: 'nobody leads' };
+      return { isOk: false, code: 'NO_LEADER', message: 'there is no leader' };
     }
-    const answer = await callNode(leader, call);
+    const result = await callNode(leader, call);
     const { trace } = this.#cluster;
     if (trace.isOn) {
-      trace.line(leader.id, `the operator is told ${answer.isOk ? 'ok' : `${answer.code}: ${answer.message}`}`);
+      trace.line(leader.id, `operator call returns ${result.isOk ? 'ok' : `${result.code}: ${result.message}`}`);
     }
-    if (!answer.isOk && answer.code === 'UNEXPECTED') {
-      this.#cluster.fail({ message: `a call of the operator failed: ${answer.message}`, isInvariant: false });
+    if (!result.isOk && result.code === 'UNEXPECTED') {
+      this.#cluster.fail({ message: `an operator call failed: ${result.message}`, isInvariant: false });
     }
-    return answer;
+    return result;
   }
 
   async #job(work: () => Promise<void>): Promise<void> {
@@ -398,7 +401,7 @@ export class Operator {
     this.#jobs -= 1;
   }
 
-  /** Tries until it works. */
+  /** Retries until `attempt` returns true. */
   async #until(attempt: () => Promise<boolean>): Promise<void> {
     this.#jobs += 1;
     while (!(await attempt())) {
@@ -407,12 +410,12 @@ export class Operator {
     this.#jobs -= 1;
   }
 
-  get #patienceMs(): number {
+  get #timeoutMs(): number {
     return 5 * this.#unitMs;
   }
 }
 
-function isStillLeading({ leader, life, term }: Asked): boolean {
+function isStillLeading({ leader, incarnation, term }: Leadership): boolean {
   const { core } = leader;
-  return leader.life === life && core?.role.name === 'leader' && core.hardState.term === term;
+  return leader.incarnation === incarnation && core?.role.name === 'leader' && core.hardState.term === term;
 }

@@ -1,4 +1,4 @@
-/** All nodes of a run, with what lies between them and who watches them. */
+/** A simulated cluster: its nodes, network, oracles and trace. */
 
 import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -7,18 +7,18 @@ import type { Membership } from '../../../packages/consensus/src/core/membership
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { describeMessage } from '../../../packages/testing/src/simulated/network/describe-message.ts';
-import { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
+import { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { OracleBoard } from '../oracles/oracle-board.ts';
 import { drawNodeConfig, type SimSettings } from '../settings.ts';
 import { Trace, type TraceSink } from '../trace.ts';
 import { OverheardMessages } from './overheard.ts';
-import { SimNode, type SimNodeParts } from './sim-node.ts';
+import { SimNode, type SimNodeDeps } from './sim-node.ts';
 
-/** A process ended, or a call failed, in a way that nothing explains. */
+/** A process stop or a call failure that no injected fault explains. */
 export interface UnexplainedFailure {
   readonly message: string;
-  /** An invariant of the core does not hold. */
+  /** True if an invariant of the core was violated. */
   readonly isInvariant: boolean;
 }
 
@@ -27,18 +27,18 @@ export class SimCluster {
   readonly timeline: Timeline = new Timeline();
   readonly trace: Trace;
   readonly board: OracleBoard;
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly overheard: OverheardMessages;
   readonly #nodes = new Map<NodeId, SimNode>();
-  readonly #nodeParts: SimNodeParts;
+  readonly #nodeDeps: SimNodeDeps;
   #failure: UnexplainedFailure | null = null;
-  /** What the program of every node does at each start. */
+  /** The application's startup code, run on every node at every start. */
   onUp: (node: SimNode) => void = () => undefined;
-  /** Told when a process ended by itself for a reason that it was given. */
+  /** Called when a process stops because of an injected fault. */
   onStopped: (node: SimNode) => void = () => undefined;
   /** Called for every message that a node sends. */
   readonly sendListeners: Set<(from: NodeId, message: Message) => void> = new Set();
-  /** Nodes whose data is lost: they must be replaced. */
+  /** Nodes whose data is lost, which must be replaced. */
   readonly lost: Set<SimNode> = new Set();
 
   constructor(settings: SimSettings, random: SeededRandom, sink: TraceSink | null) {
@@ -52,11 +52,11 @@ export class SimCluster {
         this.timeline.halt();
       },
     });
-    this.fabric = this.#makeFabric(random.fork('network'));
+    this.network = this.#makeNetwork(random.fork('network'));
     this.overheard = new OverheardMessages(random.fork('overheard'));
-    this.#nodeParts = {
+    this.#nodeDeps = {
       timeline: this.timeline,
-      fabric: this.fabric,
+      network: this.network,
       board: this.board,
       trace: this.trace,
       random,
@@ -91,9 +91,9 @@ export class SimCluster {
     return this.#nodes.has(id);
   }
 
-  /** A new machine, with an empty disk and no process. */
+  /** Adds a machine with an empty disk and no process. */
   addNode(): SimNode {
-    const node = new SimNode(this.#nodes.size + 1, this.#nodeParts);
+    const node = new SimNode(this.#nodes.size + 1, this.#nodeDeps);
     this.#nodes.set(node.id, node);
     return node;
   }
@@ -102,7 +102,7 @@ export class SimCluster {
     return this.nodes.filter((node) => node.isUp);
   }
 
-  /** The leader of the latest term, as it sees itself. */
+  /** Returns the node that considers itself leader in the highest term. */
   leader(): SimNode | null {
     let best: SimNode | null = null;
     for (const node of this.#nodes.values()) {
@@ -115,12 +115,12 @@ export class SimCluster {
     return best;
   }
 
-  /** What the cluster agreed on last, as far as anybody knows. */
+  /** Returns the latest membership that any node has committed. */
   membership(): Membership | null {
     return this.board.committed.membership?.membership ?? null;
   }
 
-  /** All voter sets that may decide something: those that are committed, and those that may be. */
+  /** Returns all voter sets that are committed or may still become effective. */
   voterSets(): readonly (readonly NodeId[])[] {
     const sets = new Map<string, readonly NodeId[]>();
     const add = (membership: Membership | null): void => {
@@ -131,24 +131,24 @@ export class SimCluster {
     add(this.membership());
     for (const { lastMembership, disk } of this.#nodes.values()) {
       add(lastMembership);
-      // One that was truncated comes back with a restart, until the disk knows that too.
+      // A truncated configuration reappears on restart until the truncation is durable.
       add(disk.entries.findLast(({ membership }) => membership !== null)?.membership ?? null);
     }
     return [...sets.values()];
   }
 
-  /** Is the data of this node gone, or can't all of it be read any more? */
+  /** True if the node's data is lost or corrupt. */
   isLost(node: SimNode): boolean {
-    return node.isDamaged || node.hasLostEntries || this.lost.has(node);
+    return node.isCorrupt || node.hasLostEntries || this.lost.has(node);
   }
 
-  /** Would every voter set still have a quorum if this node never came back? Also with those who may become voters. */
+  /** True if every voter set would keep a quorum without this node, even after adding the `coming` voters. */
   canLose(node: SimNode, coming: readonly NodeId[]): boolean {
     const isGone = (id: NodeId): boolean => {
       const other = this.#nodes.get(id);
       return other === undefined || other === node || this.isLost(other);
     };
-    // Before anything is committed nobody promised anything, but one disk may hold all there is.
+    // Before the first commit, one disk may hold the only copy of the initial membership.
     if (this.membership() === null) {
       return false;
     }
@@ -173,9 +173,9 @@ export class SimCluster {
     return this.nodes.map((node) => node.describe()).join('\n');
   }
 
-  #makeFabric(random: SeededRandom): SimFabric {
+  #makeNetwork(random: SeededRandom): VirtualNetwork {
     const { latencyMaxMs, detectionMaxMs } = this.settings;
-    return new SimFabric({
+    return new VirtualNetwork({
       timeline: this.timeline,
       random,
       latencyMaxMs,
@@ -193,7 +193,7 @@ export class SimCluster {
           this.trace.line(from, `-> n${to} ${describeMessage(message)}`);
         }
       },
-      onNews: (nodeId, text) => this.trace.line(nodeId, text),
+      onEvent: (nodeId, text) => this.trace.line(nodeId, text),
       onArrive: (from, to, message) => {
         this.trace.note(20, to, from, message.term);
         if (this.trace.isOn) {
@@ -203,11 +203,11 @@ export class SimCluster {
     });
   }
 
-  /** A node may stop by itself, but only for a reason that it was given. */
+  /** A node may stop by itself only because of an injected fault. */
   #onFailed(node: SimNode, error: unknown): void {
     const cause = error instanceof FatalError ? error.cause : error;
     const isInvariant = cause instanceof InvariantViolation;
-    const isExplained = node.simDisk.conditions.failures > 0 || node.isDamaged;
+    const isExplained = node.simDisk.conditions.failures > 0 || node.isCorrupt;
     if (isExplained && !isInvariant) {
       this.onStopped(node);
       return;

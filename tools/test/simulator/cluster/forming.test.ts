@@ -1,4 +1,4 @@
-/** Whatever happens while a cluster forms, there is never a second one. */
+/** Tests that no fault during bootstrapping creates a second cluster. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type FormingResult, runForming } from './forming-run.ts';
@@ -7,8 +7,8 @@ const SIZES = [2, 3, 3, 5] as const;
 const SEEDS = 24;
 
 /**
- * A founder that lost its disk after it wrote its first entry, and formed once more: two clusters have an entry 0:1, of
- * which neither has a majority.
+ * A node that lost its disk after writing its first entry bootstraps again. Two clusters then have an entry 0:1, but
+ * neither has a majority.
  */
 const SECOND_ATTEMPT = /has another entry at 0:1$/;
 
@@ -25,7 +25,7 @@ async function runAll(isWiped: boolean, judge: (result: FormingResult, nodes: nu
 }
 
 describe('nodes that all call bootstrapIfNeeded', () => {
-  test('form one cluster of all, whoever is killed, whatever is lost, late or configured wrongly at first', async () => {
+  test('form one cluster despite crashes, lost and delayed messages, and an initially wrong peer list', async () => {
     await runAll(false, ({ problem, clusters, ends, voters }, nodes) => {
       assert.equal(problem, null);
       assert.equal(clusters.size, 1);
@@ -34,7 +34,7 @@ describe('nodes that all call bootstrapIfNeeded', () => {
     });
   });
 
-  test('never form two, when one loses its disk at any moment of it', async () => {
+  test('never form two clusters when one node loses its disk at any moment', async () => {
     let formed = 0;
     await runAll(true, ({ problem, clusters, ends, wiped }) => {
       if (problem !== null) {
@@ -46,7 +46,7 @@ describe('nodes that all call bootstrapIfNeeded', () => {
         assert.ok(end === 'served' || (id === wiped && end === 'IDENTITY'), `node ${id}: ${end}`);
       }
     });
-    // Of two nodes the one that is left may have no majority.
+    // With two nodes, the remaining one may have no majority.
     assert.ok(formed > 0.9 * SEEDS, `only ${formed} clusters were formed`);
   });
 });

@@ -1,4 +1,4 @@
-/** What somebody on the network remembers of what nodes said to each other: much that is new, some that is old. */
+/** A random sample of the messages between nodes, as an eavesdropper would record them. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -6,12 +6,12 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 export interface Overheard {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** Of the receiver: a message is for one store only. */
+  /** The receiver's disk, because a message is addressed to one store only. */
   readonly diskNumber: number;
   readonly message: Message;
 }
 
-/** Each new message takes the place of any other one, so that a few become old. */
+/** The sample size. A new message replaces a random one, so most are recent and a few are old. */
 const REMEMBERED = 256;
 
 export class OverheardMessages {
@@ -23,13 +23,13 @@ export class OverheardMessages {
   }
 
   add(heard: Overheard): void {
-    const place = this.#messages.length < REMEMBERED ? this.#messages.length : this.#random.below(REMEMBERED);
-    this.#messages[place] = heard;
+    const slot = this.#messages.length < REMEMBERED ? this.#messages.length : this.#random.below(REMEMBERED);
+    this.#messages[slot] = heard;
   }
 
-  /** Of those that are like that, any one. */
-  pick(random: SeededRandom, isLikeThat: (heard: Overheard) => boolean): Overheard | null {
-    const possible = this.#messages.filter(isLikeThat);
+  /** Picks a random message that satisfies the predicate. */
+  pick(random: SeededRandom, predicate: (heard: Overheard) => boolean): Overheard | null {
+    const possible = this.#messages.filter(predicate);
     return possible.length === 0 ? null : random.pick(possible);
   }
 }

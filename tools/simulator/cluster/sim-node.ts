@@ -1,4 +1,4 @@
-/** One node of a simulated cluster: a machine with a disk, on which a process runs or does not. */
+/** One node of a simulated cluster: a machine with a disk and at most one running process. */
 
 import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
@@ -12,19 +12,19 @@ import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/conse
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { SimDisk, type TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/addresses.ts';
-import type { SimFabric } from '../../../packages/testing/src/simulated/network/sim-fabric.ts';
-import { SimNetwork } from '../../../packages/testing/src/simulated/network/sim-network.ts';
+import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
+import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { DurableKv } from '../kv/durable-kv.ts';
+import type { KvRequest, KvResponse, KvState } from '../kv/kv.ts';
+import { makeMemKv } from '../kv/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
-import type { KvRequest, KvResponse, KvState } from '../kv/kv-types.ts';
-import { makeMemKv } from '../kv/mem-kv.ts';
-import { describeCore, visibleParts } from '../observation/core-summary.ts';
 import type { LogImage } from '../observation/log-image.ts';
 import { LogJournal } from '../observation/log-journal.ts';
 import type { CoreView, NodeView } from '../observation/node-view.ts';
+import { describeCore, observedFields } from '../observation/node-view.ts';
 import { WatchedLogStore } from '../observation/watched-log-store.ts';
 import type { OracleBoard } from '../oracles/oracle-board.ts';
 import type { Trace } from '../trace.ts';
@@ -33,57 +33,59 @@ import { WatchedStateMachine } from './watched-state-machine.ts';
 export type KvNode = ConsensusNode<KvRequest, KvResponse>;
 
 /**
- * - `down`: no process. - `starting`: it opens its stores. - `up`: it takes calls.
- * - `failed`: it could not start, or stopped by itself; the process has ended.
+ * - `down`: no process is running.
+ * - `starting`: the process is opening its stores.
+ * - `up`: the node accepts calls.
+ * - `failed`: the process could not start, or stopped by itself.
  */
 export type NodeStatus = 'down' | 'starting' | 'up' | 'failed';
 
-/** So many entries are applied in one call, at most. */
+/** The possible limits on the number of entries per `apply` call. */
 const APPLY_GROUPS = [1, 2, 7, 1000];
 
-export interface SimNodeParts {
+export interface SimNodeDeps {
   readonly timeline: Timeline;
-  readonly fabric: SimFabric;
+  readonly network: VirtualNetwork;
   readonly board: OracleBoard;
   readonly trace: Trace;
   readonly random: SeededRandom;
-  /** The configuration of one life. */
+  /** Draws the configuration of one process. */
   readonly drawConfig: (random: SeededRandom) => Partial<ConsensusConfig>;
   readonly isStateDurable: boolean;
   readonly snapshotOnDemand: boolean;
   readonly syncMaxMs: number;
-  /** Part by which the node's clock may be wrong. */
+  /** The maximum relative drift of the node's clock. */
   readonly driftMax: number;
   readonly maxInFlight: number;
-  /** A process takes calls. */
+  /** Called when a process starts accepting calls. */
   readonly onUp: (node: SimNode) => void;
-  /** A process ended by itself. */
+  /** Called when a process stops by itself. */
   readonly onFailed: (node: SimNode, error: unknown) => void;
 }
 
 export class SimNode implements NodeView {
   readonly id: NodeId;
-  readonly #parts: SimNodeParts;
+  readonly #deps: SimNodeDeps;
   readonly #random: SeededRandom;
-  #life = 0;
+  #incarnation = 0;
   #diskNumber = 1;
-  #place = 1;
+  #port = 1;
   #status: NodeStatus = 'down';
   #process: SimProcess | null = null;
   #node: KvNode | null = null;
   #core: CoreState | null = null;
   #lastMembership: Membership | null = null;
-  #network: SimNetwork | null = null;
+  #transport: SimTransport | null = null;
   #stateMachine: WatchedStateMachine | null = null;
   #disk: SimDisk<KvState>;
-  /** What was written to the log on the disk. */
+  /** Tracks the writes to the log on the current disk. */
   #journal = new LogJournal();
   readonly #oldDisks: LogImage[] = [];
   #clock = { rate: 1, wallOffsetMs: 0 };
   #seen: readonly unknown[] = [];
   #isLeaving = false;
-  /** Something on the disk is not as it was written. */
-  #isDamaged = false;
+  /** True if data on the disk has been corrupted. */
+  #isCorrupt = false;
   #tailLosses = 0;
   #hasHadFailedWrite = false;
   #hasReplacedDisk = false;
@@ -91,24 +93,24 @@ export class SimNode implements NodeView {
   #loss: 'none' | 'hidden' | 'revealed' = 'none';
   readonly #onEnd = new Set<() => void>();
 
-  constructor(id: NodeId, parts: SimNodeParts) {
+  constructor(id: NodeId, deps: SimNodeDeps) {
     this.id = id;
-    this.#parts = parts;
-    this.#random = parts.random.fork(`node-${id}`);
+    this.#deps = deps;
+    this.#random = deps.random.fork(`node-${id}`);
     this.#disk = this.#newDisk();
-    const { driftMax } = parts;
+    const { driftMax } = deps;
     this.#clock = {
       rate: this.#random.between(1 - driftMax, 1 + driftMax),
       wallOffsetMs: this.#random.between(-500, 500),
     };
   }
 
-  get life(): number {
-    return this.#life;
+  get incarnation(): number {
+    return this.#incarnation;
   }
 
   get address(): string {
-    return addressOf(this.id, this.#place);
+    return addressOf(this.id, this.#port);
   }
 
   get diskNumber(): number {
@@ -132,11 +134,11 @@ export class SimNode implements NodeView {
     return this.#core;
   }
 
-  get quietMs(): number {
+  get promiseLeftMs(): number {
     return (this.#core?.promisedUntilMs ?? 0) - (this.#process?.nowMs() ?? 0);
   }
 
-  /** The newest membership that it knows, or knew when it was last up: it may act by that again. */
+  /** The node's latest membership, or the one that it had when it was last up and may use again after a restart. */
   get lastMembership(): Membership | null {
     return this.#core?.membership.effective.membership ?? this.#lastMembership;
   }
@@ -153,13 +155,13 @@ export class SimNode implements NodeView {
     return this.#journal.durable;
   }
 
-  /** All that this node ever had on disks, the current one first. */
+  /** The logs on all disks that this node has had, the current one first. */
   get disks(): readonly LogImage[] {
     return [this.disk, ...this.#oldDisks];
   }
 
-  get isDamaged(): boolean {
-    return this.#isDamaged;
+  get isCorrupt(): boolean {
+    return this.#isCorrupt;
   }
 
   get hasReplacedDisk(): boolean {
@@ -170,7 +172,9 @@ export class SimNode implements NodeView {
     return this.#tailLosses;
   }
 
-  /** True from a real loss of entries until the node has recovered them. A torn write that was never acknowledged is none. */
+  /**
+   * True from a real loss of entries until they are recovered. A torn write that was never acknowledged does not count.
+   */
   get hasLostEntries(): boolean {
     if (this.#loss === 'revealed' && this.disk.hardState.lostUpTo === null) {
       this.#loss = 'none';
@@ -190,33 +194,33 @@ export class SimNode implements NodeView {
     return this.#stateMachine;
   }
 
-  /** The running node, for calls; only from within its process. */
+  /** The running node. Call it only from within its process. */
   get node(): KvNode | null {
     return this.#status === 'up' ? this.#node : null;
   }
 
-  /** Names the disk, as the running node tells it. */
+  /** The instance ID that the running node reports. */
   get instanceId(): string | null {
     return this.#node?.metrics().instanceId ?? null;
   }
 
-  /** Calls `listener` once, when the process ends. Returns what ends that. */
+  /** Calls `listener` once when the process ends. Returns a function that removes the listener. */
   onEnd(listener: () => void): () => void {
     this.#onEnd.add(listener);
     return () => this.#onEnd.delete(listener);
   }
 
-  /** Starts a process with what the disk holds. */
+  /** Starts a process from the data on disk. */
   start(): void {
     if (this.#status === 'up' || this.#status === 'starting') {
       return;
     }
-    this.#life += 1;
+    this.#incarnation += 1;
     this.#status = 'starting';
-    const { timeline, trace } = this.#parts;
-    trace.note(10, this.id, this.#life);
+    const { timeline, trace } = this.#deps;
+    trace.note(10, this.id, this.#incarnation);
     if (trace.isOn) {
-      trace.line(this.id, `starts, life ${this.#life}, ${this.#journal.describe()}`);
+      trace.line(this.id, `starts, incarnation ${this.#incarnation}, ${this.#journal.describe()}`);
     }
     const process = new SimProcess({
       timeline,
@@ -228,20 +232,20 @@ export class SimNode implements NodeView {
     process.io(() => this.#build(process));
   }
 
-  /** The process is gone from one moment to the next. */
+  /** Kills the process immediately. */
   crash(): void {
     if (this.#process === null) {
       return;
     }
-    const { trace } = this.#parts;
-    trace.note(11, this.id, this.#life);
+    const { trace } = this.#deps;
+    trace.note(11, this.id, this.#incarnation);
     if (trace.isOn) {
       trace.line(this.id, `crashes, ${this.#journal.describe()}`);
     }
     this.#end('down');
   }
 
-  /** Ends the process in order: hands over what it leads, finishes what it began. */
+  /** Shuts the process down gracefully, transferring leadership and finishing in-flight work. */
   shutDown(): void {
     const process = this.#process;
     const node = this.#node;
@@ -249,8 +253,8 @@ export class SimNode implements NodeView {
       return;
     }
     this.#isLeaving = true;
-    const { trace } = this.#parts;
-    trace.note(15, this.id, this.#life);
+    const { trace } = this.#deps;
+    trace.note(15, this.id, this.#incarnation);
     if (trace.isOn) {
       trace.line(this.id, 'shuts down');
     }
@@ -260,13 +264,13 @@ export class SimNode implements NodeView {
     });
   }
 
-  /** A bit of what is stored turns over. Returns whether there was one. Only while no process runs. */
-  damageDisk(): boolean {
-    this.#isDamaged = this.#disk.flipBit() || this.#isDamaged;
-    return this.#isDamaged;
+  /** Flips a stored bit, and returns whether the disk is now corrupt. Call it only while no process is running. */
+  corruptDisk(): boolean {
+    this.#isCorrupt = this.#disk.flipBit() || this.#isCorrupt;
+    return this.#isCorrupt;
   }
 
-  /** Only while no process runs. */
+  /** Corrupts the tail of the log. Call it only while no process is running. */
   corruptTail(fault: TailFault): void {
     if (this.#disk.corruptTail(fault)) {
       this.#oldDisks.push(this.#journal.issued.copy(), this.disk.copy());
@@ -276,7 +280,7 @@ export class SimNode implements NodeView {
     }
   }
 
-  /** Copies the disk. The returned function puts the copy in its place, while no process runs. */
+  /** Copies the disk. The returned function restores the copy; call it only while no process is running. */
   snapshotDisk(): () => void {
     const [restore, journal] = [this.#disk.snapshot(), this.#journal.copy()];
     return () => {
@@ -293,9 +297,9 @@ export class SimNode implements NodeView {
     this.#loss = 'revealed';
   }
 
-  /** The disk is replaced by an empty one. Only while no process runs. */
+  /** Replaces the disk with an empty one. Call it only while no process is running. */
   loseDisk(): void {
-    this.#isDamaged = false;
+    this.#isCorrupt = false;
     this.#hasReplacedDisk = true;
     this.#loss = 'none';
     this.#lastMembership = null;
@@ -305,9 +309,9 @@ export class SimNode implements NodeView {
     this.#journal = new LogJournal();
   }
 
-  /** The next process is found at another address. Only while none runs. */
+  /** Gives the next process a new address. Call it only while no process is running. */
   move(): void {
-    this.#place += 1;
+    this.#port += 1;
   }
 
   setClockRate(rate: number): void {
@@ -330,20 +334,20 @@ export class SimNode implements NodeView {
 
   #newDisk(): SimDisk<KvState> {
     const random = this.#random.fork(`disk-${this.#diskNumber}`);
-    return new SimDisk({ random, syncMaxMs: this.#parts.syncMaxMs });
+    return new SimDisk({ random, syncMaxMs: this.#deps.syncMaxMs });
   }
 
   #build(process: SimProcess): void {
-    const { fabric, drawConfig, maxInFlight, board } = this.#parts;
+    const { network, drawConfig, maxInFlight, board } = this.#deps;
     const { logStore, snapshotStore } = this.#disk.openStores(process);
     const journal = this.#journal;
     const addr = this.address;
-    const network = new SimNetwork({ fabric, process, nodeId: this.id, addr, maxInFlight });
+    const transport = new SimTransport({ network, process, nodeId: this.id, addr, maxInFlight });
     const isCurrent = (): boolean => process.isAlive;
     const stateMachine = new WatchedStateMachine({
-      inner: this.#parts.isStateDurable ? new DurableKv(this.#disk.stateDisk, this.#parts) : makeMemKv(process),
+      inner: this.#deps.isStateDurable ? new DurableKv(this.#disk.stateDisk, this.#deps) : makeMemKv(process),
       process,
-      groupMax: this.#random.fork(`groups-${this.#life}`).pick(APPLY_GROUPS),
+      groupMax: this.#random.fork(`groups-${this.#incarnation}`).pick(APPLY_GROUPS),
       watcher: {
         started: (applied: LogId) => isCurrent() && board.started(this, applied),
         applied: (applied) => isCurrent() && board.applied(this, applied),
@@ -367,13 +371,13 @@ export class SimNode implements NodeView {
       },
       committing: () => isCurrent() && board.committing(this),
     });
-    this.#network = network;
+    this.#transport = transport;
     this.#stateMachine = stateMachine;
     new ConsensusNodeBuilder<KvRequest, KvResponse>(this.id, addr)
-      .withConfig(drawConfig(this.#random.fork(`config-${this.#life}`)))
+      .withConfig(drawConfig(this.#random.fork(`config-${this.#incarnation}`)))
       .withCodec(kvCodec)
-      .withPorts({ clock: process, timers: process, random: this.#random.fork(`life-${this.#life}`) })
-      .buildWith({ logStore: watched, snapshotStore }, stateMachine, network)
+      .withPorts({ clock: process, timers: process, random: this.#random.fork(`life-${this.#incarnation}`) })
+      .buildWith({ logStore: watched, snapshotStore }, stateMachine, transport)
       .then(
         (node) => isCurrent() && this.#onBuilt(node),
         (error: unknown) => isCurrent() && this.#onStopped(error),
@@ -384,24 +388,24 @@ export class SimNode implements NodeView {
     if (this.#journal.hasLostTail) {
       this.revealLoss();
     }
-    this.#parts.board.opened(this, this.#journal.reopen(state, found));
+    this.#deps.board.opened(this, this.#journal.reopen(state, found));
   }
 
   #onBuilt(node: KvNode): void {
     this.#status = 'up';
     this.#node = node;
-    // The very object that the core works on: looking at it costs nothing.
+    // Keep a reference to the core's live state, so that oracles can inspect it without copying.
     node.raft
       .withRaftState((status) => {
         this.#core = Status.stateOf(status);
       })
       .catch(() => undefined);
-    const { trace } = this.#parts;
-    trace.note(12, this.id, this.#life);
+    const { trace } = this.#deps;
+    trace.note(12, this.id, this.#incarnation);
     if (trace.isOn) {
       trace.line(this.id, 'is up');
     }
-    this.#parts.onUp(this);
+    this.#deps.onUp(this);
   }
 
   #onSettled(process: SimProcess): void {
@@ -417,7 +421,7 @@ export class SimNode implements NodeView {
     if (core === null || !this.#hasChanged(core)) {
       return;
     }
-    const { trace, board } = this.#parts;
+    const { trace, board } = this.#deps;
     trace.note(13, this.id, core.hardState.term * 65_536 + core.log.lastIndex, core.commitIndex);
     if (trace.isOn) {
       trace.line(this.id, `is ${this.describe()}`);
@@ -426,7 +430,7 @@ export class SimNode implements NodeView {
   }
 
   #hasChanged(core: CoreState): boolean {
-    const now = visibleParts(core);
+    const now = observedFields(core);
     if (now.every((value, position) => value === this.#seen[position])) {
       return false;
     }
@@ -435,17 +439,17 @@ export class SimNode implements NodeView {
   }
 
   #onStopped(error: unknown): void {
-    const { trace, onFailed } = this.#parts;
-    trace.note(14, this.id, this.#life);
+    const { trace, onFailed } = this.#deps;
+    trace.note(14, this.id, this.#incarnation);
     if (trace.isOn) {
       trace.line(this.id, `stops: ${error instanceof Error ? error.message : String(error)}`);
     }
-    // A log with a lost or torn tail refuses to open in two cases: the lost write was a purge whose segments are gone,
-    // or a failed write has corrupted the high-water mark too.
-    const mayRefuse =
+    // A log with a lost or torn tail fails to open in two cases: the lost write was a purge whose segments are gone, or
+    // a failed write has corrupted the high-water mark too.
+    const mayFailToOpen =
       (this.#journal.hasLostTail && this.log.purged.index > 0) ||
       (this.#hasHadFailedWrite && this.#disk.isHighWaterMarkCorrupt());
-    this.#isDamaged ||= mayRefuse && error instanceof CorruptionError;
+    this.#isCorrupt ||= mayFailToOpen && error instanceof CorruptionError;
     this.#end('failed');
     onFailed(this, error);
   }
@@ -454,12 +458,12 @@ export class SimNode implements NodeView {
     this.#lastMembership = this.lastMembership;
     this.#hasHadFailedWrite ||= this.#disk.conditions.failures > 0;
     this.#process?.kill();
-    this.#network?.crash();
+    this.#transport?.crash();
     this.#disk.crash();
     this.#process = null;
     this.#node = null;
     this.#core = null;
-    this.#network = null;
+    this.#transport = null;
     this.#stateMachine = null;
     this.#seen = [];
     this.#isLeaving = false;

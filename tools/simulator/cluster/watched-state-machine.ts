@@ -1,4 +1,4 @@
-/** The state machine of a simulated node: tells of all that it does, and may be slow. */
+/** A state machine wrapper that reports every operation to the oracles, and can simulate a slow `apply`. */
 import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
@@ -16,16 +16,19 @@ import type {
   TakeRecords,
 } from '../../../packages/consensus/src/ports/state-machine.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
-import { digestOf, listOf, registerOf, stateHash } from '../kv/apply-kv.ts';
 import {
+  digestOf,
   isListKey,
   type KvRequest,
   type KvResponse,
   type KvState,
   type KvValue,
+  listOf,
+  registerOf,
+  stateHash,
   THREW,
   WRONG_KEY,
-} from '../kv/kv-types.ts';
+} from '../kv/kv.ts';
 import type { AppliedEntry } from '../observation/node-view.ts';
 import type { RestoredState } from '../oracles/oracle.ts';
 
@@ -36,30 +39,30 @@ export interface StateMachineWatcher {
   restored(restored: RestoredState): void;
 }
 
-/** How slow a state machine is. */
+/** The simulated cost of applying entries. */
 export interface ApplyCost {
   readonly msPerEntry: number;
-  /** Does it hold up the event loop, or wait for something itself? */
+  /** If true, `apply` blocks the event loop. Otherwise it waits asynchronously. */
   readonly isBlocking: boolean;
 }
 
-export interface WatchedStateMachineParts {
+export interface WatchedStateMachineDeps {
   readonly inner: KvStateMachine;
   readonly process: SimProcess;
   readonly watcher: StateMachineWatcher;
-  /** Entries are applied in groups of at most so many: nothing may depend on that, so nodes differ in it. */
+  /** Maximum number of entries per `apply` call. It differs between nodes, because results must not depend on it. */
   readonly groupMax: number;
 }
 
-/** No client writes this. */
+/** The value that a read sees during an asynchronous `apply`. No client writes it. */
 const HALF_APPLIED = -1;
 
 type Responses = readonly ApplyResult<KvResponse>[];
 
-/** What else `apply` is given. */
+/** The remaining arguments of `apply`. */
 type KeptAndStored = readonly [keep?: KeepResponse | undefined, takeRecords?: TakeRecords | undefined];
 
-/** A state machine of which the state can be seen. */
+/** A state machine that exposes its state. */
 export interface KvStateMachine extends StateMachine<KvRequest, KvResponse> {
   readonly state: KvState;
 }
@@ -75,7 +78,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   #isApplying = false;
   cost: ApplyCost | null = null;
 
-  constructor({ inner, process, watcher, groupMax }: WatchedStateMachineParts) {
+  constructor({ inner, process, watcher, groupMax }: WatchedStateMachineDeps) {
     this.isDurable = inner.isDurable;
     if (inner.records !== undefined) {
       this.records = () => inner.records?.() ?? [];
@@ -93,18 +96,18 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     return this.#inner.state;
   }
 
-  /** What is in the state although nobody asked for it; `null` for nothing. */
-  get wrongness(): KvValue | null {
+  /** The value injected by `diverge`, or `null` if the state has not diverged. */
+  get divergence(): KvValue | null {
     return this.#inner.state.get(WRONG_KEY) ?? null;
   }
 
-  /** Puts something into the state that no request did. */
-  goWrong(what: number): void {
+  /** Modifies the state without a request. */
+  diverge(what: number): void {
     this.#inner.state.set(WRONG_KEY, what);
   }
 
-  /** What a query sees: a register's value, or a copy of a list. Nothing true while entries are being applied. */
-  look(key: string): { readonly value: KvResponse | readonly number[]; readonly stateIndex: number } {
+  /** Returns a register's value or a copy of a list. While entries are being applied, it returns an invalid value. */
+  query(key: string): { readonly value: KvResponse | readonly number[]; readonly stateIndex: number } {
     const stored = this.#inner.state.get(key);
     const value = isListKey(key) ? [...listOf(stored)] : registerOf(stored);
     return { value: this.#isApplying ? HALF_APPLIED : value, stateIndex: this.#inner.applied().lastApplied.index };
@@ -151,14 +154,14 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const { wrongness } = this;
+    const { divergence } = this;
     await this.#inner.restore(meta, codecId, chunks);
     const { state } = this.#inner;
     this.#watcher.restored({
       meta,
       digest: digestOf(state),
       stateHash: stateHash(state),
-      isOtherState: this.wrongness !== wrongness,
+      isOtherState: this.divergence !== divergence,
     });
   }
 
@@ -202,15 +205,15 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     const responses = this.#inner.apply(entries, watched, takeRecords);
     if (responses instanceof Promise) {
       return responses.then((ready) => {
-        this.#tell(entries, seen);
+        this.#report(entries, seen);
         return ready;
       });
     }
-    this.#tell(entries, seen);
+    this.#report(entries, seen);
     return responses;
   }
 
-  #tell(entries: readonly Entry[], responses: readonly unknown[]): void {
+  #report(entries: readonly Entry[], responses: readonly unknown[]): void {
     for (const [position, entry] of entries.entries()) {
       const response = responses[position];
       this.#watcher.applied({ entry, response: response instanceof FailedRequest ? THREW : response });
@@ -218,7 +221,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   }
 }
 
-/** Without a promise as long as there is none. */
+/** Concatenates two results, and stays synchronous if both are. */
 function followedBy(
   before: Responses | Promise<Responses>,
   apply: () => Responses | Promise<Responses>,

@@ -1,20 +1,20 @@
-/** Calls of a node by somebody who is not a client: an operator, or the simulator itself. */
+/** Calls a node on behalf of the operator or the simulator, outside the clients' history. */
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { KvNode, SimNode } from './sim-node.ts';
 
-export type NodeAnswer<T> =
+export type CallResult<T> =
   | { readonly isOk: true; readonly value: T }
-  /** The code of the error; `CRASHED` when the process ended first, `DOWN` when there was none. */
+  /** `code` is the error code, `CRASHED` if the process died during the call, or `DOWN` if it was not running. */
   | { readonly isOk: false; readonly code: string; readonly message: string };
 
-/** Runs within the node's process. Never rejects. */
-export function callNode<T>(node: SimNode, call: (kvNode: KvNode) => Promise<T>): Promise<NodeAnswer<T>> {
+/** Runs `call` inside the node's process. Never rejects. */
+export function callNode<T>(node: SimNode, call: (kvNode: KvNode) => Promise<T>): Promise<CallResult<T>> {
   const { process } = node;
   if (process === null || !node.isUp) {
-    return Promise.resolve({ isOk: false, code: 'DOWN', message: 'it does not run' });
+    return Promise.resolve({ isOk: false, code: 'DOWN', message: 'the node is not running' });
   }
   return new Promise((resolve) => {
-    const stopWatching = node.onEnd(() => resolve({ isOk: false, code: 'CRASHED', message: 'its process ended' }));
+    const stopWatching = node.onEnd(() => resolve({ isOk: false, code: 'CRASHED', message: 'the process ended' }));
     process.io(() => {
       const kvNode = node.node;
       if (kvNode === null) {

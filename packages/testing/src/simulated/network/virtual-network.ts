@@ -1,0 +1,230 @@
+/** The simulated network between all nodes. It routes packets and decides their latency and loss. */
+
+import type { NodeId } from 'zlayer-consensus';
+import type { InboundHandler, Message } from 'zlayer-consensus/ports';
+import type { SeededRandom } from '../../seeded-random.ts';
+import type { SimProcess } from '../time/sim-process.ts';
+import type { Timeline } from '../time/timeline.ts';
+import { type Lane, Link, type LinkRule } from './link.ts';
+
+/** Returns the address of a node. Each node has its own machine, and gets a new `port` when it moves. */
+export function addressOf(nodeId: NodeId, port: number = 1): string {
+  return `n${nodeId}:${port}`;
+}
+
+/** Returns the ID of the node at an address, or `null` if the address is malformed. */
+export function machineAt(addr: string): NodeId | null {
+  const id = Number(/^n(\d+):\d+$/.exec(addr)?.[1]);
+  return Number.isSafeInteger(id) ? id : null;
+}
+
+export interface VirtualNetworkDeps {
+  readonly timeline: Timeline;
+  readonly random: SeededRandom;
+  /** The upper bound for the base latency of a link. */
+  readonly latencyMaxMs: number;
+  /** The maximum time to detect that a peer is unreachable. */
+  readonly detectionMaxMs: number;
+  /** Called for every message when it is sent. */
+  readonly onSend: (from: NodeId, to: NodeId, message: Message) => void;
+  /** Called for every message when it arrives. */
+  readonly onArrive: (from: NodeId, to: NodeId, message: Message) => void;
+  /** Called for other events that belong in the trace. */
+  readonly onEvent: (nodeId: NodeId, text: string) => void;
+}
+
+/** Why a packet was not delivered: random loss, a cut link, or no process listening on the port. */
+export type LossReason = 'lost' | 'cut' | 'no-listener';
+
+export interface Packet {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  /** The required address of the receiver. By default, the packet reaches the node at any address. */
+  readonly addr?: string;
+  readonly lane: Lane;
+  /** True if the packet may be delivered twice. */
+  readonly isDuplicable: boolean;
+  /** Runs in the receiver's process. */
+  readonly deliver: (endpoint: SimEndpoint) => void;
+  /** Called, outside any process, when the packet has reached the receiver's machine or is lost. */
+  readonly onLeft?: () => void;
+  /** Called, outside any process, when the packet is lost. The sender cannot have detected the loss yet. */
+  readonly lose: (reason: LossReason) => void;
+}
+
+/** Exceeds every node ID in a run. */
+const NODES_MAX = 4096;
+
+export class VirtualNetwork {
+  readonly timeline: Timeline;
+  readonly onSend: VirtualNetworkDeps['onSend'];
+  readonly onArrive: VirtualNetworkDeps['onArrive'];
+  readonly onEvent: VirtualNetworkDeps['onEvent'];
+  readonly #random: SeededRandom;
+  readonly #latencyMaxMs: number;
+  readonly #detectionMaxMs: number;
+  readonly #endpoints = new Map<NodeId, SimEndpoint>();
+  readonly #links = new Map<number, Link>();
+  readonly #rules = new Set<LinkRule>();
+  /** The CPU time that the receiver spends on each packet. */
+  arrivalCostMs = 0;
+
+  constructor(deps: VirtualNetworkDeps) {
+    this.timeline = deps.timeline;
+    this.onSend = deps.onSend;
+    this.onArrive = deps.onArrive;
+    this.onEvent = deps.onEvent;
+    this.#random = deps.random;
+    this.#latencyMaxMs = deps.latencyMaxMs;
+    this.#detectionMaxMs = deps.detectionMaxMs;
+  }
+
+  register(endpoint: SimEndpoint): void {
+    this.#endpoints.set(endpoint.nodeId, endpoint);
+  }
+
+  isCut(from: NodeId, to: NodeId): boolean {
+    return this.#link(from, to).isCut;
+  }
+
+  /** The largest message that the receiver currently accepts. */
+  maxBytes(from: NodeId, to: NodeId): number {
+    return this.#link(from, to).maxBytes;
+  }
+
+  /** Adds a rule, and returns a function that removes it. */
+  add(rule: LinkRule): () => void {
+    this.#rules.add(rule);
+    this.#updateLinks();
+    return () => {
+      if (this.#rules.delete(rule)) {
+        this.#updateLinks();
+      }
+    };
+  }
+
+  /** Removes all rules. */
+  heal(): void {
+    this.#rules.clear();
+    this.#updateLinks();
+  }
+
+  /** Draws the time until a broken connection is detected. */
+  detectionMs(): number {
+    return this.#random.between(0, this.#detectionMaxMs);
+  }
+
+  transmit(packet: Packet): void {
+    const link = this.#link(packet.from, packet.to);
+    if (link.isCut || link.isLost()) {
+      packet.onLeft?.();
+      packet.lose(link.isCut ? 'cut' : 'lost');
+      return;
+    }
+    this.#send(link, packet);
+    if (packet.isDuplicable && link.isDuplicated()) {
+      this.#send(link, copyOf(packet));
+    }
+  }
+
+  /** True if the node's process is listening, at `addr` if that is given. */
+  isListening(nodeId: NodeId, addr?: string): boolean {
+    const endpoint = this.#endpoints.get(nodeId);
+    return endpoint?.isOpen === true && (addr ?? endpoint.addr) === endpoint.addr;
+  }
+
+  #send(link: Link, packet: Packet): void {
+    const { timeline } = this;
+    const delayMs = link.arrivalMs(timeline.nowMs, packet.lane) - timeline.nowMs;
+    timeline.after(delayMs, () => this.#arrive(link, packet));
+  }
+
+  #arrive(link: Link, packet: Packet): void {
+    packet.onLeft?.();
+    // A partition also drops packets that are in flight.
+    if (link.isCut) {
+      packet.lose('cut');
+      return;
+    }
+    const endpoint = this.#endpoints.get(packet.to);
+    if (endpoint === undefined || !this.isListening(packet.to, packet.addr)) {
+      packet.lose('no-listener');
+      return;
+    }
+    // If the process dies before it reads the packet, the packet is lost and the connection breaks.
+    const forget = endpoint.onGone(() => packet.lose('no-listener'));
+    endpoint.process.io(() => {
+      forget();
+      if (this.arrivalCostMs > 0) {
+        endpoint.process.spend(this.arrivalCostMs);
+      }
+      if (endpoint.isOpen) {
+        packet.deliver(endpoint);
+      }
+    });
+  }
+
+  #link(from: NodeId, to: NodeId): Link {
+    const key = from * NODES_MAX + to;
+    const known = this.#links.get(key);
+    if (known !== undefined) {
+      return known;
+    }
+    const link = new Link({ from, to }, this.#random.fork(`${from}-${to}`), this.#latencyMaxMs);
+    link.update(this.#rules);
+    this.#links.set(key, link);
+    return link;
+  }
+
+  #updateLinks(): void {
+    for (const link of this.#links.values()) {
+      link.update(this.#rules);
+    }
+  }
+}
+
+/** Only the original of a duplicated packet reports back to the sender. */
+function copyOf(packet: Packet): Packet {
+  return { ...packet, onLeft: () => undefined, lose: () => undefined };
+}
+
+/** A running node, as the simulated network sees it. */
+export class SimEndpoint {
+  readonly nodeId: NodeId;
+  readonly addr: string;
+  readonly process: SimProcess;
+  readonly inbound: InboundHandler;
+  #isOpen = true;
+  readonly #onGone = new Set<() => void>();
+
+  constructor(node: { readonly nodeId: NodeId; readonly addr: string }, process: SimProcess, inbound: InboundHandler) {
+    this.nodeId = node.nodeId;
+    this.addr = node.addr;
+    this.process = process;
+    this.inbound = inbound;
+  }
+
+  /** True if the node is accepting messages. */
+  get isOpen(): boolean {
+    return this.#isOpen && this.process.isAlive;
+  }
+
+  /** Calls `listener` when the endpoint closes. Returns a function that removes the listener. */
+  onGone(listener: () => void): () => void {
+    this.#onGone.add(listener);
+    return () => this.#onGone.delete(listener);
+  }
+
+  /** Breaks all connections. Called when the node closes its network or its process dies. */
+  close(): void {
+    if (!this.#isOpen) {
+      return;
+    }
+    this.#isOpen = false;
+    const listeners = [...this.#onGone];
+    this.#onGone.clear();
+    for (const listener of listeners) {
+      listener();
+    }
+  }
+}
