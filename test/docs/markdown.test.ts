@@ -22,9 +22,9 @@ describe('the documents', () => {
       assert.deepEqual(missing, []);
     });
 
-    // Table rows cannot be wrapped.
+    // Table rows and the output of programs cannot be wrapped.
     test(`${path} has lines of at most ${LINE_WIDTH} characters and no trailing blanks`, () => {
-      const lines = text.split('\n');
+      const lines = text.replaceAll(/^```text$[\s\S]*?^```$/gm, '').split('\n');
       const bad = lines.filter((line) => (line.length > LINE_WIDTH && !line.startsWith('|')) || /\s$/.test(line));
       assert.deepEqual(bad, []);
     });
