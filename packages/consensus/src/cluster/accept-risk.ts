@@ -1,6 +1,4 @@
-/**
- * The two risks that only an operator may accept. Each call is rejected unless the node is waiting for that decision.
- */
+/** The two risks that only an operator may accept. Each call is rejected unless the node awaits that decision. */
 
 import { type CallOptions, timeLimit } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError } from '../base/errors.ts';

@@ -24,7 +24,7 @@ export type ProbeResult =
 /** The node that is deciding whether to create the cluster. */
 export interface LocalNode extends HandshakeResponse {
   readonly addr: string;
-  readonly founding: BootstrapInfo;
+  readonly bootstrapInfo: BootstrapInfo;
 }
 
 export type BootstrapDecision =
@@ -102,18 +102,18 @@ function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): strin
   if (peer.clusterId !== null) {
     return `${who} is joining cluster ${peer.clusterId}; if that cluster no longer exists, start node ${peer.nodeId}, which holds no data, with an empty store`;
   }
-  if (peer.founding === null) {
+  if (peer.bootstrapInfo === null) {
     return `${who} has not called bootstrapIfNeeded yet`;
   }
-  if (peer.founding.peers.join() !== own.founding.peers.join()) {
-    return `${who} was given the peers ${peer.founding.peers.join(', ')}, this node ${own.founding.peers.join(', ')}: use the same list on all nodes`;
+  if (peer.bootstrapInfo.peers.join() !== own.bootstrapInfo.peers.join()) {
+    return `${who} was given the peers ${peer.bootstrapInfo.peers.join(', ')}, this node ${own.bootstrapInfo.peers.join(', ')}: use the same list on all nodes`;
   }
-  const { unreached } = peer.founding;
+  const { unreached } = peer.bootstrapInfo;
   return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
 }
 
-function nodeOf({ instanceId, founding }: HandshakeResponse, addr: string): BasicNode {
-  return Object.freeze({ addr, instanceId, metadata: founding?.metadata ?? null });
+function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string): BasicNode {
+  return Object.freeze({ addr, instanceId, metadata: bootstrapInfo?.metadata ?? null });
 }
 
 /** The options of `ConsensusNode.bootstrapIfNeeded`. */
@@ -151,7 +151,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
     return false;
   }
   const others = peers.filter((addr) => addr !== address);
-  runtime.context.identity.founding = { peers, unreached: others, metadata };
+  runtime.context.identity.bootstrapInfo = { peers, unreached: others, metadata };
   let hasFormedCluster = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
@@ -176,7 +176,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
     }
     return hasFormedCluster;
   } finally {
-    runtime.context.identity.founding = null;
+    runtime.context.identity.bootstrapInfo = null;
   }
 }
 
@@ -187,14 +187,14 @@ async function tryToForm(
   deadline: Deadline,
 ): Promise<readonly string[] | null> {
   const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
-  const { founding } = runtime.context.identity;
+  const { bootstrapInfo } = runtime.context.identity;
   // A concurrent call has finished, or a leader has contacted this node.
-  if (founding === null || knowsMembers(runtime)) {
+  if (bootstrapInfo === null || knowsMembers(runtime)) {
     return A_LEADER;
   }
   const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
-  runtime.context.identity.founding = { ...founding, unreached };
-  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, founding };
+  runtime.context.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
+  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, bootstrapInfo };
   const decision = decideBootstrap(own, results);
   if (decision.type === 'lost-store') {
     runtime.context.identity.noteEarlierStore(decision);

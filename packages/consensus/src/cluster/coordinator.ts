@@ -133,14 +133,16 @@ export class Coordinator {
     const { term, heartbeatRound, committed } = group.status;
     const confirmation = { term, round: heartbeatRound, commitIndex: committed.index };
     group.post({ type: 'heartbeat' });
-    return await waiters.until(() => {
+    let isGranted = false;
+    await waiters.until(() => {
       const view = this.#tracker.view(confirmation);
-      const isGranted = view !== null && canGrantDrain(view, nodeId);
+      isGranted = view !== null && canGrantDrain(view, nodeId);
       if (isGranted) {
         this.#tracker.markDrained(nodeId);
       }
-      return isGranted;
+      return isGranted || view === null;
     }, config.electionTimeoutMinMs);
+    return isGranted;
   }
 
   #updateDiskAlarm(view: ClusterView | null): void {

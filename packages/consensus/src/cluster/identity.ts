@@ -21,7 +21,7 @@ export interface EarlierStore {
 
 export class Identity {
   /** Set while `bootstrapIfNeeded` waits for the first membership; included in handshake responses. */
-  founding: BootstrapInfo | null = null;
+  bootstrapInfo: BootstrapInfo | null = null;
   readonly #logStore: LogStore;
   readonly #onFailure: (error: unknown) => void;
   readonly #startId: string;

@@ -20,7 +20,7 @@ export interface JoinClient {
 const OLD_MEMBER_TIMEOUT_MS = 60_000;
 
 export interface JoinOptions extends Pick<AddLearnerOptions, 'metadata' | 'signal'> {
-  /** Default 60,000. */
+  /** See `OLD_MEMBER_TIMEOUT_MS`, which is the default. */
   readonly oldMemberTimeoutMs?: number;
 }
 

@@ -222,8 +222,7 @@ export class MovedMembers {
     this.#searches += 1;
     const { nodeId, address, identity } = this.#deps;
     const addresses = new Set([...this.#hints, ...this.#learned]);
-    // With a leader, each learned address is probed once. Otherwise the search would cover every former address for
-    // ever.
+    // With a leader, each learned address is probed once. Otherwise former addresses would be probed indefinitely.
     if (!this.#isLeaderless) {
       this.#learned.clear();
     }

@@ -166,7 +166,7 @@ const STRING_BYTES_MIN = 4;
 const MEMBER_BYTES_MIN = 8 + STRING_BYTES_MIN;
 
 export function encodeHandshakeResponse(response: HandshakeResponse): Uint8Array {
-  const { nodeId, instanceId, clusterId, clusterName, startId, members, addresses, founding } = response;
+  const { nodeId, instanceId, clusterId, clusterName, startId, members, addresses, bootstrapInfo } = response;
   const writer = beginChecksummed('introduction');
   writer.nodeId(nodeId);
   writer.string(instanceId);
@@ -179,7 +179,7 @@ export function encodeHandshakeResponse(response: HandshakeResponse): Uint8Array
     writer.string(store);
   }
   writeStrings(writer, addresses);
-  writer.optional(founding, (value) => writeBootstrapInfo(writer, value));
+  writer.optional(bootstrapInfo, (value) => writeBootstrapInfo(writer, value));
   writer.u32(response.versions.min);
   writer.u32(response.versions.max);
   return finishChecksummed(writer);
@@ -195,7 +195,7 @@ export function decodeHandshakeResponse(bytes: Uint8Array): HandshakeResponse {
     startId: reader.string(),
     members: readMembers(reader),
     addresses: readStrings(reader),
-    founding: reader.optional(() => readBootstrapInfo(reader)),
+    bootstrapInfo: reader.optional(() => readBootstrapInfo(reader)),
     versions: { min: reader.u32(), max: reader.u32() },
   };
   reader.end();

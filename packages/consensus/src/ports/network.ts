@@ -168,7 +168,7 @@ export interface HandshakeResponse extends LocalIdentity {
   /** The addresses of the members. */
   readonly addresses: readonly string[];
   /** `null` unless the node is waiting in `bootstrapIfNeeded`. */
-  readonly founding: BootstrapInfo | null;
+  readonly bootstrapInfo: BootstrapInfo | null;
   /** The request versions that the node can apply. */
   readonly versions: RequestVersions;
 }

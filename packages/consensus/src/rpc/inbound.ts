@@ -60,7 +60,13 @@ export class Inbound implements InboundHandler {
     const { nodes } = this.#membership;
     const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));
     const addresses = [...nodes].map(([id, node]) => movedMembers.locate(id, node).addr);
-    return { ...identity.local, members, addresses, founding: identity.founding, versions: stateMachine.versions };
+    return {
+      ...identity.local,
+      members,
+      addresses,
+      bootstrapInfo: identity.bootstrapInfo,
+      versions: stateMachine.versions,
+    };
   }
 
   async callBack(caller: Peer, { signal }: { readonly signal: AbortSignal }): Promise<void> {

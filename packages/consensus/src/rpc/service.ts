@@ -180,7 +180,7 @@ export class NodeService implements Service {
   ): Promise<ResponseOf<'call' | 'query'>> {
     const { codec, nodeId, identity } = this.#runtime.context;
     // An application registers its handlers after bootstrap has resolved. Until then, callers must use another node.
-    if (identity.founding !== null) {
+    if (identity.bootstrapInfo !== null) {
       throw new NotLeaderError(nodeId, null, null);
     }
     const argument = codec.decode(payload);

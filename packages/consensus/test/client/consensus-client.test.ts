@@ -208,6 +208,6 @@ test('a client fails over from a node that has not finished bootstrapping', asyn
   const cluster = await startCluster(t, { ids: [1, 2] });
   cluster.node(1).onQuery(() => 'answered');
   // The last moment of `bootstrapIfNeeded`: the node is a member, but the application has not registered handlers.
-  cluster.node(2).raft.runtime.context.identity.founding = { peers: [], unreached: [], metadata: null };
+  cluster.node(2).raft.runtime.context.identity.bootstrapInfo = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
 });

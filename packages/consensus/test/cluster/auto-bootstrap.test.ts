@@ -98,10 +98,10 @@ describe('bootstrapIfNeeded', () => {
 
   test('waits, and reports why, while the peer lists differ', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
-    const told = waitsFor(cluster.node(1), /node 3 at n3:1 was given the peers n1:1, n2:1, n3:1, n4:1, this node/);
+    const waiting = waitsFor(cluster.node(1), /node 3 at n3:1 was given the peers n1:1, n2:1, n3:1, n4:1, this node/);
     const others = [begin(cluster, 1), begin(cluster, 2)];
     const wrong = errorOf(begin(cluster, 3, [...PEERS, addressOf(4)]));
-    await told;
+    await waiting;
     assert.deepEqual(
       cluster.ids.map((id) => cluster.node(id).isInitialized()),
       [false, false, false],
@@ -115,9 +115,9 @@ describe('bootstrapIfNeeded', () => {
   test('waits until all peers can reach each other', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
     cluster.cut(2, 3);
-    const told = waitsFor(cluster.node(1), /node 2 at n2:1 has not reached n3:1 yet/);
+    const waiting = waitsFor(cluster.node(1), /node 2 at n2:1 has not reached n3:1 yet/);
     const calls = Promise.all([1, 2, 3].map((id) => begin(cluster, id)));
-    await told;
+    await waiting;
     assert.equal(cluster.node(1).isInitialized(), false);
     cluster.heal();
     assert.deepEqual(await calls, [true, false, false]);
@@ -154,9 +154,9 @@ describe('bootstrapIfNeeded', () => {
   test('waits on a node that starts later until that node is added', async (t) => {
     const cluster = await startFormed(t);
     const late = await cluster.startNode(4);
-    const told = waitsFor(late, /belongs to a cluster already: add this node there with addVoter\(4, 'n4:1'\)/);
+    const waiting = waitsFor(late, /belongs to a cluster already: add this node there with addVoter\(4, 'n4:1'\)/);
     const call = begin(cluster, 4, [...PEERS, addressOf(4)]);
-    await told;
+    await waiting;
     await (await cluster.leader([1, 2, 3])).addVoter(4, addressOf(4));
     assert.equal(await call, false);
     assert.equal(await late.read(() => cluster.value(4, 'paid')), 'yes');

@@ -119,7 +119,7 @@ test('does not adopt the cluster of a peer that names the wrong store', async ()
   await node.start();
   // Only a cluster to which this node was added knows its instance ID.
   for (const toInstanceId of ['', 'store-2']) {
-    assert.throws(() => network.inbound.admit({ ...ENVELOPE, clusterId: 'stranger', toInstanceId }), PeerRefusedError);
+    assert.throws(() => network.inbound.admit({ ...ENVELOPE, clusterId: 'other', toInstanceId }), PeerRefusedError);
     assert.equal(network.inbound.identity().clusterId, null);
   }
   assert.deepEqual(node.logStore.writes, []);

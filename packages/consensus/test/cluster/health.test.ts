@@ -29,7 +29,7 @@ describe('health', () => {
     await cluster
       .node(1)
       .wait()
-      .metrics(() => !cluster.node(1).health().ready, 'this node to miss the others');
+      .metrics(() => !cluster.node(1).health().ready, 'this node to lose its quorum');
     assert.deepEqual(codes(cluster.node(1)), ['NO_LEADER']);
   });
 
@@ -79,11 +79,11 @@ describe('health', () => {
     const { health, events } = node.runtime.context;
     const seen: NodeEvent[] = [];
     events.listen((event) => seen.push(event));
-    health.state('NOT_MEMBER', 'as a part of the node found');
-    health.state('NOT_MEMBER', 'as a part of the node found');
+    health.state('NOT_MEMBER', 'reported by a component');
+    health.state('NOT_MEMBER', 'reported by a component');
     assert.deepEqual(health.read(), {
       ready: false,
-      reasons: [{ code: 'NOT_MEMBER', message: 'as a part of the node found' }],
+      reasons: [{ code: 'NOT_MEMBER', message: 'reported by a component' }],
     });
     health.withdraw('NOT_MEMBER');
     health.withdraw('NOT_MEMBER');

@@ -22,7 +22,7 @@ const failureOf = async (call: Promise<unknown>): Promise<unknown> =>
     (e: unknown) => e,
   );
 
-async function assertRefused(
+async function assertRejected(
   call: Promise<unknown>,
   reason: PeerRefusedError['reason'],
   message: RegExp,
@@ -109,7 +109,7 @@ describe('adding members', () => {
     assert.match(error.message, /no response within 50 ms/);
     const abort = new AbortController();
     const aborted = failureOf(cluster.node(1).addVoter(2, addressOf(2), { signal: abort.signal }));
-    const reason = new Error('not needed any more');
+    const reason = new Error('aborted by the test');
     abort.abort(reason);
     assert.equal(await aborted, reason);
     assert.deepEqual(cluster.node(1).allMemberIds(), [1]);
@@ -140,8 +140,8 @@ describe('adding members', () => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3] });
     const node = cluster.node(1);
     await cluster.node(3).bootstrap();
-    await assertRefused(node.addVoter(4, addressOf(2)), 'node', /node 2 responds at n2:1, not node 4/);
-    await assertRefused(node.addVoter(3, addressOf(3)), 'cluster', /belongs to cluster .* already/);
+    await assertRejected(node.addVoter(4, addressOf(2)), 'node', /node 2 responds at n2:1, not node 4/);
+    await assertRejected(node.addVoter(3, addressOf(3)), 'cluster', /belongs to cluster .* already/);
     assert.equal(node.metrics().lastLogIndex, 2);
     assert.deepEqual(cluster.node(3).allMemberIds(), [3]);
   });
@@ -153,7 +153,7 @@ describe('adding members', () => {
     const network = here.hub.network(addressOf(2));
     await network.open(there.node(2).raft.inbound);
     t.after(() => network.close());
-    await assertRefused(
+    await assertRejected(
       here.node(1).addVoter(2, addressOf(2)),
       'cluster',
       /cluster name 'other', but this node has 'test'/,
@@ -223,9 +223,9 @@ describe('removing members', () => {
     const last = await failureOf(node.removeMember(1));
     assert.ok(last instanceof MembershipError);
     assert.match(last.message, /the last voter cannot be removed/);
-    const stranger = await failureOf(node.removeMember(9));
-    assert.ok(stranger instanceof MembershipError);
-    assert.match(stranger.message, /node 9 is not a member; the members are 1/);
+    const nonMember = await failureOf(node.removeMember(9));
+    assert.ok(nonMember instanceof MembershipError);
+    assert.match(nonMember.message, /node 9 is not a member; the members are 1/);
     assert.equal(node.metrics().lastLogIndex, lastLogIndex);
     await node.propose({ key: 'a', value: 1 });
   });
@@ -253,8 +253,8 @@ describe('removing members', () => {
     // After the forced change the leader has no quorum without node 3. Node 2 lacks the change and must not take over.
     cluster.node(2).raft.runtimeConfig().elect(false);
     await cluster.stop(3);
-    const isMissed = ({ replication }: RaftMetrics): boolean => replication?.get(3)?.isReachable === false;
-    await node.wait().metrics(isMissed, 'node 3 to be missed');
+    const isUnreachable = ({ replication }: RaftMetrics): boolean => replication?.get(3)?.isReachable === false;
+    await node.wait().metrics(isUnreachable, 'node 3 to become unreachable');
     const calls = [
       () => node.removeMember(2),
       () => node.changeMembership([1, 3]),
@@ -279,8 +279,8 @@ describe('removing members', () => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { electionTimeoutMaxMs: 60_000 } });
     const node = cluster.node(1);
     cluster.cut(1, 3);
-    const isMissed = ({ replication }: RaftMetrics): boolean => replication?.get(3)?.isReachable === false;
-    await node.wait().metrics(isMissed, 'node 3 to be missed');
+    const isUnreachable = ({ replication }: RaftMetrics): boolean => replication?.get(3)?.isReachable === false;
+    await node.wait().metrics(isUnreachable, 'node 3 to become unreachable');
     const change = node.removeMember(2, { timeoutMs: 60_000 });
     assert.deepEqual(node.voterIds(), [1, 2, 3]);
     cluster.hub.heal();
@@ -297,11 +297,11 @@ describe('removing members', () => {
     await cluster.node(1).wait().state('learner');
     assert.equal(await leader.propose({ key: 'a', value: 1 }), null);
     const [removed, soon] = [cluster.node(1), { timeoutMs: 20 }];
-    const refusal = { code: 'NOT_LEADER', message: /not a member.*use node 2 at .*, node 3 at / };
-    await assert.rejects(removed.propose({ key: 'a', value: 2 }, soon), refusal);
-    await assert.rejects(removed.propose({ key: 'a', value: 2 }, { forward: false }), refusal);
-    await assert.rejects(removed.addVoter(1, addressOf(1), soon), refusal);
-    await assert.rejects(removed.ensureLinearizable(soon), refusal);
+    const rejection = { code: 'NOT_LEADER', message: /not a member.*use node 2 at .*, node 3 at / };
+    await assert.rejects(removed.propose({ key: 'a', value: 2 }, soon), rejection);
+    await assert.rejects(removed.propose({ key: 'a', value: 2 }, { forward: false }), rejection);
+    await assert.rejects(removed.addVoter(1, addressOf(1), soon), rejection);
+    await assert.rejects(removed.ensureLinearizable(soon), rejection);
   });
 
   test('replaces all voters in one change, and keeps the old ones as learners with retain', async (t) => {
@@ -342,7 +342,7 @@ describe('a lost store', () => {
       event.error.message,
       /its data was lost or replaced. Remove node 2 from the cluster and add it as new/,
     );
-    await assertRefused(node.addVoter(2, addressOf(2)), 'instance', /call removeMember\(2\) and add it as new/);
+    await assertRejected(node.addVoter(2, addressOf(2)), 'instance', /call removeMember\(2\) and add it as new/);
     assert.deepEqual([empty.metrics().lastLogIndex, empty.metrics().clusterId], [0, null]);
 
     await node.removeMember(2);
@@ -370,7 +370,7 @@ describe('a lost store', () => {
     cluster.heal();
     await other.propose({ key: 'a', value: 'other' });
     await node.propose({ key: 'a', value: 'first' });
-    await assertRefused(other.addVoter(1, addressOf(1)), 'cluster', /belongs to cluster/);
+    await assertRejected(other.addVoter(1, addressOf(1)), 'cluster', /belongs to cluster/);
     assert.equal(await cluster.node(3).read(() => cluster.value(3, 'a')), 'first');
     assert.equal(cluster.value(2, 'a'), 'other');
     assert.equal(node.metrics().currentTerm, currentTerm);

@@ -173,7 +173,7 @@ describe('members that moved', () => {
       if (places.has(addr)) {
         return identity;
       }
-      throw new UnreachableError(addr, 'nobody is there');
+      throw new UnreachableError(addr, 'connection refused');
     };
     const lines = network.connections.length;
     await drive(time, network.inbound.callBack({ ...second, addr: 'elsewhere:1' }, { signal }));
@@ -187,23 +187,23 @@ describe('members that moved', () => {
   test('are not polled by the leader at every former address', async () => {
     const { node, network, time } = await new ScriptedPeers().lead();
     // This address in a peer's list keeps the leader searching.
-    node.runtime.movedMembers.hint(['nobody:1']);
+    node.runtime.movedMembers.hint(['unused:1']);
     const second = { ...network.inbound.identity(), nodeId: 2, instanceId: basicNode(2).instanceId, startId: 'any' };
     let answers = 0;
-    let asked: string[] = [];
+    let probed: string[] = [];
     network.onHandshake = async (addr) => {
-      asked.push(addr);
+      probed.push(addr);
       if (addr !== 'n2:1') {
-        throw new UnreachableError(addr, 'nobody is there');
+        throw new UnreachableError(addr, 'connection refused');
       }
       answers += 1;
       const introduction = { ...second, addresses: [`place-${answers}-of-3:1`] };
       return introduction;
     };
     await time.until(() => answers >= 20, 3_600_000);
-    asked = [];
+    probed = [];
     await time.until(() => answers >= 30, 3_600_000);
-    assert.ok(asked.length < 50, `${asked.length} handshakes for 10 responses`);
-    assert.ok(asked.includes('place-21-of-3:1'));
+    assert.ok(probed.length < 50, `${probed.length} handshakes for 10 responses`);
+    assert.ok(probed.includes('place-21-of-3:1'));
   });
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type KvNode, startCluster } from '../support/cluster.ts';
 
-async function refusalIn(node: KvNode): Promise<string> {
+async function rejectionIn(node: KvNode): Promise<string> {
   for await (const event of node.events()) {
     if (event.type === 'peer-refused') {
       return event.error.message;
@@ -18,12 +18,12 @@ test('detects a second cluster with the same name through the peer list, as afte
   for (const node of nodes) {
     await node.bootstrap();
   }
-  const refusals = nodes.map(refusalIn);
+  const rejections = nodes.map(rejectionIn);
   for (const node of nodes) {
     assert.equal(await node.bootstrapIfNeeded({ peers: ['n1:1', 'n2:1'] }), false);
   }
-  for (const refusal of refusals) {
-    assert.match(await refusal, /there are two clusters 'test'.*Decide which one to keep/);
+  for (const rejection of rejections) {
+    assert.match(await rejection, /there are two clusters 'test'.*Decide which one to keep/);
   }
 });
 

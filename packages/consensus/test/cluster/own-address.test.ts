@@ -19,7 +19,7 @@ async function startMistyped(t: TestContext): Promise<Cluster> {
   return cluster;
 }
 
-function isRefusal(error: unknown, message: RegExp): true {
+function isRejection(error: unknown, message: RegExp): true {
   assert.ok(error instanceof PeerRefusedError, String(error));
   assert.equal(error.reason, 'address');
   assert.match(error.message, message);
@@ -52,11 +52,11 @@ describe('a node with a wrong own address', () => {
     await node.bootstrap();
     const { lastLogIndex } = node.metrics();
     const message = /^node 2 cannot reach node 1 at n1:1: .*Correct that address/;
-    await assert.rejects(node.addVoter(2, addressOf(2)), (error) => isRefusal(error, message));
-    await assert.rejects(node.addLearner(2, addressOf(2)), (error) => isRefusal(error, message));
+    await assert.rejects(node.addVoter(2, addressOf(2)), (error) => isRejection(error, message));
+    await assert.rejects(node.addLearner(2, addressOf(2)), (error) => isRejection(error, message));
     const nodes = new Map([[2, { addr: addressOf(2) }]]);
     const change = node.raft.changeMembership({ type: 'add-voters', nodes });
-    await assert.rejects(change, (error) => isRefusal(error, message));
+    await assert.rejects(change, (error) => isRejection(error, message));
     assert.deepEqual([node.metrics().lastLogIndex, node.allMemberIds()], [lastLogIndex, [1]]);
     assert.equal(cluster.node(2).isInitialized(), false);
   });
@@ -66,14 +66,14 @@ describe('a node with a wrong own address', () => {
     await cluster.startNode(4, { address: addressOf(1) });
     await cluster.node(1).bootstrap();
     const message = /^node 2 cannot reach node 1 at n1:1: node 4 with cluster name 'test' responds there\./;
-    await assert.rejects(cluster.node(1).addVoter(2, addressOf(2)), (error) => isRefusal(error, message));
+    await assert.rejects(cluster.node(1).addVoter(2, addressOf(2)), (error) => isRejection(error, message));
   });
 
   test('cannot form a cluster with initialize or bootstrapIfNeeded', async (t) => {
     const cluster = await startMistyped(t);
     const first = cluster.node(1);
     const nodes = new Map([1, 2, 3].map((id) => [id, { addr: addressOf(id) }]));
-    await assert.rejects(first.raft.initialize(nodes), (error) => isRefusal(error, /^node [23] cannot reach node 1/));
+    await assert.rejects(first.raft.initialize(nodes), (error) => isRejection(error, /^node [23] cannot reach node 1/));
     // A node listens there, so the others get a response from every address.
     await cluster.startNode(4, { address: addressOf(1) });
     const peers = [1, 2, 3].map(addressOf);

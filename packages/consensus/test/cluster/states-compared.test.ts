@@ -21,7 +21,7 @@ async function writeMany(cluster: FakeCluster, text: string): Promise<void> {
 }
 
 /** Returns the node's STATE_DIVERGED message, even if its state has been repaired since. */
-async function foundWrong({ time }: FakeCluster, node: FakeNode): Promise<string> {
+async function divergenceMessage({ time }: FakeCluster, node: FakeNode): Promise<string> {
   await time.until(() => node.eventsOf('reason-stated').length > 0);
   const [event] = node.eventsOf('reason-stated');
   assert.equal(event?.reason.code, 'STATE_DIVERGED');
@@ -42,7 +42,7 @@ test('detects a diverged follower, and replaces its state with that of the leade
   await time.advance(2000);
   wrong.stateMachine.state[3] = 'bit flip';
   await writeMany(cluster, 'b');
-  assert.match(await foundWrong(cluster, wrong), /after entry \d+:20 .*last matched after \d+:10/);
+  assert.match(await divergenceMessage(cluster, wrong), /after entry \d+:20 .*last matched after \d+:10/);
   const differ = cluster.leader.eventsOf('states-differ').at(-1);
   assert.deepEqual([differ?.at.index, differ?.checksums.size], [20, 3]);
   await time.until(() => codes(wrong).length === 0);
@@ -84,7 +84,7 @@ test('delays linearizable reads until a diverged state is replaced', async () =>
   wrong.stateMachine.state[0] = 'bit flip';
   cluster.leader.snapshotStore.gate.hold('latest');
   await writeMany(cluster, 'a');
-  await foundWrong(cluster, wrong);
+  await divergenceMessage(cluster, wrong);
   assert.deepEqual(codes(wrong), ['STATE_DIVERGED']);
   const read = wrong.runtime.group.reads.whenApplied(1, { timeoutMs: 60_000 }).then(() => wrong.stateMachine.state[0]);
   await time.advance(1000);
@@ -105,7 +105,7 @@ interface Restart {
 }
 
 /** Node 2 knows that it has diverged. Node 1, the only node that may lead, has restarted and lost the result. */
-async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }: Restart): Promise<FakeCluster> {
+async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }: Restart): Promise<FakeCluster> {
   const cluster = await formed(ids);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
@@ -117,7 +117,7 @@ async function wrongBesideRestartedLeader({ ids, voters, hasSnapshot, isWrong }:
   }
   leader.snapshotStore.gate.hold('latest');
   await writeMany(cluster, 'a');
-  await foundWrong(cluster, cluster.node(2));
+  await divergenceMessage(cluster, cluster.node(2));
   if (voters !== undefined) {
     const change = { type: 'replace-all-voters', ids: voters } as const;
     await drive(time, leader.runtime.group.changes.changeMembership(change, {}, { timeoutMs: 5000 }));
@@ -146,7 +146,7 @@ for (const [why, restart] of Object.entries({
   'is one of two voters, so that no majority can form': { ids: THREE, voters: [1, 2], hasSnapshot: false },
 })) {
   test(`repairs a diverged state at once if the restarted leader ${why}`, async () => {
-    const cluster = await wrongBesideRestartedLeader(restart);
+    const cluster = await divergedWithRestartedLeader(restart);
     await cluster.time.until(() => codes(cluster.node(2)).length === 0);
     await cluster.time.until(
       () => cluster.node(2).stateMachine.state.join() === cluster.leader.stateMachine.state.join(),
@@ -160,7 +160,7 @@ for (const [why, restart] of Object.entries({
   'has a newer snapshot, and the voters have changed': { ids: FIVE, voters: THREE, hasSnapshot: false },
 })) {
   test(`delays the repair until the next comparison if the restarted leader ${why}`, async () => {
-    const cluster = await wrongBesideRestartedLeader(restart);
+    const cluster = await divergedWithRestartedLeader(restart);
     await cluster.time.advance(5000);
     assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
     await writeMany(cluster, 'b');
@@ -171,7 +171,7 @@ for (const [why, restart] of Object.entries({
 }
 
 test('repairs one diverged node after the report of another has verified the leader (simulator seed 314867)', async () => {
-  const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: false });
+  const cluster = await divergedWithRestartedLeader({ ids: FIVE, hasSnapshot: false });
   const late = [4, 5].map((id) => cluster.node(id).snapshotStore.gate);
   for (const gate of late) {
     gate.hold('create');
@@ -196,7 +196,7 @@ test('repairs one diverged node after the report of another has verified the lea
 });
 
 test('repairs no node if the snapshot of the restarted leader differs from the majority', async () => {
-  const cluster = await wrongBesideRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
+  const cluster = await divergedWithRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
   await cluster.time.advance(10_000);
   assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
   assert.equal(cluster.node(2).stateMachine.state[0], 'bit flip');
@@ -208,7 +208,7 @@ test('transfers leadership away from a diverged leader, and replaces its state',
   const { time, leader: wrong } = cluster;
   wrong.stateMachine.state[0] = 'bit flip';
   await writeMany(cluster, 'a');
-  await foundWrong(cluster, wrong);
+  await divergenceMessage(cluster, wrong);
   await time.until(() => !wrong.isLeader && codes(wrong).length === 0);
   assert.notEqual(cluster.leader, wrong);
   await converged(cluster);

@@ -184,7 +184,7 @@ export const introductions: fc.Arbitrary<HandshakeResponse> = record({
   startId: texts,
   members: fc.uniqueArray(fc.tuple(nodeIds, texts), { selector: ([id]) => id }).map((pairs) => new Map(pairs)),
   addresses: fc.array(texts),
-  founding: fc.option(record({ peers: fc.array(texts), unreached: fc.array(texts), metadata: jsonValues })),
+  bootstrapInfo: fc.option(record({ peers: fc.array(texts), unreached: fc.array(texts), metadata: jsonValues })),
   versions: record({ min: fc.nat(), max: fc.nat() }),
 });
 

@@ -114,7 +114,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
       startId: 's1',
       members: new Map(),
       addresses: [],
-      founding: { peers: ['a:9000', 'b:9000'], unreached: ['b:9000'], metadata: null },
+      bootstrapInfo: { peers: ['a:9000', 'b:9000'], unreached: ['b:9000'], metadata: null },
       versions: { min: 1, max: 1 },
     },
     {
@@ -125,7 +125,7 @@ const others: Readonly<Record<string, readonly unknown[]>> = {
       startId: 's2',
       members: new Map([[2, 'i2']]),
       addresses: ['a:9000', 'b:9000'],
-      founding: null,
+      bootstrapInfo: null,
       versions: { min: 2, max: 3 },
     },
   ],

@@ -114,7 +114,7 @@ export class FakeNetwork implements Network {
 
   async handshake(addr: string): Promise<HandshakeResponse> {
     const versions = { min: 1, max: 1 };
-    return { members: new Map(), addresses: [], founding: null, versions, ...(await this.onHandshake(addr)) };
+    return { members: new Map(), addresses: [], bootstrapInfo: null, versions, ...(await this.onHandshake(addr)) };
   }
 
   async close(): Promise<void> {

@@ -98,9 +98,9 @@ export class RecordingHandler implements InboundHandler {
 
   handshakeResponse(): HandshakeResponse {
     const { nodeId, instanceId } = this.local;
-    const founding = { peers: ['a:1', 'ü b'], unreached: ['ü b'], metadata: { zone: 'é' } };
+    const bootstrapInfo = { peers: ['a:1', 'ü b'], unreached: ['ü b'], metadata: { zone: 'é' } };
     const members = new Map([[nodeId, instanceId]]);
-    return { ...this.local, members, addresses: ['ä:1'], founding, versions: { min: 2, max: 3 } };
+    return { ...this.local, members, addresses: ['ä:1'], bootstrapInfo, versions: { min: 2, max: 3 } };
   }
 
   async callBack(caller: Peer): Promise<void> {
