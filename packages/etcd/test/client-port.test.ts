@@ -15,11 +15,11 @@ describe('a client port', () => {
   let gone = 0;
 
   /** Echoes the request body, and one request header as a trailer. */
-  const answer: Accept = (stream, headers) => {
+  const accept: Accept = (stream, headers) => {
     stream.sendHeaders({ ':status': 200 });
     return {
       onData: (bytes) => stream.sendData(bytes),
-      onEnd: () => stream.end({ echo: headers['said'] }),
+      onEnd: () => stream.end({ echo: headers['label'] }),
       onCancel: () => {
         gone += 1;
       },
@@ -27,7 +27,7 @@ describe('a client port', () => {
   };
 
   before(async () => {
-    port = await openClientPort({ host: '127.0.0.1', port: 0 }, answer, (_request, response) => response.end('a page'));
+    port = await openClientPort({ host: '127.0.0.1', port: 0 }, accept, (_request, response) => response.end('a page'));
     // Small flow-control windows force the sender to wait repeatedly.
     session = connect(`http://${port.address}`, { settings: { initialWindowSize: 1000 } });
   });
@@ -36,18 +36,18 @@ describe('a client port', () => {
     port.close();
   });
 
-  async function echo(body: Buffer, said: string): Promise<{ readonly body: Buffer; readonly said: unknown }> {
-    const request = session.request({ ':method': 'POST', ':path': '/', said });
+  async function echo(body: Buffer, label: string): Promise<{ readonly body: Buffer; readonly label: unknown }> {
+    const request = session.request({ ':method': 'POST', ':path': '/', label });
     request.end(body);
     const trailers = once(request, 'trailers');
     const received = await buffer(request);
-    return { body: received, said: (await trailers)[0].echo };
+    return { body: received, label: (await trailers)[0].echo };
   }
 
   test('transfers concurrent bodies of any size', async () => {
-    const all = ['a', 'b', 'c', 'd'].map(async (said, index) => {
-      const body = Buffer.alloc(index * 70_000, said);
-      assert.deepEqual(await echo(body, said), { body, said });
+    const all = ['a', 'b', 'c', 'd'].map(async (label, index) => {
+      const body = Buffer.alloc(index * 70_000, label);
+      assert.deepEqual(await echo(body, label), { body, label });
     });
     await Promise.all(all);
   });
@@ -77,7 +77,7 @@ describe('a client port', () => {
         return once(request, 'close');
       }),
     );
-    assert.equal((await echo(Buffer.alloc(0), 'still there')).said, 'still there');
+    assert.equal((await echo(Buffer.alloc(0), 'still there')).label, 'still there');
     assert.equal(gone, 3000);
   });
 

@@ -119,7 +119,7 @@ describe('three members with certificates', () => {
     const hashes = await Promise.all(
       [first, second].map((client) => client.call('Maintenance.HashKV', { revision: last })),
     );
-    const [hash, other] = hashes.map((answer) => (answer as { hash?: number }).hash);
+    const [hash, other] = hashes.map((reply) => (reply as { hash?: number }).hash);
     assert.ok(hash !== undefined);
     assert.equal(hash, other);
 
@@ -163,7 +163,7 @@ test('does not apply a write that was cancelled while there was no leader', asyn
     client.callWithDeadline('Lock.Lock', { name: key }, 200),
   ];
   const uncancelled = client.call('KV.Put', { key: other });
-  assert.ok((await Promise.all(givenUp)).every((answer) => 'code' in answer));
+  assert.ok((await Promise.all(givenUp)).every((reply) => 'code' in reply));
   await cluster.startMember(leader);
   await uncancelled;
   assert.ok('header' in (await client.call('KV.Put', { key: other })));

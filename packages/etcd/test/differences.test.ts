@@ -20,10 +20,10 @@ describe('the documented table of differences', { concurrency: true }, () => {
 async function checkColumn(column: string, program: Program): Promise<void> {
   const [one, three] = await Promise.all([probeOne(program), probeThree(program)]);
   const seen = { ...one, ...three };
-  const told = rows.map((cells) => {
-    const [asked = '', cell = ''] = [cells[0], cells[columns.indexOf(column)]];
+  const documented = rows.map((cells) => {
+    const [name = '', cell = ''] = [cells[0], cells[columns.indexOf(column)]];
     // A cell that depends on a race lists both outcomes.
-    return [asked, cell.split(', or ').find((outcome) => outcome === seen[asked]) ?? cell];
+    return [name, cell.split(', or ').find((outcome) => outcome === seen[name]) ?? cell];
   });
-  assert.deepEqual(seen, Object.fromEntries(told));
+  assert.deepEqual(seen, Object.fromEntries(documented));
 }

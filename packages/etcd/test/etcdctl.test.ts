@@ -106,12 +106,12 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
   test('adds a member, which votes once started with the printed settings and exits when removed', async () => {
     const [peer] = await freeAddresses(1);
     const url = `http://${peer}`;
-    const said = etcdctl(`member add n2 --peer-urls=${url}`);
+    const output = etcdctl(`member add n2 --peer-urls=${url}`);
     assert.match(etcdctl(`member add n3 --peer-urls=${url}`), /Peer URLs already exists/);
     assert.match(etcdctl('member list'), /, unstarted, , http/);
-    const [, announced] = /^Member +([0-9a-f]+) added/.exec(said) ?? [];
+    const [, announced] = /^Member +([0-9a-f]+) added/.exec(output) ?? [];
     assert.match(etcdctl(`member promote ${announced}`), /which is in sync with leader/);
-    const flags = [...said.matchAll(/^ETCD_(.+)="(.+)"$/gm)].map(
+    const flags = [...output.matchAll(/^ETCD_(.+)="(.+)"$/gm)].map(
       ([, name = '', value]) => `--${name.toLowerCase().replaceAll('_', '-')}=${value}`,
     );
     const added = await EtcdProcess.start([

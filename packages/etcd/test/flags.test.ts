@@ -55,10 +55,10 @@ test('names unknown flags and invalid values', () => {
 });
 
 test('parses the compaction retention as etcd does', () => {
-  const kept = (retention: string, ...more: string[]) =>
+  const parse = (retention: string, ...more: string[]) =>
     readFlags(['--auto-compaction-retention', retention, ...more], {}).options;
   assert.deepEqual(
-    [kept('2'), kept('5m'), kept('0'), kept('2', '--auto-compaction-mode=revision')],
+    [parse('2'), parse('5m'), parse('0'), parse('2', '--auto-compaction-mode=revision')],
     [{ retentionMs: 7_200_000 }, { retentionMs: 300_000 }, {}, { retainedRevisions: 2 }],
   );
 });

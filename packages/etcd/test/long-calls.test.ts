@@ -44,12 +44,12 @@ test('sends progress notifications to an idle watch', async (t) => {
 test('reports no progress beyond the undelivered events of a lagging watch', async (t) => {
   const client = await clientOfOne(t);
   await Promise.all([1, 2, 3].map(() => client.call('KV.Put', { key })));
-  const watch = client.watchCall('Watch.Watch');
+  const watch = client.openStream('Watch.Watch');
   watch.write({ createRequest: { key, startRevision: 2n } });
-  const answers = await watch.drop(1).take(3).toArray();
+  const replies = await watch.drop(1).take(3).toArray();
   watch.on('error', () => undefined).cancel();
   assert.deepEqual(
-    answers.map(({ header }) => header.revision),
+    replies.map(({ header }) => header.revision),
     [2n, 3n, 4n],
   );
 });
@@ -64,7 +64,7 @@ test('renews a lease while the disk is too full for writes', async (t) => {
     syncBuiltinESMExports();
   });
   while ('header' in (await client.call('KV.Put', { key }))) {}
-  const renewals = client.watchCall('Lease.LeaseKeepAlive');
+  const renewals = client.openStream('Lease.LeaseKeepAlive');
   renewals.end({ ID: 7n });
   const [{ TTL }] = await once(renewals, 'data');
   assert.equal(TTL, 600n);

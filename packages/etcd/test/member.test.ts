@@ -158,9 +158,9 @@ describe('a member', () => {
 
   test('responds to renewals after the client has finished sending', async () => {
     await client.call('Lease.LeaseGrant', { ID: 7, TTL: 1000 });
-    const answers = await client.watchCall('Lease.LeaseKeepAlive').end({ ID: 7 }).toArray();
+    const replies = await client.openStream('Lease.LeaseKeepAlive').end({ ID: 7 }).toArray();
     assert.deepEqual(
-      answers.map(({ TTL }) => TTL),
+      replies.map(({ TTL }) => TTL),
       [1000n],
     );
   });
@@ -170,12 +170,12 @@ describe('a member', () => {
   });
 
   test('serves probes and metrics, but no keys, at the metrics URL', async () => {
-    const answers = await Promise.all([
+    const replies = await Promise.all([
       ...['readyz', 'metrics'].map((page) => fetch(`${metricsUrl}/${page}`)),
       fetch(`${metricsUrl}/v3/kv/range`, { method: 'POST', body: '{"key": "YQ=="}' }),
     ]);
     assert.deepEqual(
-      answers.map(({ status }) => status),
+      replies.map(({ status }) => status),
       [200, 200, 404],
     );
   });
@@ -183,12 +183,12 @@ describe('a member', () => {
   test('fails /health and /readyz, but not /livez, while its node is not ready', async (t) => {
     const reasons = [{ code: 'CATCHING_UP', message: '' }] as const;
     t.mock.method(etcd.keys.node, 'health', () => ({ ready: false, reasons }));
-    const answers = await Promise.all(['health', 'readyz', 'livez'].map((page) => fetch(`${url}/${page}`)));
+    const replies = await Promise.all(['health', 'readyz', 'livez'].map((page) => fetch(`${url}/${page}`)));
     assert.deepEqual(
-      answers.map(({ status }) => status),
+      replies.map(({ status }) => status),
       [503, 503, 200],
     );
-    assert.deepEqual(await answers[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
+    assert.deepEqual(await replies[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
   });
 
   test('logs that defragmentation has no effect', async (t) => {

@@ -39,9 +39,9 @@ async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2', string>>> {
 /** Resolves when this member lists three voters. */
 async function whenAllVote(address: string): Promise<void> {
   const client = new ApiClient(address);
-  let answer: { members?: readonly { isLearner: boolean }[] } = {};
-  while (answer.members?.filter(({ isLearner }) => !isLearner).length !== 3) {
-    answer = await client.call('Cluster.MemberList', { linearizable: true });
+  let reply: { members?: readonly { isLearner: boolean }[] } = {};
+  while (reply.members?.filter(({ isLearner }) => !isLearner).length !== 3) {
+    reply = await client.call('Cluster.MemberList', { linearizable: true });
   }
   client.close();
 }
@@ -103,12 +103,12 @@ test('rejects a removal that would cost the quorum, with hexadecimal IDs and no 
   }
   // A follower receives the error from the leader, over the network.
   for (const { client } of [leader, follower]) {
-    const answer: { code?: number; details?: string } = await client.call('Cluster.MemberRemove', {
+    const reply: { code?: number; details?: string } = await client.call('Cluster.MemberRemove', {
       ID: follower.keys.node.nodeId,
     });
-    assert.equal(answer.code, status.FAILED_PRECONDITION);
-    assert.match(answer.details ?? '', new RegExp(`first remove or repair ${goneId.toString(16)}$`));
-    assert.doesNotMatch(answer.details ?? '', /\d{13}|force/);
+    assert.equal(reply.code, status.FAILED_PRECONDITION);
+    assert.match(reply.details ?? '', new RegExp(`first remove or repair ${goneId.toString(16)}$`));
+    assert.doesNotMatch(reply.details ?? '', /\d{13}|force/);
   }
 });
 
@@ -147,8 +147,11 @@ test('does not report a removal when the member or a lagging peer has not seen i
       { peers: [] },
     );
   };
-  const told = [{ code: 'NOT_MEMBER', message: '' }] as const;
-  assert.deepEqual([await addedAt(1, []), await addedAt(1000, told), await addedAt(1, told)], [false, false, true]);
+  const notMember = [{ code: 'NOT_MEMBER', message: '' }] as const;
+  assert.deepEqual(
+    [await addedAt(1, []), await addedAt(1000, notMember), await addedAt(1, notMember)],
+    [false, false, true],
+  );
 });
 
 test('reports a learner that is down as not in sync', async (t) => {
@@ -179,8 +182,8 @@ test('serves peers at the listen URL when the advertised address is not local', 
   // A single member contacts no peers, so no traffic leaves this machine.
   const advertisePeerUrl = n2.replace('127.0.0.1', '192.0.2.1');
   const etcd = await start(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
-  const ask = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
-  assert.deepEqual([(await ask(n1)).status, (await ask(n2)).status], [200, 200]);
+  const request = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
+  assert.deepEqual([(await request(n1)).status, (await request(n2)).status], [200, 200]);
   await etcd.shutdown();
   await assert.rejects(fetch(n2, { method: 'POST' }));
 });
@@ -195,8 +198,8 @@ test('requires a peer certificate at a separate listen URL', async (t) => {
   const url = (await peerUrls()).n1.replace('http', 'https');
   const files = { peerCertFile, peerKeyFile, peerTrustedCaFile: peerCertFile };
   await start(t, { ...files, advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] });
-  const asked = { ca: cert, headers: { authorization: 'Bearer etcd-cluster' }, agent: false };
-  const [response] = await once(get(`${url}/raft/metrics`, { ...asked, cert, key }), 'response');
+  const options = { ca: cert, headers: { authorization: 'Bearer etcd-cluster' }, agent: false };
+  const [response] = await once(get(`${url}/raft/metrics`, { ...options, cert, key }), 'response');
   assert.equal(response.resume().statusCode, 200);
-  await assert.rejects(once(get(`${url}/raft/metrics`, asked), 'response'), /certificate required|ECONNRESET/);
+  await assert.rejects(once(get(`${url}/raft/metrics`, options), 'response'), /certificate required|ECONNRESET/);
 });

@@ -41,9 +41,9 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
   });
 
   /** Sends a request to both servers, asserts that the responses match, and returns the response. */
-  async function ask(method: string, message: object): Promise<Reply> {
-    const answers = await Promise.all(clients.map((client) => client.call(method, message)));
-    const [expected = {}, actual = {}] = answers.map(comparable);
+  async function callBoth(method: string, message: object): Promise<Reply> {
+    const replies = await Promise.all(clients.map((client) => client.call(method, message)));
+    const [expected = {}, actual = {}] = replies.map(comparable);
     assert.deepEqual(actual, expected, `${method} ${inspect(message, { depth: null })}`);
     return actual;
   }
@@ -53,17 +53,17 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
     let now = 1;
     for (let i = 0; i < CALLS; i += 1) {
       const { method, message } = randomCall(random, now);
-      now = Number((await ask(method, message)).header?.revision ?? now);
+      now = Number((await callBoth(method, message)).header?.revision ?? now);
     }
   });
 
   test('delivers the same watch events', async () => {
     const key = Buffer.from('w');
     const put = async (value: string) =>
-      (await ask('KV.Put', { key, value: Buffer.from(value) })).header?.revision ?? 0n;
+      (await callBoth('KV.Put', { key, value: Buffer.from(value) })).header?.revision ?? 0n;
     const create = (message: object) => ({ createRequest: { key, ...message } });
     const first = await put('1');
-    await ask('KV.DeleteRange', { key });
+    await callBoth('KV.DeleteRange', { key });
     await put('2');
     const talks = clients.map((client) => new WatchCall(client));
     for (const watchCall of talks) {
@@ -93,7 +93,7 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
       watchCall.send({ progressRequest: {} });
       await watchCall.whenSeen({ watchId: -1n, created: false });
     }
-    await ask('KV.Compact', { revision: last });
+    await callBoth('KV.Compact', { revision: last });
     for (const watchCall of talks) {
       watchCall.send(create({ startRevision: first }));
       await watchCall.whenSeen({ watchId: 5n, canceled: true });
@@ -136,7 +136,7 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
       ['election/leader', { name }],
     ];
     for (const [path, body] of calls) {
-      const answers = addresses.map(async (address) => {
+      const replies = addresses.map(async (address) => {
         const response = await fetch(`http://${address}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) });
         // These fields are specific to each cluster.
         const text = (await response.text()).replaceAll(/"(cluster_id|member_id|raft_term)":"\d+",?/g, '');
@@ -144,7 +144,7 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
         // A documented difference: only etcd 3.4 repeats the message in `error`.
         return [response.status, etcdVersion === '3.4' ? json : { ...json, error: null }];
       });
-      const [expected, actual] = await Promise.all(answers);
+      const [expected, actual] = await Promise.all(replies);
       assert.deepEqual(actual, expected, `${path} ${JSON.stringify(body)}`);
     }
   });
@@ -183,8 +183,8 @@ interface Reply {
 }
 
 /** Removes the fields that differ between clusters or change over time. */
-function comparable(answer: object): Reply {
-  const { header, leases, ...rest } = answer as Reply & { leases?: { ID: bigint }[] };
+function comparable(reply: object): Reply {
+  const { header, leases, ...rest } = reply as Reply & { leases?: { ID: bigint }[] };
   return {
     ...rest,
     ...(header && { header: { revision: header.revision } }),

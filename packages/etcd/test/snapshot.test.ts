@@ -59,8 +59,8 @@ test('writes a snapshot from which etcd restores all keys and leases and continu
   ]);
 });
 
-function contentOf(answer: object): object {
-  const { header, kvs } = answer as { header: { revision: bigint }; kvs: readonly unknown[] };
+function contentOf(reply: object): object {
+  const { header, kvs } = reply as { header: { revision: bigint }; kvs: readonly unknown[] };
   assert.ok(kvs.length > 900);
   return { revision: header.revision, kvs };
 }

@@ -14,8 +14,8 @@ test('maps a write that may have been applied to a code that clients do not retr
     [new RangeError('unexpected'), status.UNKNOWN, /^unexpected$/],
   ];
   for (const [error, code, details] of given) {
-    const answer = statusOf(error);
-    assert.equal(answer.code, code);
-    assert.match(answer.details, details);
+    const reply = statusOf(error);
+    assert.equal(reply.code, code);
+    assert.match(reply.details, details);
   }
 });

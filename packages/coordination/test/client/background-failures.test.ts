@@ -115,9 +115,9 @@ describe('config', () => {
   test('watches with long polls on a client', SOON, async (t) => {
     const cluster = await Cluster.start(t);
     const client = clientOf(t, cluster);
-    const ask = t.mock.method(client.client, 'call');
+    const call = t.mock.method(client.client, 'call');
     await client.config('limit', Number);
-    await t.waitFor(() => assert.equal(ask.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
+    await t.waitFor(() => assert.equal(call.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
   });
 
   test('reports the time since the node was removed', SOON, async (t) => {

@@ -31,10 +31,10 @@ async function busyQueue() {
   const counts: number[] = [];
   const pending: PromiseWithResolvers<Response>[] = [];
   const queue = new ChangeQueue((request) => {
-    const answer = Promise.withResolvers<Response>();
+    const result = Promise.withResolvers<Response>();
     counts.push(request.type === 'batch' ? request.requests.length : 1);
-    pending.push(answer);
-    return answer.promise;
+    pending.push(result);
+    return result.promise;
   }, time);
   for (const lease of [1n, 2n, 3n, 4n, 5n]) {
     queue.propose(revoke(lease)).catch(() => undefined);
@@ -69,11 +69,11 @@ describe('ChangeQueue', () => {
     assert.deepEqual(counts, [2, 1, 1, 1]);
   });
 
-  for (const outcome of ['is answered', 'fails']) {
+  for (const outcome of ['succeeds', 'fails']) {
     test(`holds requests back while two entries are in flight, until one of them ${outcome}`, async () => {
       const { counts, pending } = await busyQueue();
       if (outcome === 'fails') {
-        pending[1]?.reject(new Error('refused'));
+        pending[1]?.reject(new Error('rejected'));
       } else {
         pending[1]?.resolve(responseTo(revoke(2n)));
       }
@@ -85,7 +85,7 @@ describe('ChangeQueue', () => {
 
   test('holds requests back behind one entry until they are as many or it completes', async () => {
     const { queue, counts, pending } = await busyQueue();
-    const answer = async (entry: number, response: Response): Promise<void> => {
+    const respond = async (entry: number, response: Response): Promise<void> => {
       pending[entry]?.resolve(response);
       await nextTurn();
       await nextTurn();
@@ -95,17 +95,17 @@ describe('ChangeQueue', () => {
       await nextTurn();
     };
     const three = { type: 'batch', responses: [1n, 2n, 3n].map(revoke).map(responseTo) } as const;
-    await answer(0, responseTo(revoke(1n)));
-    await answer(1, responseTo(revoke(2n)));
+    await respond(0, responseTo(revoke(1n)));
+    await respond(1, responseTo(revoke(2n)));
     await propose();
     await propose();
     assert.deepEqual(counts, [1, 1, 3]);
     await propose();
     assert.deepEqual(counts, [1, 1, 3, 3]);
-    await answer(2, three);
+    await respond(2, three);
     await propose();
     assert.deepEqual(counts, [1, 1, 3, 3]);
-    await answer(3, three);
+    await respond(3, three);
     assert.deepEqual(counts, [1, 1, 3, 3, 1]);
   });
 

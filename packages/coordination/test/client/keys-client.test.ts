@@ -129,10 +129,10 @@ describe('KeysClient', () => {
     const client = clientOf(t, cluster);
     const held = await holder.keys.election('job').campaign();
     const { promise: isAsked, resolve } = Promise.withResolvers<void>();
-    const ask = client.client.call.bind(client.client);
-    t.mock.method(client.client, 'call', (...given: Parameters<typeof ask>) => {
+    const call = client.client.call.bind(client.client);
+    t.mock.method(client.client, 'call', (...given: Parameters<typeof call>) => {
       resolve();
-      return ask(...given);
+      return call(...given);
     });
     const locked = client.lock('job', { ttlMs: 60_000 }, ({ token }) => token);
     await isAsked;
@@ -223,14 +223,14 @@ describe('a waiting client', () => {
     const [{ keys, state }] = await cluster.roles();
     await keys.election('lock').campaign({ ttlMs: 60_000 });
     const client = clientOf(t, cluster);
-    const asked = Promise.withResolvers<void>();
-    const ask = client.client.call.bind(client.client);
-    t.mock.method(client.client, 'call', (...given: Parameters<typeof ask>) => {
-      asked.resolve();
-      return ask(...given);
+    const called = Promise.withResolvers<void>();
+    const call = client.client.call.bind(client.client);
+    t.mock.method(client.client, 'call', (...given: Parameters<typeof call>) => {
+      called.resolve();
+      return call(...given);
     });
     const standby = client.leaderTask('lock', {}, () => assert.fail('the lock is held'));
-    await asked.promise;
+    await called.promise;
     await client.close();
     await standby;
     assert.equal(state.range({ type: 'range', ...prefixRange(contenderPrefix('lock')) }).keyValues.length, 1);

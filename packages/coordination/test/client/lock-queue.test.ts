@@ -92,7 +92,7 @@ describe('LockQueues', () => {
       await machine.apply(remove(key));
       await waiting[index];
     }
-    const looks = range.mock.calls.filter(({ arguments: [request] }) => request?.end !== undefined);
-    assert.equal(looks.length, 1);
+    const reads = range.mock.calls.filter(({ arguments: [request] }) => request?.end !== undefined);
+    assert.equal(reads.length, 1);
   });
 });

@@ -164,17 +164,17 @@ describe('ranges', () => {
     for (const key of 'abcdef') {
       applyRequest(tables, put(key, ''));
     }
-    let looks = 0;
+    let reads = 0;
     class WatchedReader extends StateReader {
       override *range(...given: Parameters<StateReader['range']>): ReturnType<StateReader['range']> {
         for (const each of super.range(...given)) {
-          looks += 1;
+          reads += 1;
           yield each;
         }
       }
     }
     const { keyValues } = runRange(new WatchedReader(tables), range(ALL, ALL, { limit: 2 }));
-    assert.deepEqual([keyValues.length, looks], [2, 3]);
+    assert.deepEqual([keyValues.length, reads], [2, 3]);
   });
 
   test('scan only one key beyond their limit at a past revision, regardless of deletions', () => {
@@ -185,12 +185,12 @@ describe('ranges', () => {
     }
     const { revision } = new StateReader(tables);
     applyRequest(tables, put('z', 'later'));
-    let looks = 0;
+    let reads = 0;
     const table = (name: string) => {
       const rows = tables.table(name);
       const counted = function* (...given: Parameters<typeof rows.range>) {
         for (const row of rows.range(...given)) {
-          looks += 1;
+          reads += 1;
           yield row;
         }
       };
@@ -199,7 +199,7 @@ describe('ranges', () => {
     // Safe: the wrapper returns the same tables.
     const { keyValues } = runRange(new StateReader({ table } as ReadTables), range(ALL, ALL, { limit: 2, revision }));
     assert.equal(keyValues.length, 2);
-    assert.ok(looks <= 8, `${looks} rows were read`);
+    assert.ok(reads <= 8, `${reads} rows were read`);
   });
 
   test('are sorted before the limit is applied', () => {
@@ -234,13 +234,13 @@ describe('transactions', () => {
   });
 
   test('must not change a key twice', () => {
-    const refused = [
+    const rejected = [
       [put('a', '1'), put('a', '2')],
       [put('b', '1'), remove('a', 'c')],
       [remove('a', ALL), transaction([put('b', '1')])],
       [transaction([put('a', '1')]), transaction([remove('a')])],
     ];
-    for (const operations of refused) {
+    for (const operations of rejected) {
       assert.equal(shown(stateAfter().apply(transaction(operations))), 'DUPLICATE_KEY');
     }
     stateAfter(transaction([transaction([put('a', '1')], [put('a', '2')]), remove('b', 'd'), remove('c', 'e')]));

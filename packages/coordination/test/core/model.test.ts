@@ -26,14 +26,14 @@ describe('the state under random requests', () => {
           seen.set(kind, (seen.get(kind) ?? 0) + 1);
         }
       }
-      for (const kind of ['range', 'put', 'delete', 'transaction', 'renew', 'done', ...REFUSALS]) {
+      for (const kind of ['range', 'put', 'delete', 'transaction', 'renew', 'done', ...REJECTIONS]) {
         assert.ok(seen.has(kind), kind);
       }
     });
   }
 });
 
-const REFUSALS = [
+const REJECTIONS = [
   'FUTURE_REVISION',
   'COMPACTED',
   'KEY_NOT_FOUND',

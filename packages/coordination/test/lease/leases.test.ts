@@ -85,7 +85,7 @@ class FakeNode implements LeaseNode {
     await this.#responding;
     if (this.#isResponseLost) {
       this.#isResponseLost = false;
-      throw new IndeterminateError('the answer was lost');
+      throw new IndeterminateError('the response was lost');
     }
     return response;
   }

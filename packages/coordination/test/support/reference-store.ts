@@ -17,7 +17,7 @@ import type { CoordinationErrorCode } from '../../src/errors.ts';
 
 type Keys = ReadonlyMap<string, KeyValue>;
 
-class Refusal extends Error {
+class Rejection extends Error {
   readonly code: CoordinationErrorCode;
 
   constructor(code: CoordinationErrorCode) {
@@ -72,7 +72,7 @@ export class ReferenceStore {
       }
       return response;
     } catch (error) {
-      if (error instanceof Refusal) {
+      if (error instanceof Rejection) {
         return { type: 'rejected', code: error.code, message: '' };
       }
       throw error;
@@ -86,16 +86,16 @@ export class ReferenceStore {
       case 'compact':
         this.#checkRevision(request.revision);
         if (request.revision === this.#compactRevision) {
-          throw new Refusal('COMPACTED');
+          throw new Rejection('COMPACTED');
         }
         this.#compactRevision = request.revision;
         break;
       case 'grant':
         if (request.lease === 0n || request.ttlMs === 0) {
-          throw new Refusal('MALFORMED');
+          throw new Rejection('MALFORMED');
         }
         if (this.#leases.has(request.lease)) {
-          throw new Refusal('LEASE_EXISTS');
+          throw new Rejection('LEASE_EXISTS');
         }
         this.#beginLease(request.lease);
         if (request.put !== undefined) {
@@ -111,11 +111,11 @@ export class ReferenceStore {
       }
       case 'revoke':
         if (request.lease === 0n) {
-          throw new Refusal('MALFORMED');
+          throw new Rejection('MALFORMED');
         }
         this.#checkLease(request.lease);
         if (request.period !== undefined && request.period !== this.#leases.get(request.lease)) {
-          throw new Refusal('LEASE_RENEWED');
+          throw new Rejection('LEASE_RENEWED');
         }
         this.#leases.delete(request.lease);
         for (const { key, lease } of this.#now().values()) {
@@ -164,7 +164,7 @@ export class ReferenceStore {
     }
     const previous = this.#now().get(hex(key));
     if ((value === null || lease === null) && previous === undefined) {
-      throw new Refusal('KEY_NOT_FOUND');
+      throw new Rejection('KEY_NOT_FOUND');
     }
     const keys = this.#change();
     keys.set(hex(key), {
@@ -217,16 +217,16 @@ export class ReferenceStore {
 
   #checkRevision(revision: number): void {
     if (revision >= this.#states.length) {
-      throw new Refusal('FUTURE_REVISION');
+      throw new Rejection('FUTURE_REVISION');
     }
     if (revision < this.#compactRevision) {
-      throw new Refusal('COMPACTED');
+      throw new Rejection('COMPACTED');
     }
   }
 
   #checkLease(lease: bigint): void {
     if (!this.#leases.has(lease)) {
-      throw new Refusal('LEASE_NOT_FOUND');
+      throw new Rejection('LEASE_NOT_FOUND');
     }
   }
 }
@@ -289,7 +289,7 @@ function checkOnce(path: readonly Operation[]): void {
     for (const [otherIndex, other] of path.entries()) {
       const isPut = other.type === 'put' && otherIndex !== index && hex(other.key) === hex(put.key);
       if (isPut || (other.type === 'delete' && isIn(put.key, other))) {
-        throw new Refusal('DUPLICATE_KEY');
+        throw new Rejection('DUPLICATE_KEY');
       }
     }
   }

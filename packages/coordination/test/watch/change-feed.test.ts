@@ -12,7 +12,7 @@ test('unregisters a watch that ends before its first read', async () => {
   const tables = new MemoryTables();
   const feed = new ChangeFeed({ timers: new ManualClock(), readState: (read) => read(new StateReader(tables)) });
   /** Counts how often the feed reads the state to deliver a change. */
-  const looks = (): number => {
+  const reads = (): number => {
     const response = applyRequest(tables, put('b', ''));
     const state = new StateReader(tables);
     let count = 0;
@@ -27,11 +27,11 @@ test('unregisters a watch that ends before its first read', async () => {
   const [left, aborted] = [new AbortController(), new AbortController()];
   const watched = feed.watch({ key: bytes('a') }, left);
   feed.watch({ key: bytes('a') }, aborted);
-  assert.notEqual(looks(), 0);
+  assert.notEqual(reads(), 0);
   await watched.return?.();
-  assert.notEqual(looks(), 0);
+  assert.notEqual(reads(), 0);
   aborted.abort();
-  assert.equal(looks(), 0);
+  assert.equal(reads(), 0);
 });
 
 test('ends a pending watch on return() and does not register it again', async () => {
@@ -58,7 +58,7 @@ describe('watches that start at a past revision', () => {
         }
       }
     }
-    const feed = new ChangeFeed({ timers: new ManualClock(), readState: (look) => look(new CountingReader(tables)) });
+    const feed = new ChangeFeed({ timers: new ManualClock(), readState: (query) => query(new CountingReader(tables)) });
     return { tables, feed, read };
   }
 
@@ -68,7 +68,7 @@ describe('watches that start at a past revision', () => {
       feed.watch({ key: bytes(`key ${2999 - at}`), fromRevision: 1 + at }, {}).next(),
     );
     await setImmediate();
-    assert.ok(read.revisions <= 1001, `${read.revisions} in the first turn`);
+    assert.ok(read.revisions <= 1001, `${read.revisions} in the first tick`);
     const shown = (await Promise.all(all)).map(({ value }) => value?.revision);
     assert.deepEqual(
       shown,

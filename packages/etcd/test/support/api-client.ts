@@ -73,7 +73,7 @@ export class ApiClient {
   }
 
   /** Starts a bidirectional streaming call. */
-  watchCall(method: string): ClientDuplexStream<object, object> {
+  openStream(method: string): ClientDuplexStream<object, object> {
     const { path, request: sent, response: received } = descriptionOf(method);
     return this.#client.makeBidiStreamRequest(path, sent.encode, received.decode);
   }

@@ -28,7 +28,7 @@ const MIB = 1024 * 1024;
 const NOWHERE = 'http://127.0.0.1:1';
 
 const codeOf = ({ code = status.OK }: Reply): string => `${status[code]}`;
-const statusTextOf = (answer: Reply): string => [codeOf(answer), answer.details ?? []].flat().join(' ');
+const statusTextOf = (reply: Reply): string => [codeOf(reply), reply.details ?? []].flat().join(' ');
 
 export async function probeOne(program: Program): Promise<Outcomes> {
   const cluster = await Cluster.start(program, { count: 1 });
@@ -110,19 +110,19 @@ async function probeWatches(client: ApiClient): Promise<Outcomes> {
 }
 
 async function probeMaintenance(client: ApiClient): Promise<Outcomes> {
-  const ask = (method: string, request: object = {}): Promise<Reply> => client.call(`Maintenance.${method}`, request);
+  const call = (method: string, request: object = {}): Promise<Reply> => client.call(`Maintenance.${method}`, request);
   const { header }: Reply = await client.call('KV.Put', { key });
   await client.call('KV.Put', { key });
-  const { hash } = await ask('HashKV');
+  const { hash } = await call('HashKV');
   await client.call('KV.Compact', { revision: header?.revision, physical: true });
-  const { dbSize: before = 0n } = await ask('Status');
-  const defragmented = codeOf(await ask('Defragment'));
-  const { dbSize: after = 0n } = await ask('Status');
+  const { dbSize: before = 0n } = await call('Status');
+  const defragmented = codeOf(await call('Defragment'));
+  const { dbSize: after = 0n } = await call('Status');
   const alarm = { memberID: header?.memberId, alarm: 1 };
-  const raised = codeOf(await ask('Alarm', { action: 1, ...alarm }));
-  await ask('Alarm', { action: 2, ...alarm });
+  const raised = codeOf(await call('Alarm', { action: 1, ...alarm }));
+  await call('Alarm', { action: 2, ...alarm });
   return {
-    'HashKV after a compaction': (await ask('HashKV')).hash === hash ? 'unchanged' : 'changed',
+    'HashKV after a compaction': (await call('HashKV')).hash === hash ? 'unchanged' : 'changed',
     Defragment: `${defragmented}, ${after < before ? 'smaller' : 'not smaller'}`,
     'activating an alarm': raised,
     UserList: codeOf(await client.callUnknown('Auth/UserList')),
@@ -137,7 +137,7 @@ async function probeEndpoints(address: string): Promise<Outcomes> {
   const probes = await Promise.all(['livez', 'readyz'].map((page) => fetch(`http://${address}/${page}`)));
   const rejected = JSON.parse(await (await range('{}')).text());
   return {
-    '`/livez`, `/readyz`': probes.map((answer) => answer.status).join(', '),
+    '`/livez`, `/readyz`': probes.map((reply) => reply.status).join(', '),
     'cross-origin JSON request': `${(await range('{"key": "YQ=="}', { origin: 'http://example.com' })).status}`,
     'fields of a JSON error': Object.keys(rejected).sort().join(', '),
   };
@@ -165,33 +165,33 @@ export async function probeThree(program: Program): Promise<Outcomes> {
   const cluster = await Cluster.start(program, { count: 3 });
   const leader = await cluster.leader();
   const client = new ApiClient(cluster.addresses[(leader + 1) % 3] ?? '');
-  const ask = async (method: string, request: object, metadata?: Metadata) =>
+  const call = async (method: string, request: object, metadata?: Metadata) =>
     statusTextOf(await client.call(`KV.${method}`, request, metadata));
   const page = async (name: string) => (await fetch(`http://${cluster.addresses[(leader + 1) % 3]}/${name}`)).status;
   try {
-    await ask('Put', { key });
+    await call('Put', { key });
     await cluster.endMember(leader, 'SIGKILL');
-    const put = await ask('Put', { key });
+    const put = await call('Put', { key });
     await cluster.endMember((leader + 2) % 3, 'SIGKILL');
     for (let known: Reply = {}; known.leader !== 0n; ) {
       await pause(CHECK_INTERVAL_MS);
       known = await client.call('Maintenance.Status', {});
     }
     const local = { key, serializable: true };
-    const asked = Object.entries({
-      Range: ask('Range', { key }),
-      Put: ask('Put', { key }),
-      'Put that requires a leader': ask('Put', { key }, Metadata.fromHttp2Headers({ hasleader: 'true' })),
-      'serializable Range': ask('Range', local),
-      'Txn of serializable Ranges': ask('Txn', { success: [{ requestRange: local }] }),
-      'Txn that only compares': ask('Txn', { compare: [{ key, version: 0 }] }),
+    const probes = Object.entries({
+      Range: call('Range', { key }),
+      Put: call('Put', { key }),
+      'Put that requires a leader': call('Put', { key }, Metadata.fromHttp2Headers({ hasleader: 'true' })),
+      'serializable Range': call('Range', local),
+      'Txn of serializable Ranges': call('Txn', { success: [{ requestRange: local }] }),
+      'Txn that only compares': call('Txn', { compare: [{ key, version: 0 }] }),
       '`/health`, `/livez`, `/readyz`': Promise.all(['health', 'livez', 'readyz'].map(page)).then((codes) =>
         codes.join(', '),
       ),
     }).map(async ([name, outcome]) => [`no quorum: ${name}`, await outcome]);
     return {
       'Put right after the leader is killed': put === 'OK' ? 'OK' : 'fails',
-      ...Object.fromEntries(await Promise.all(asked)),
+      ...Object.fromEntries(await Promise.all(probes)),
     };
   } finally {
     client.close();

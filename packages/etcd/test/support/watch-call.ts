@@ -24,7 +24,7 @@ export class WatchCall {
   #onSeen: () => void = () => undefined;
 
   constructor(client: ApiClient) {
-    this.#stream = client.watchCall('Watch.Watch');
+    this.#stream = client.openStream('Watch.Watch');
     // Ending the call is not a failure.
     this.#stream.on('error', () => undefined);
     // Safe: this is the response type of the method.
