@@ -46,4 +46,4 @@ export { guardLogger } from './system/logging.ts';
 export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';
 export { fileId, retryTransient, systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';
-export { backgroundTimers } from './system/system-ports.ts';
+export { backgroundTimers, systemClock, systemRandom, systemTimers } from './system/system-ports.ts';

@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { after, before, describe, type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { type CoordinationStateMachine, memoryStateMachine } from 'zlayer-coordination';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type Etcd, startEtcd } from '../src/start-etcd.ts';
-import { pause } from '../src/system/timers.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -201,7 +201,7 @@ describe('a member', () => {
     const old = { key: Buffer.from('aged'), revision: await etcd.keys.put('aged', '1') };
     await etcd.keys.put('aged', '2');
     while ('header' in (await client.call('KV.Range', old))) {
-      await pause(20);
+      await setTimeout(20);
     }
     assert.deepEqual(await client.call('KV.Range', old), {
       code: 11,

@@ -1,7 +1,7 @@
 /** Compacts old revisions periodically on the leader, so that the history does not grow without bound. */
 import type { Logger } from 'zlayer-consensus';
 import type { LeaseNode } from '../lease/lease-clock.ts';
-import { FailureLog } from '../retry.ts';
+import { FailureLog } from '../retry-policy.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 

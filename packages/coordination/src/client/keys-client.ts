@@ -1,23 +1,24 @@
 /** The key-value API for processes that are not cluster nodes. */
-
-import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
-import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
-import type { Timers } from 'zlayer-consensus/ports';
-import { checkRequest } from '../core/check-request.ts';
-import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
-import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
-import { Renewals } from '../lease/renewals.ts';
-import { isTransient, REQUEST_RETRY_MS, RESTART_MS, retry } from '../retry.ts';
-import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
-import type { WatchOptions } from '../watch/change-feed.ts';
-import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
-import type { KeysAccess } from './access.ts';
 import { Batcher } from './batcher.ts';
+import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
+import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import { ChangeQueue } from './change-queue.ts';
+import { type ClientCall, type WatchBatch } from './serve-clients.ts';
+import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import { Config, type ConfigSchema, parserOf } from './config.ts';
+import { type Contender } from './lock-queue.ts';
+import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
 import { Keys } from './keys.ts';
-import type { Contender } from './lock-queue.ts';
-import type { ClientCall, WatchBatch } from './serve-clients.ts';
+import { type KeysAccess } from './access.ts';
+import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
+import { type RangeRequest, type RangeResponse, type Request, type Response, type TransactionResponse } from '../core/requests.ts';
+import { Renewals } from '../lease/renewals.ts';
+import { type Timers } from 'zlayer-consensus/ports';
+import { type WatchOptions } from '../watch/change-feed.ts';
+import { type WatchRequest, type WatchedRevision } from '../watch/watcher.ts';
+import { checkRequest } from '../core/check-request.ts';
+
 
 /** The timeout of a long poll. The node sends an empty response after half of this time. */
 const POLL_TIMEOUT_MS = 20_000;
@@ -99,7 +100,8 @@ export class KeysClient extends Keys {
       }
     };
     // Retry every failure until the client is closed: even a rejected credential may be replaced. `error` reports it.
-    retry({ timers, signal, pauseMs: RESTART_MS, shouldRetry: () => true }, follow).catch(() => undefined);
+    const policy = fixedPause(timers, RESTART_MS, () => true);
+    retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, follow).catch(() => undefined);
     return config;
   }
 
@@ -232,20 +234,15 @@ async function* watch(
   }
 }
 
-/** Retries a read or a long poll through outages, until the signal aborts. */
+/** Retries a read or a long poll until the signal aborts. `CLOSED` comes from a node that is stopping; others remain. */
 async function retryUntilAborted<T>(
-  { timers }: Ports,
+  { clock, timers }: Ports,
   signal: AbortSignal | undefined,
   attempt: (options: CallOptions) => Promise<T>,
 ): Promise<T> {
-  try {
-    return await retry({ timers, signal, pauseMs: REQUEST_RETRY_MS, shouldRetry: isTransient }, () =>
-      attempt({ signal, timeoutMs: POLL_TIMEOUT_MS }),
-    );
-  } catch (error) {
-    signal?.throwIfAborted();
-    throw error;
-  }
+  const deadline = new Deadline(clock, { signal }, Number.POSITIVE_INFINITY);
+  const policy = fixedPause(timers, REQUEST_RETRY_MS, transientOr('CLOSED'));
+  return await retry(deadline, policy, () => attempt({ signal, timeoutMs: POLL_TIMEOUT_MS }));
 }
 
 /** Restores a `CoordinationError` that was thrown on the node and arrived as data. */

@@ -1,6 +1,7 @@
 /** The application API that nodes and remote clients share: keys, watches, leases, locks and elections. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   DeleteRequest,
@@ -16,7 +17,7 @@ import type {
 } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { grantLease, Lease } from '../lease/lease.ts';
-import { isTransient, RESTART_MS, retry } from '../retry.ts';
+import { RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
@@ -160,6 +161,7 @@ export abstract class Keys {
 
   /**
    * Grants a lease and renews it in the background until `lease.end()` is called or the process exits.
+   * @param options `timeoutMs` defaults to 10,000 or the TTL, whichever is shorter.
    * @throws CoordinationError `MALFORMED` or `TTL_TOO_LONG` for an invalid `ttlMs`; ConsensusError `TIMEOUT` or
    * `INDETERMINATE`
    */
@@ -275,11 +277,11 @@ export abstract class Keys {
 
   /** Restarts `attempt` after a lost lease or a transient error. After the signal or a shutdown, it resolves instead. */
   async #supervise(given: AbortSignal | undefined, attempt: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const shouldRetry = (error: unknown): boolean =>
-      isTransient(error) || (error instanceof CoordinationError && error.code === 'LEASE_ENDED');
+    const { clock, timers } = this.#ports;
+    const policy = fixedPause(timers, RESTART_MS, transientOr('LEASE_ENDED'));
     await this.resources.run(given, async (signal) => {
       try {
-        await retry({ timers: this.#ports.timers, signal, pauseMs: RESTART_MS, shouldRetry }, () => attempt(signal));
+        await retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, () => attempt(signal));
       } catch (error) {
         if (!signal.aborted) {
           throw error;

@@ -2,11 +2,12 @@
  * A fair distributed lock, following etcd's recipe. Each contender creates a key with a lease and waits until all older
  * keys of the lock are deleted, so a release wakes exactly one contender.
  */
-import { type CallOptions, ConsensusError } from 'zlayer-consensus';
+import type { CallOptions } from 'zlayer-consensus';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
-import { isTransient, RESTART_MS, retry } from '../retry.ts';
+import { RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { KeysAccess } from './access.ts';
 import { bytesOf, checkOptionNames, type Names } from './check-arguments.ts';
@@ -103,7 +104,7 @@ function heldLock(lease: Lease, { signal, ...rest }: HeldLock): HeldLock {
   };
 }
 
-export interface HeldKeyDeps extends Pick<Ports, 'timers'> {
+export interface HeldKeyDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly access: Pick<KeysAccess, 'readMonotonic' | 'watch'>;
 }
 
@@ -118,7 +119,11 @@ export interface HeldKey {
  * then expires. Aborts the lease with `LEASE_ENDED` when the key is deleted, or with the error that prevents watching
  * it.
  */
-export async function abortOnDeletion({ access, timers }: HeldKeyDeps, lease: Lease, held: HeldKey): Promise<void> {
+export async function abortOnDeletion(
+  { access, clock, timers }: HeldKeyDeps,
+  lease: Lease,
+  held: HeldKey,
+): Promise<void> {
   const { key, createRevision } = held;
   const { signal } = lease;
   const watch = async (): Promise<void> => {
@@ -136,9 +141,10 @@ export async function abortOnDeletion({ access, timers }: HeldKeyDeps, lease: Le
   };
   // Through these retries, a client with too many watches polls the key. A rejected credential may be replaced; if it
   // is not, the renewals fail as well and the lease expires.
-  const shouldRetry = (error: unknown): boolean =>
-    isTransient(error) || (ConsensusError.is(error) && error.code === 'UNAUTHENTICATED');
-  await retry({ timers, signal, pauseMs: RESTART_MS, shouldRetry }, watch).catch((error: unknown) =>
-    lease.abort(error),
-  );
+  const policy = fixedPause(timers, RESTART_MS, transientOr('CLOSED', 'UNAUTHENTICATED'));
+  try {
+    await retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, watch);
+  } catch (error) {
+    lease.abort(error);
+  }
 }

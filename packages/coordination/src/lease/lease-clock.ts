@@ -8,7 +8,7 @@
 import type { CallOptions, Logger, ProposeOptions, RaftMetrics } from 'zlayer-consensus';
 import type { Request, Response } from '../core/requests.ts';
 import type { LeaseState } from '../core/state.ts';
-import { FailureLog } from '../retry.ts';
+import { FailureLog } from '../retry-policy.ts';
 import type { CoordinationStateMachine, LeaseTracker } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
 

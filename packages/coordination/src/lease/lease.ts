@@ -1,14 +1,15 @@
 /** The holder's side of a lease: it is renewed in the background, and the holder gives it up before it can expire. */
-
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
-import type { TimerHandle } from 'zlayer-consensus/ports';
-import { checkRequest } from '../core/check-request.ts';
-import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
-import { isTransient, REQUEST_RETRY_MS, retry } from '../retry.ts';
-import type { Ports } from '../system/system-ports.ts';
-import type { LeaseNode } from './lease-clock.ts';
-import type { Renewals } from './renewals.ts';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
+import { type GrantRequest, type Response } from '../core/requests.ts';
+import { type LeaseNode } from './lease-clock.ts';
+import { type Ports } from '../system/system-ports.ts';
+import { REQUEST_RETRY_MS } from '../retry-policy.ts';
+import { type Renewals } from './renewals.ts';
+import { type TimerHandle } from 'zlayer-consensus/ports';
+import { checkRequest } from '../core/check-request.ts';
+
 
 export interface LeaseDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly node: Pick<LeaseNode, 'propose'>;
@@ -34,7 +35,7 @@ const TTL_MS_MIN = 1000;
 
 /**
  * Grants a lease, retrying after transient errors. The grant is idempotent because the caller chooses the lease ID.
- * @throws CoordinationError for invalid terms; otherwise the error of the last attempt
+ * @throws CoordinationError for invalid terms; otherwise the error of the last attempt, or the signal's reason
  */
 export async function grantLease(
   deps: GrantDeps,
@@ -50,20 +51,19 @@ export async function grantLease(
     const message = `a lease of ${ttlMs} ms is too short to be renewed in time; 'ttlMs' must be at least ${TTL_MS_MIN}`;
     throw new CoordinationError('MALFORMED', message);
   }
-  let requestedAtMs = clock.nowMs();
-  const deadlineMs = requestedAtMs + (options.timeoutMs ?? Math.min(ttlMs, GRANT_TIMEOUT_MS));
+  const deadline = new Deadline(clock, options, Math.min(ttlMs, GRANT_TIMEOUT_MS));
+  let requestedAtMs = deadline.startedMs;
   // True once an attempt may have been applied. The TTL must then be counted from that attempt.
   let mayExist = false;
   const attempt = (): Promise<Response> => {
     requestedAtMs = mayExist ? requestedAtMs : clock.nowMs();
-    return node.propose(request, options).catch((error: unknown) => {
+    return node.propose(request, deadline.rest).catch((error: unknown) => {
       mayExist ||= ConsensusError.is(error) && error.code === 'INDETERMINATE';
       throw error;
     });
   };
   try {
-    const shouldRetry = (error: unknown): boolean => isTransient(error) && clock.nowMs() < deadlineMs;
-    const response = await retry({ timers, signal: options.signal, pauseMs: REQUEST_RETRY_MS, shouldRetry }, attempt);
+    const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), attempt);
     if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
       throw new CoordinationError(response.code, response.message);
     }
@@ -145,10 +145,11 @@ export class Lease {
   }
 
   async #revoke(): Promise<void> {
-    const { node, timers } = this.#deps;
-    const shouldRetry = (error: unknown): boolean => isTransient(error) && this.#leftMs > 0;
+    const { node, clock, timers } = this.#deps;
+    // A lease that is already past its local deadline gets one attempt.
+    const deadline = new Deadline(clock, {}, this.#leftMs);
     try {
-      await retry({ timers, pauseMs: REQUEST_RETRY_MS, shouldRetry }, () =>
+      await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), () =>
         node.propose({ type: 'revoke', lease: this.id }, { timeoutMs: this.ttlMs }),
       );
     } catch {

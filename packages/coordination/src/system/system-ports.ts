@@ -1,5 +1,6 @@
 /** The real clock, timers and randomness. The rest of the package receives them as dependencies. */
-import type { Clock, Random, Timers } from 'zlayer-consensus/ports';
+import { type Clock, type Random, type Timers } from 'zlayer-consensus/ports';
+import { backgroundTimers, systemClock, systemRandom, systemTimers } from 'zlayer-consensus/internal';
 
 export interface Ports {
   readonly clock: Clock;
@@ -7,25 +8,12 @@ export interface Ports {
   readonly random: Random;
 }
 
-/** The longest delay that `setTimeout` accepts. */
-const DELAY_MS_MAX = 0x7fff_ffff;
-
 /** For nodes. These timers do not keep the process alive, because a running node already does. */
-export const SYSTEM_PORTS: Ports = systemPorts('unref');
+export const SYSTEM_PORTS: Ports = Object.freeze({
+  clock: systemClock,
+  timers: backgroundTimers,
+  random: systemRandom,
+});
 
 /** For clients. A client that waits for or holds a lock keeps its process alive, even while it is disconnected. */
-export const CLIENT_PORTS: Ports = systemPorts('ref');
-
-function systemPorts(hold: 'ref' | 'unref'): Ports {
-  return Object.freeze({
-    clock: { nowMs: () => performance.now(), wallMs: () => Date.now() },
-    timers: {
-      setTimer(delayMs, callback) {
-        const timer = setTimeout(callback, Math.min(Math.max(delayMs, 0), DELAY_MS_MAX))[hold]();
-        return { cancel: () => clearTimeout(timer) };
-      },
-      scheduleImmediate: (callback) => void setImmediate(callback),
-    },
-    random: { next: () => Math.random(), uniqueId: () => crypto.randomUUID() },
-  } satisfies Ports);
-}
+export const CLIENT_PORTS: Ports = Object.freeze({ ...SYSTEM_PORTS, timers: systemTimers });

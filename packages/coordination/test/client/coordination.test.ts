@@ -260,7 +260,7 @@ describe('shutdown', () => {
     );
     await assert.rejects(
       second.keys.lock('lock', LONG, () => null),
-      { code: 'STOPPED' },
+      { code: 'CLOSED' },
     );
   });
 });

@@ -309,7 +309,7 @@ describe('a lease', () => {
     const abort = new AbortController();
     const aborted = grantLease(deps, { ttlMs: TTL_MS }, { signal: abort.signal });
     abort.abort();
-    await assert.rejects(aborted, { code: 'INDETERMINATE' });
+    await assert.rejects(aborted, abort.signal.reason);
     await settle();
     assert.ok(!exists(lease.id));
   });

@@ -3,8 +3,9 @@
  * not change the Raft membership, because a voter that is not running could cost the cluster its quorum.
  */
 
+import { backgroundTimers, Deadline, fixedPause, retry, systemClock } from 'zlayer-consensus/internal';
 import { StatusError, status } from '../rpc/status.ts';
-import { every, pause } from '../system/timers.ts';
+import { every } from '../system/timers.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Member } from './member.ts';
 import { announcedIdOf, membersOf } from './member-list.ts';
@@ -81,18 +82,19 @@ export class AnnouncedMembers {
     const { node, logger } = this.#member;
     let lastWarning = '';
     const isWaiting = ({ ID, isLearner }: MemberMessage): boolean => ID === id && isLearner;
-    while (node.metrics().stopped === null && membersOf(node.metrics()).some(isWaiting)) {
-      try {
-        await node.addVoter(Number(id), new URL(url).host);
-        return;
-      } catch (error) {
-        const warning = `failed to promote the member at ${url}, will retry: ${String(error)}`;
-        if (warning !== lastWarning) {
-          logger.warn({ error }, warning);
-        }
-        lastWarning = warning;
-        await pause(CHECK_INTERVAL_MS);
+    const logAndRetry = (error: unknown): boolean => {
+      const warning = `failed to promote the member at ${url}, will retry: ${String(error)}`;
+      if (warning !== lastWarning) {
+        logger.warn({ error }, warning);
       }
-    }
+      lastWarning = warning;
+      return true;
+    };
+    const forever = new Deadline(systemClock, {}, Number.POSITIVE_INFINITY);
+    await retry(forever, fixedPause(backgroundTimers, CHECK_INTERVAL_MS, logAndRetry), async () => {
+      if (node.metrics().stopped === null && membersOf(node.metrics()).some(isWaiting)) {
+        await node.addVoter(Number(id), new URL(url).host);
+      }
+    });
   }
 }

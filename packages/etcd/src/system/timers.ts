@@ -1,6 +1,6 @@
 /** The real timers and randomness, isolated from the rest of the package. */
 import { randomBytes } from 'node:crypto';
-import { setImmediate, setTimeout } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 
 /** Calls `callback` periodically without keeping the process alive. Returns a function that stops the timer. */
 export function every(intervalMs: number, callback: () => void): () => void {
@@ -11,10 +11,6 @@ export function every(intervalMs: number, callback: () => void): () => void {
 /** Yields to the event loop. */
 export async function nextTurn(): Promise<void> {
   await setImmediate();
-}
-
-export async function pause(durationMs: number): Promise<void> {
-  await setTimeout(durationMs);
 }
 
 /**

@@ -108,16 +108,16 @@ export class Cluster {
 /** etcd reports readiness in its log, and zlayer-etcd on standard output. */
 function whenReady(child: ChildProcess): Promise<void> {
   return new Promise((resolve, reject) => {
-    let output = '';
+    let log = '';
     for (const output of [child.stdout, child.stderr]) {
       output?.on('data', (data) => {
-        output = output.slice(-4000) + data;
-        if (output.includes('ready to serve client')) {
+        log = log.slice(-4000) + data;
+        if (log.includes('ready to serve client')) {
           resolve();
         }
       });
     }
     child.on('error', reject);
-    child.on('close', () => reject(new Error(`a member exited before it was ready:\n${output}`)));
+    child.on('close', () => reject(new Error(`a member exited before it was ready:\n${log}`)));
   });
 }

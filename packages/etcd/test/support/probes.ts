@@ -1,8 +1,8 @@
 /** Probes a server for each row of the table in docs/guide/etcd.md, and formats the outcomes like its cells. */
 
+import { setTimeout } from 'node:timers/promises';
 import { Metadata, status } from '@grpc/grpc-js';
 import { memberIdOf } from '../../src/member/member-id.ts';
-import { pause } from '../../src/system/timers.ts';
 import { ApiClient } from './api-client.ts';
 import { Cluster, type Program } from './cluster.ts';
 import { WatchCall } from './watch-call.ts';
@@ -174,7 +174,7 @@ export async function probeThree(program: Program): Promise<Outcomes> {
     const put = await call('Put', { key });
     await cluster.endMember((leader + 2) % 3, 'SIGKILL');
     for (let known: Reply = {}; known.leader !== 0n; ) {
-      await pause(CHECK_INTERVAL_MS);
+      await setTimeout(CHECK_INTERVAL_MS);
       known = await client.call('Maintenance.Status', {});
     }
     const local = { key, serializable: true };
