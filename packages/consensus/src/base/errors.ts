@@ -356,10 +356,14 @@ export class IndeterminateError extends ConsensusError {
 /** The membership change was rejected. Nothing was appended to the log. */
 export class MembershipError extends ConsensusError {
   readonly rejection: MembershipRejection | null;
+  /** If the change would cost the quorum, the voters to repair or remove first. Also set on a remote caller. */
+  readonly unresponsiveVoters: readonly NodeId[];
 
   constructor(message: string, rejection: MembershipRejection | null = null, cause?: unknown) {
     super('MEMBERSHIP', message, cause);
     this.rejection = rejection;
+    this.unresponsiveVoters =
+      rejection?.code === 'no-majority' ? rejection.voters.filter((id) => !rejection.responsive.includes(id)) : [];
   }
 }
 

@@ -11,6 +11,7 @@ import {
   IndeterminateError,
   InvalidRequestError,
   LeaseExpiredError,
+  MembershipError,
   NotLeaderError,
   PayloadTooLargeError,
   PeerRefusedError,
@@ -64,6 +65,14 @@ describe('a remote error', () => {
     new ProtocolError('invalid message'),
     new SnapshotError('superseded'),
   ];
+  test('keeps the unresponsive voters of a rejected membership change', () => {
+    const arrived = afterTransfer(
+      new MembershipError('no majority', { code: 'no-majority', voters: [1, 2], responsive: [1] }),
+    );
+    assert.ok(arrived instanceof MembershipError);
+    assert.deepEqual(arrived.unresponsiveVoters, [2]);
+  });
+
   for (const error of unchanged) {
     test(`${error.code} arrives as it was: ${error.message.slice(0, 40)}`, () => {
       const arrived = afterTransfer(error);

@@ -1,24 +1,24 @@
 /** The key-value API for processes that are not cluster nodes. */
-import { Batcher } from './batcher.ts';
-import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
-import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
-import { ChangeQueue } from './change-queue.ts';
-import { type ClientCall, type WatchBatch } from './serve-clients.ts';
-import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
-import { Config, type ConfigSchema, parserOf } from './config.ts';
-import { type Contender } from './lock-queue.ts';
-import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
-import { Keys } from './keys.ts';
-import { type KeysAccess } from './access.ts';
-import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
-import { type RangeRequest, type RangeResponse, type Request, type Response, type TransactionResponse } from '../core/requests.ts';
-import { Renewals } from '../lease/renewals.ts';
-import { type Timers } from 'zlayer-consensus/ports';
-import { type WatchOptions } from '../watch/change-feed.ts';
-import { type WatchRequest, type WatchedRevision } from '../watch/watcher.ts';
-import { checkRequest } from '../core/check-request.ts';
 
+import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
+import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
+import type { Timers } from 'zlayer-consensus/ports';
+import { checkRequest } from '../core/check-request.ts';
+import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
+import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
+import { Renewals } from '../lease/renewals.ts';
+import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
+import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
+import type { WatchOptions } from '../watch/change-feed.ts';
+import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
+import type { KeysAccess } from './access.ts';
+import { Batcher } from './batcher.ts';
+import { ChangeQueue } from './change-queue.ts';
+import { Config, type ConfigSchema, parserOf } from './config.ts';
+import { Keys } from './keys.ts';
+import type { Contender } from './lock-queue.ts';
+import type { ClientCall, WatchBatch } from './serve-clients.ts';
 
 /** The timeout of a long poll. The node sends an empty response after half of this time. */
 const POLL_TIMEOUT_MS = 20_000;

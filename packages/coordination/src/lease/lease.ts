@@ -1,15 +1,14 @@
 /** The holder's side of a lease: it is renewed in the background, and the holder gives it up before it can expire. */
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
-import { CoordinationError } from '../errors.ts';
 import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
-import { type GrantRequest, type Response } from '../core/requests.ts';
-import { type LeaseNode } from './lease-clock.ts';
-import { type Ports } from '../system/system-ports.ts';
-import { REQUEST_RETRY_MS } from '../retry-policy.ts';
-import { type Renewals } from './renewals.ts';
-import { type TimerHandle } from 'zlayer-consensus/ports';
+import type { TimerHandle } from 'zlayer-consensus/ports';
 import { checkRequest } from '../core/check-request.ts';
-
+import type { GrantRequest, Response } from '../core/requests.ts';
+import { CoordinationError } from '../errors.ts';
+import { REQUEST_RETRY_MS } from '../retry-policy.ts';
+import type { Ports } from '../system/system-ports.ts';
+import type { LeaseNode } from './lease-clock.ts';
+import type { Renewals } from './renewals.ts';
 
 export interface LeaseDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly node: Pick<LeaseNode, 'propose'>;

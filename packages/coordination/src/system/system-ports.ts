@@ -1,6 +1,7 @@
 /** The real clock, timers and randomness. The rest of the package receives them as dependencies. */
-import { type Clock, type Random, type Timers } from 'zlayer-consensus/ports';
+
 import { backgroundTimers, systemClock, systemRandom, systemTimers } from 'zlayer-consensus/internal';
+import type { Clock, Random, Timers } from 'zlayer-consensus/ports';
 
 export interface Ports {
   readonly clock: Clock;

@@ -33,11 +33,10 @@ export function formatForOperator(message: string, fields: LogFields, options: E
 
 /** Describes a rejected membership change for `etcdctl`, which shows IDs in hexadecimal and has no `force` option. */
 export function formatMembershipError(error: Error): string {
-  const details = error instanceof MembershipError ? error.rejection : null;
-  if (details?.code !== 'no-majority') {
+  const unresponsive = error instanceof MembershipError ? error.unresponsiveVoters : [];
+  if (unresponsive.length === 0) {
     return error.message;
   }
-  const unresponsive = details.voters.filter((id) => !details.responsive.includes(id));
   const ids = unresponsive.map((id) => id.toString(16)).join(', ');
   return `the cluster would lose its quorum, because too few voters respond; first remove or repair ${ids}`;
 }
