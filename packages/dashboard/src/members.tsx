@@ -37,7 +37,7 @@ export function Members({ status, mayAct, token }: MembersProps) {
     const problem = await act(token, question.action, question.request);
     setOutcome(problem === null ? `Done: ${question.title.toLowerCase()}` : `Not done: ${problem}`);
   };
-  // A follower would have to send whoever asks to the leader.
+  // Actions are offered only on the leader.
   const canAct = mayAct && status.state === 'leader';
   return (
     <section aria-labelledby="members">

@@ -21,8 +21,8 @@ export async function* readUpdates(token: string | null, signal: AbortSignal): A
   }
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = '';
-  for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
-    const lines = (rest + piece.value).split('\n');
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (rest + chunk.value).split('\n');
     rest = lines.pop() ?? '';
     for (const line of lines) {
       yield JSON.parse(line) as StatusUpdate;

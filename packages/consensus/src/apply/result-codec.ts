@@ -65,10 +65,10 @@ export class ResultCodec {
   }
 
   /**
-   * Returns a mapper that passes a copy of the response to `answer`, or throws the error that the caller must receive.
+   * Returns a mapper that passes a copy of the response to `mapResult`, or throws the error that the caller must receive.
    */
-  copying<T>(answer: PayloadResultMapper<T>, payload: Uint8Array): ResultMapper<T> {
-    return (logId, response) => answer(logId, this.#copy(logId, response), payload);
+  copying<T>(mapResult: PayloadResultMapper<T>, payload: Uint8Array): ResultMapper<T> {
+    return (logId, response) => mapResult(logId, this.#copy(logId, response), payload);
   }
 
   #copy(logId: LogId, response: unknown): unknown {

@@ -78,7 +78,7 @@ export class HealthChecks {
   onRejectedClaim(claim: RejectedClaim): void {
     const { nodeId, observer, events } = this.#deps;
     const { by, leaderId, term } = claim;
-    observer.count('claim.refused', 1);
+    observer.count('claim.rejected', 1);
     const isRepeated = this.#lastClaim?.by === by && this.#lastClaim.term === term;
     this.#lastClaim = claim;
     if (!isRepeated) {

@@ -24,14 +24,19 @@ export class Proposal {
   /** Must not be modified. */
   readonly payload: Uint8Array;
   /** `null` if the proposal came from another node, which gets the response by applying the entry itself. */
-  readonly answer: ResultMapper<unknown> | null;
+  readonly mapResult: ResultMapper<unknown> | null;
   /** Called with the entry's log ID once it is appended, before it is committed. */
   readonly onAppended: ((at: LogId) => void) | null;
 
-  constructor(call: Call, payload: Uint8Array, answer: Proposal['answer'], onAppended: Proposal['onAppended'] = null) {
+  constructor(
+    call: Call,
+    payload: Uint8Array,
+    mapResult: Proposal['mapResult'],
+    onAppended: Proposal['onAppended'] = null,
+  ) {
     this.call = call;
     this.payload = payload;
-    this.answer = answer;
+    this.mapResult = mapResult;
     this.onAppended = onAppended;
   }
 }
@@ -75,22 +80,22 @@ export class Proposals {
   }
 
   /** Validates a proposal and queues it for the next step of this node. */
-  add<T>(payload: Uint8Array, options: ProposalOptions, answer: ResultMapper<T>): Promise<T> {
+  add<T>(payload: Uint8Array, options: ProposalOptions, mapResult: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs, isCounted } = options;
     const { calls, check, post } = this.#deps;
     const waiting = { signal, timeoutMs, deadlineMs, payload: isCounted === true ? null : payload };
     return calls.wait(REQUEST, waiting, (call) => {
       check(payload);
-      post(new Proposal(call, payload, answer));
+      post(new Proposal(call, payload, mapResult));
     });
   }
 
   /** Like `add`, but the leader appends the proposal. The response still comes from this node's state machine. */
-  forward<T>(payload: Uint8Array, options: TimeLimit, answer: ResultMapper<T>): Promise<T> {
+  forward<T>(payload: Uint8Array, options: TimeLimit, mapResult: ResultMapper<T>): Promise<T> {
     const { signal, timeoutMs, deadlineMs } = options;
     const { calls, forward } = this.#deps;
     return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
-      forward(new Proposal(call, payload, answer)),
+      forward(new Proposal(call, payload, mapResult)),
     );
   }
 
@@ -180,7 +185,7 @@ export class Proposals {
     if (result === undefined) {
       this.#deps.calls.abandon(call.id, 'the log ID of the request arrived after its result was discarded');
     } else {
-      this.#answer(proposal, result.logId, result.response);
+      this.#resolve(proposal, result.logId, result.response);
     }
   }
 
@@ -215,7 +220,7 @@ export class Proposals {
 
   /** True if a caller on this node needs the response of the entry at `index`, or may still need it. */
   isAwaited(index: LogIndex): boolean {
-    return (this.#appended.get(index)?.answer ?? null) !== null || this.#unclaimed.areKept;
+    return (this.#appended.get(index)?.mapResult ?? null) !== null || this.#unclaimed.areKept;
   }
 
   /** Completes the proposal, if any, that is waiting for the index of an applied entry. */
@@ -229,7 +234,7 @@ export class Proposals {
       this.#unclaimed.add(applied, response);
       return;
     }
-    this.#answer(proposal, applied, response, nowMs);
+    this.#resolve(proposal, applied, response, nowMs);
   }
 
   /** Abandons the proposals that a snapshot has skipped over. A snapshot does not contain their responses. */
@@ -284,7 +289,7 @@ export class Proposals {
     }
   }
 
-  #answer({ call, answer }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
+  #resolve({ call, mapResult }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
     const { calls } = this.#deps;
     if (!call.isWaiting) {
       return;
@@ -294,7 +299,7 @@ export class Proposals {
       return;
     }
     try {
-      calls.resolve(call.id, answer?.(call.logId, response), nowMs);
+      calls.resolve(call.id, mapResult?.(call.logId, response), nowMs);
     } catch (error) {
       calls.reject(call.id, error);
     }

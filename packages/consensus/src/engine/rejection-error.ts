@@ -23,9 +23,9 @@ export interface LeaderHint {
   readonly leaderNode: BasicNode | null;
 }
 
-type Refusal = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
+type Rejection = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
 
-export function rejectionError(rejection: Refusal, nodeId: NodeId): ConsensusError {
+export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusError {
   switch (rejection.code) {
     case 'not-leader':
       return new NotLeaderError(nodeId, rejection.leaderId, rejection.leaderNode);

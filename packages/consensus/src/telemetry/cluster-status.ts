@@ -30,9 +30,9 @@ export interface MemberStatus {
   readonly isReachable: boolean | null;
   /** The member may have lost entries that it acknowledged, and has not received all of them again. */
   readonly isRecovering: boolean;
-  /** It was told that it may be stopped, and counts as stopped until it has restarted. */
+  /** The leader has approved the member's drain. The member counts as stopped until it has restarted. */
   readonly isDrained: boolean;
-  /** Would writes go on at once if it were stopped now? */
+  /** True if writes would continue without delay if the member stopped now. */
   readonly canStop: boolean | null;
 }
 

@@ -200,11 +200,11 @@ const COUNTERS: readonly MeasuredSpec[] = [
     measured: 'event.*',
   },
   {
-    name: 'claims.refused',
+    name: 'claims.rejected',
     type: 'counter',
     unit: '{claim}',
     description: 'Rejected leadership claims by a non-voter in a term that has a leader.',
-    measured: 'claim.refused',
+    measured: 'claim.rejected',
   },
   {
     name: 'appends.contradicted',

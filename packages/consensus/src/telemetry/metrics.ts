@@ -46,7 +46,7 @@ export interface RaftMetrics {
   readonly clockSkewMs: number;
   /** Leader only: all other members. */
   readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;
-  /** Leader only: members that were told that they may be stopped, see `drain`. */
+  /** Leader only: the members whose drain has been approved; see `drain`. */
   readonly draining: readonly NodeId[];
   /** The number of proposals on this node that are waiting for their outcome. */
   readonly pendingProposals: number;

@@ -7,7 +7,7 @@ import type { RaftService } from '../network/http/raft-service.ts';
 import { HttpRejection, toRejection } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
-import { answer, type OperationsCall, ROUTES, type Route } from './routes.ts';
+import { type OperationsCall, ROUTES, type Route, respond } from './routes.ts';
 
 /** Options of `operationsService`. */
 export interface OperationsOptions {
@@ -106,12 +106,12 @@ export function operationsService(target: OperationsTarget, options: OperationsO
     }
     const path = pathOf(request);
     if (path === prefix + PAGE) {
-      servePage(response).catch((error: unknown) => refuse(response, error));
+      servePage(response).catch((error: unknown) => respondWithError(response, error));
       return;
     }
     const node = nodeOf();
     serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) =>
-      refuse(response, error),
+      respondWithError(response, error),
     );
   };
   return Object.assign(handle, { handles });
@@ -136,7 +136,7 @@ async function serve({ path, route, node, request, response, config }: Served): 
   const clusterName = node?.raft.config().clusterName ?? null;
   const access = accessOf(request, { ...config, clusterName });
   if (PROBES.includes(path)) {
-    answerProbe(path, node, access, response);
+    serveProbe(path, node, access, response);
     return;
   }
   if (route === undefined) {
@@ -158,11 +158,11 @@ async function servePage(response: ServerResponse): Promise<void> {
   // Prevents clickjacking.
   response.setHeader('content-security-policy', "frame-ancestors 'none'");
   response.setHeader('referrer-policy', 'no-referrer');
-  answer(response, 200, 'text/html; charset=utf-8', DASHBOARD_PAGE);
+  respond(response, 200, 'text/html; charset=utf-8', DASHBOARD_PAGE);
 }
 
 /** Every caller receives the status code; only callers with read access receive the reasons. */
-function answerProbe(
+function serveProbe(
   path: string,
   node: ConsensusNode<unknown, unknown> | null,
   access: Access,
@@ -173,14 +173,14 @@ function answerProbe(
   const isLive = !health.reasons.some(({ code }) => code === 'FATAL');
   const isGood = path === '/livez' ? isLive : health.ready;
   const reasons = access === 'none' ? {} : { isStarting: node === null, reasons: health.reasons };
-  answer(response, isGood ? 200 : 503, 'application/json', JSON.stringify({ ok: isGood, ...reasons }));
+  respond(response, isGood ? 200 : 503, 'application/json', JSON.stringify({ ok: isGood, ...reasons }));
 }
 
-function refuse(response: ServerResponse, error: unknown): void {
-  const refusal = toRejection(error);
-  const { message } = refusal.error;
-  if (refusal.status === 401) {
+function respondWithError(response: ServerResponse, error: unknown): void {
+  const rejection = toRejection(error);
+  const { message } = rejection.error;
+  if (rejection.status === 401) {
     response.setHeader('www-authenticate', 'Bearer');
   }
-  answer(response, refusal.status, 'application/json', JSON.stringify({ error: { message } }));
+  respond(response, rejection.status, 'application/json', JSON.stringify({ error: { message } }));
 }

@@ -1,4 +1,4 @@
-/** What is served below the prefix to those with a credential. */
+/** The endpoints below the prefix, all of which need a credential. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
@@ -13,11 +13,11 @@ import { sampleNode } from './measured.ts';
 import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
 import { streamStatus } from './status-stream.ts';
 
-/** One request, and what is known of who sent it. */
+/** One request, with the caller's access. */
 export interface OperationsCall {
   readonly node: ConsensusNode<unknown, unknown>;
   readonly access: Access;
-  /** Whether a page in a browser may act, too. */
+  /** Whether a browser may change the cluster. */
   readonly allowActions: boolean;
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
@@ -37,42 +37,47 @@ const JSON_TYPE = 'application/json';
 export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   [
     '/metrics',
-    look(({ node, response }) => answer(response, 200, PROMETHEUS_TYPE, prometheusText(sampleNode(node.raft)))),
+    readRoute(({ node, response }) => respond(response, 200, PROMETHEUS_TYPE, prometheusText(sampleNode(node.raft)))),
   ],
-  ['/status', look(({ node, response }) => answer(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft))))],
+  [
+    '/status',
+    readRoute(({ node, response }) => respond(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft)))),
+  ],
   [
     '/watch',
-    look(({ node, access, allowActions, response }) => streamStatus(node, access === 'act' && allowActions, response)),
+    readRoute(({ node, access, allowActions, response }) =>
+      streamStatus(node, access === 'act' && allowActions, response),
+    ),
   ],
   ...Object.keys(METHODS)
     .filter(isAdminMethod)
     .map((name): [string, Route] => [
       `/actions/${name}`,
-      { method: 'POST', needs: 'act', run: (call) => answerAction(name, call) },
+      { method: 'POST', needs: 'act', run: (call) => serveAction(name, call) },
     ]),
 ]);
 
-function look(run: Route['run']): Route {
+function readRoute(run: Route['run']): Route {
   return { method: 'GET', needs: 'read', run };
 }
 
-/** Whoever may act also learns what went wrong, and who leads. */
-async function answerAction(
+/** The response includes the error's details, such as the leader's address, because the caller has write access. */
+async function serveAction(
   name: AdminMethod,
   { node, allowActions, request, response }: OperationsCall,
 ): Promise<void> {
-  // Browsers say for each page where it came from; nothing else does.
+  // Only browsers send an Origin header.
   if (request.headers.origin !== undefined && !allowActions) {
-    const message = 'pages in browsers may only look: start the nodes with allowActions, or use the command line';
+    const message = 'browsers have read-only access: start the nodes with allowActions, or use the command line';
     throw new HttpRejection('unauthenticated', new UnauthenticatedError(message), 403);
   }
   try {
     await act(node, name, request);
-    answer(response, 200, JSON_TYPE, '{}');
+    respond(response, 200, JSON_TYPE, '{}');
   } catch (error) {
     const isWrong = error instanceof ProtocolError || error instanceof TypeError || error instanceof RangeError;
     const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
-    answer(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
+    respond(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
   }
 }
 
@@ -117,7 +122,7 @@ async function readJsonObject(from: IncomingMessage): Promise<Record<string, unk
   return is.validate(is.record, value);
 }
 
-export function answer(response: ServerResponse, status: number, type: string, body: string): void {
+export function respond(response: ServerResponse, status: number, type: string, body: string): void {
   if (response.headersSent) {
     response.end();
     return;
