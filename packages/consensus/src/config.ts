@@ -1,7 +1,7 @@
 /** The configuration of a node, with its defaults and validation. */
 
 import { ConfigError, type ConfigProblem } from './base/errors.ts';
-import { type Check, flag, positiveInteger } from './base/field-checks.ts';
+import { BOOLEAN, COUNT, invalidFields, type OptionRules, POSITIVE, rule, STRING } from './base/validation.ts';
 
 /** The settings of a node. Times are in ms and sizes in bytes. docs/reference/configuration.md explains tuning. */
 export interface ConsensusConfig {
@@ -128,46 +128,39 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   enableElect: true,
 });
 
-const counter: Check = (value) =>
-  Number.isSafeInteger(value) && (value as number) >= 0 ? null : 'must be an integer that is not negative';
-const text: Check = (value) =>
-  typeof value === 'string' && value.length > 0 ? null : 'must be a text that is not empty';
-const fraction: Check = (value) =>
-  typeof value === 'number' && value >= 0 && value < 1 ? null : 'must be at least 0 and less than 1';
-
-const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
-  clusterName: text,
-  electionTimeoutMinMs: positiveInteger,
-  electionTimeoutMaxMs: positiveInteger,
-  heartbeatIntervalMs: positiveInteger,
-  snapshotLogsSinceLast: counter,
-  snapshotLogBytesSinceLast: counter,
-  maxInSnapshotLogToKeep: counter,
-  maxPayloadEntries: positiveInteger,
-  maxPayloadBytes: positiveInteger,
-  maxInflightAppends: positiveInteger,
-  maxInflightBytes: positiveInteger,
-  deferredAppendIntervalMs: counter,
-  maxUncommittedBytes: positiveInteger,
-  maxQueueDelayMs: positiveInteger,
-  maxRequestBytes: positiveInteger,
-  maxPendingReads: positiveInteger,
-  logCacheBytes: positiveInteger,
-  rpcTimeoutMs: positiveInteger,
-  snapshotTimeoutMs: positiveInteger,
-  storageTimeoutMs: positiveInteger,
-  minFreeDiskBytes: counter,
-  snapshotChunkBytes: positiveInteger,
-  proposeTimeoutMs: positiveInteger,
-  preVote: flag,
-  checkQuorum: flag,
-  leaderPriority: counter,
-  autoPromote: flag,
-  leaseReads: flag,
-  clockDriftBound: fraction,
-  enableTick: flag,
-  enableHeartbeat: flag,
-  enableElect: flag,
+const RULES: OptionRules<ConsensusConfig> = {
+  clusterName: STRING,
+  electionTimeoutMinMs: POSITIVE,
+  electionTimeoutMaxMs: POSITIVE,
+  heartbeatIntervalMs: POSITIVE,
+  snapshotLogsSinceLast: COUNT,
+  snapshotLogBytesSinceLast: COUNT,
+  maxInSnapshotLogToKeep: COUNT,
+  maxPayloadEntries: POSITIVE,
+  maxPayloadBytes: POSITIVE,
+  maxInflightAppends: POSITIVE,
+  maxInflightBytes: POSITIVE,
+  deferredAppendIntervalMs: COUNT,
+  maxUncommittedBytes: POSITIVE,
+  maxQueueDelayMs: POSITIVE,
+  maxRequestBytes: POSITIVE,
+  maxPendingReads: POSITIVE,
+  logCacheBytes: POSITIVE,
+  rpcTimeoutMs: POSITIVE,
+  snapshotTimeoutMs: POSITIVE,
+  storageTimeoutMs: POSITIVE,
+  minFreeDiskBytes: COUNT,
+  snapshotChunkBytes: POSITIVE,
+  proposeTimeoutMs: POSITIVE,
+  preVote: BOOLEAN,
+  checkQuorum: BOOLEAN,
+  leaderPriority: COUNT,
+  autoPromote: BOOLEAN,
+  leaseReads: BOOLEAN,
+  clockDriftBound: rule('at least 0 and less than 1', (value) => typeof value === 'number' && value >= 0 && value < 1),
+  enableTick: BOOLEAN,
+  enableHeartbeat: BOOLEAN,
+  enableElect: BOOLEAN,
 };
 
 /**
@@ -178,7 +171,7 @@ const CHECKS: { readonly [Field in keyof ConsensusConfig]: Check } = {
  */
 export function resolveConfig(partial: Partial<ConsensusConfig> = {}): ConsensusConfig {
   const config: ConsensusConfig = { ...DEFAULT_CONFIG, ...partial };
-  const problems = [...unknownFields(partial), ...invalidFields(config)];
+  const problems = [...unknownFields(partial), ...invalidFields(config, RULES)];
   const invalid = new Set(problems.map(({ field }) => field));
   problems.push(...conflicts(config, (...fields) => fields.every((field) => !invalid.has(field))));
   if (problems.length > 0) {
@@ -189,19 +182,8 @@ export function resolveConfig(partial: Partial<ConsensusConfig> = {}): Consensus
 
 function unknownFields(partial: Partial<ConsensusConfig>): ConfigProblem[] {
   return Object.entries(partial)
-    .filter(([field]) => !Object.hasOwn(CHECKS, field))
+    .filter(([field]) => !Object.hasOwn(RULES, field))
     .map(([field, value]) => ({ field, value, rule: 'is not a configuration field' }));
-}
-
-function invalidFields(config: ConsensusConfig): ConfigProblem[] {
-  const problems: ConfigProblem[] = [];
-  for (const field of Object.keys(CHECKS) as (keyof ConsensusConfig)[]) {
-    const rule = CHECKS[field](config[field]);
-    if (rule !== null) {
-      problems.push({ field, value: config[field], rule });
-    }
-  }
-  return problems;
 }
 
 /** Checks the rules between fields. A rule is skipped unless `areValid` is true for the fields that it compares. */

@@ -9,10 +9,19 @@
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
-export type { OptionNames } from './base/option-names.ts';
-export { checkOptionNames } from './base/option-names.ts';
 export type { RetryPolicy } from './base/retry.ts';
 export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
+export type { OptionRules } from './base/validation.ts';
+export {
+  BOOLEAN,
+  COUNT,
+  checkOptions,
+  POSITIVE,
+  required,
+  SIGNAL,
+  STRING,
+  SYNC_FUNCTION,
+} from './base/validation.ts';
 export type { MakeError } from './codec/bytes.ts';
 export { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';

@@ -2,7 +2,16 @@
 
 import type { SecureContextOptions } from 'node:tls';
 import { ConsensusError } from './base/errors.ts';
-import { checkOptionNames, type OptionNames } from './base/option-names.ts';
+import {
+  BOOLEAN,
+  checkOptions,
+  FUNCTION,
+  type OptionRules,
+  required,
+  SIGNAL,
+  STRING,
+  SYNC_FUNCTION,
+} from './base/validation.ts';
 import { ConsensusClient } from './client/consensus-client.ts';
 import { type AutopilotOptions, startAutopilot } from './cluster/autopilot.ts';
 import { joinCluster } from './cluster/join-cluster.ts';
@@ -93,34 +102,34 @@ export interface CommonNodeOptions extends LockOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-const COMMON: OptionNames<CommonNodeOptions> = {
+const COMMON: OptionRules<CommonNodeOptions> = {
   id: true,
   address: true,
   peers: true,
   metadata: true,
-  join: 'flag?',
+  join: BOOLEAN,
   autopilot: true,
-  directory: 'text?',
+  directory: STRING,
   ...LOCK_OPTIONS,
   authToken: true,
   tls: true,
   readToken: true,
-  allowActions: 'flag?',
-  operationsAddress: 'text?',
-  listen: 'function?',
-  stopOnSignals: 'flag?',
+  allowActions: BOOLEAN,
+  operationsAddress: STRING,
+  listen: FUNCTION,
+  stopOnSignals: BOOLEAN,
   config: true,
   logger: true,
-  signal: 'signal?',
+  signal: SIGNAL,
 };
-const IN_MEMORY: OptionNames<CommonNodeOptions & MemoryStateOptions<unknown, unknown, unknown>> = {
+const IN_MEMORY: OptionRules<CommonNodeOptions & MemoryStateOptions<unknown, unknown, unknown>> = {
   ...COMMON,
-  initialState: 'synchronous',
-  apply: 'synchronous',
-  validate: 'synchronous?',
+  initialState: required(SYNC_FUNCTION),
+  apply: required(SYNC_FUNCTION),
+  validate: SYNC_FUNCTION,
   versions: true,
 };
-const CUSTOM_STATE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
+const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
   ...COMMON,
   stateMachine: true,
 };
@@ -159,7 +168,7 @@ const CUSTOM_STATE: OptionNames<CommonNodeOptions & CustomStateOptions<unknown, 
 export async function startNode<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
 ): Promise<ConsensusNode<Request, Response, State>> {
-  checkOptionNames('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
+  checkOptions('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
   const operations = operationsService(() => started, operationsOptionsOf(options));

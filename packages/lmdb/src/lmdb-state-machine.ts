@@ -10,12 +10,16 @@ import {
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import {
   assertSynchronous,
-  checkOptionNames,
+  BOOLEAN,
+  checkOptions,
   entryFailure,
   followsApplied,
   LOCK_OPTIONS,
   NO_FAILED_ENTRIES,
-  type OptionNames,
+  type OptionRules,
+  required,
+  STRING,
+  SYNC_FUNCTION,
   withFailedEntry,
 } from 'zlayer-consensus/internal';
 import type {
@@ -119,7 +123,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * @throws TypeError if an option is unknown or invalid
    */
   constructor(options: LmdbStateMachineOptions<Request, Response>) {
-    checkOptionNames('LmdbStateMachine', options, LMDB_STATE_MACHINE_OPTIONS);
+    checkOptions('LmdbStateMachine', options, LMDB_STATE_MACHINE_OPTIONS);
     this.#options = options;
     this.versions = options.versions ?? { min: 1, max: 1 };
     if (options.validate !== undefined) {
@@ -505,14 +509,14 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
   readonly snapshotOnDemand?: boolean;
 }
 
-const LMDB_STATE_MACHINE_OPTIONS: OptionNames<LmdbStateMachineOptions<unknown, unknown>> = {
-  directory: 'text',
+const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
+  directory: required(STRING),
   ...LOCK_OPTIONS,
-  apply: 'synchronous',
-  validate: 'synchronous?',
+  apply: required(SYNC_FUNCTION),
+  validate: SYNC_FUNCTION,
   versions: true,
-  fatalApplyErrors: 'flag?',
-  snapshotOnDemand: 'flag?',
+  fatalApplyErrors: BOOLEAN,
+  snapshotOnDemand: BOOLEAN,
 };
 
 interface ApplyDeps<Request, Response> {

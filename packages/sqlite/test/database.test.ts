@@ -360,7 +360,11 @@ test('rejects an unknown option without running the statement', async (t) => {
     async () => checkOrmOptions('an ORM', wrong),
   ];
   for (const call of calls) {
-    await assert.rejects(call, { name: 'TypeError', message: /has no option 'requestId'; there are / }, `${call}`);
+    await assert.rejects(
+      call,
+      { name: 'TypeError', message: /has no option 'requestId'; valid options are / },
+      `${call}`,
+    );
   }
   await assert.rejects(database.begin({ id: 'a' } as object), /has no option 'id'/);
   assert.deepEqual(database.all(ITEMS), []);

@@ -1,6 +1,6 @@
 /** Runs one seed from start to finish. */
 
-import { checkOptionNames, type OptionNames } from '../../../packages/consensus/src/base/option-names.ts';
+import { checkOptions, type OptionRules } from '../../../packages/consensus/src/base/validation.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
@@ -23,7 +23,7 @@ import {
   type SimResult,
 } from './sim-options.ts';
 
-const SIM_OPTIONS: OptionNames<SimOptions> = {
+const SIM_OPTIONS: OptionRules<SimOptions> = {
   seed: true,
   nodes: true,
   durationMs: true,
@@ -42,7 +42,7 @@ const SIM_OPTIONS: OptionNames<SimOptions> = {
  * @throws ScheduleError if the given schedule leaves no quorum in the healed phase.
  */
 export async function runSeed(options: SimOptions): Promise<SimResult> {
-  checkOptionNames('runSeed', options, SIM_OPTIONS);
+  checkOptions('runSeed', options, SIM_OPTIONS);
   return await new SeedRun(options).run();
 }
 

@@ -4,7 +4,7 @@
 
 import type { TimeLimit } from '../base/deadline.ts';
 import { CompactedError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { COUNT, checkOptions, type OptionRules, SIGNAL } from '../base/validation.ts';
 import { isWrapped, unwrap } from '../codec/session-bytes.ts';
 import { type Entry, entryBytes, normalEntry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
@@ -30,7 +30,7 @@ export interface ChangesOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-const CHANGES_OPTIONS: OptionNames<ChangesOptions> = { from: 'count?', signal: 'signal?' };
+const CHANGES_OPTIONS: OptionRules<ChangesOptions> = { from: COUNT, signal: SIGNAL };
 
 export interface RequestsSource<Request> {
   /** Resolves with the next batch once the entry at `fromIndex` has been applied. */
@@ -50,7 +50,7 @@ export function appliedRequests<Request>(
   options: ChangesOptions,
   source: RequestsSource<Request>,
 ): AsyncIterableIterator<AppliedRequest<Request>> {
-  checkOptionNames('changes', options, CHANGES_OPTIONS);
+  checkOptions('changes', options, CHANGES_OPTIONS);
   const from = options.from ?? source.now();
   // The first `next` reports the failure. Until then it must not be an unhandled rejection.
   Promise.resolve(from).catch(() => undefined);

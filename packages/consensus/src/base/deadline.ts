@@ -3,7 +3,7 @@
 import type { Clock, Timers } from '../ports/clock.ts';
 import { whenAborted } from './abort.ts';
 import { describeValue, IndeterminateError } from './errors.ts';
-import { checkOptionNames, type OptionNames } from './option-names.ts';
+import { checkOptions, type OptionRules, SIGNAL } from './validation.ts';
 
 /** The options of every call that waits. */
 export interface CallOptions {
@@ -26,7 +26,7 @@ export interface TimeLimit {
 
 export const NO_OPTIONS: CallOptions = Object.freeze({});
 
-export const CALL_OPTIONS: OptionNames<CallOptions> = Object.freeze({ signal: 'signal?', timeoutMs: true });
+export const CALL_OPTIONS: OptionRules<CallOptions> = Object.freeze({ signal: SIGNAL, timeoutMs: true });
 
 /**
  * Validates the options of a call and fills in the default timeout, without starting the clock.
@@ -36,10 +36,10 @@ export const CALL_OPTIONS: OptionNames<CallOptions> = Object.freeze({ signal: 's
 export function timeLimit(
   options: CallOptions,
   defaultMs: number,
-  names: OptionNames<CallOptions> = CALL_OPTIONS,
+  names: OptionRules<CallOptions> = CALL_OPTIONS,
 ): TimeLimit {
   if (options !== NO_OPTIONS) {
-    checkOptionNames('this call', options, names);
+    checkOptions('this call', options, names);
   }
   const { signal, timeoutMs } = options;
   if (timeoutMs !== undefined && !(timeoutMs > 0 && Number.isFinite(timeoutMs))) {
@@ -62,7 +62,7 @@ export class Deadline implements TimeLimit {
    * @throws the errors of `timeLimit`
    * @throws the signal's reason if it is already aborted
    */
-  constructor(clock: Clock, options: CallOptions, defaultMs: number, names: OptionNames<CallOptions> = CALL_OPTIONS) {
+  constructor(clock: Clock, options: CallOptions, defaultMs: number, names: OptionRules<CallOptions> = CALL_OPTIONS) {
     const { signal, timeoutMs } = timeLimit(options, defaultMs, names);
     signal?.throwIfAborted();
     this.#clock = clock;

@@ -154,7 +154,6 @@ export class BusyError extends ConsensusError {
    * - `'session'`, `'sessions'`: unacknowledged requests of one client session, and client sessions in the cluster;
    * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
    * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
-   * - `'transfer'`: leadership is being transferred;
    * - `'version'`: a new cluster has not agreed on a request version yet.
    */
   readonly limit:
@@ -174,7 +173,6 @@ export class BusyError extends ConsensusError {
     | 'snapshot-chunks'
     | 'watches'
     | 'transactions'
-    | 'transfer'
     | 'version';
   /** The estimated time until a retry can succeed, in ms; `null` if unknown. */
   readonly retryAfterMs: number | null;

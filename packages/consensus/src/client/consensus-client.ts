@@ -2,8 +2,8 @@
 
 import { type AppliedBatch, type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
-import type { OptionNames } from '../base/option-names.ts';
 import { fixedPause, retry } from '../base/retry.ts';
+import { BOOLEAN, type OptionRules, STRING } from '../base/validation.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
 import { decodeRecord } from '../codec/record.ts';
 import { encodeForSession } from '../codec/session-bytes.ts';
@@ -37,8 +37,8 @@ export interface ClientCallOptions extends CallOptions {
   readonly isLongPoll?: boolean | undefined;
 }
 
-const CLIENT_CALL_OPTIONS: OptionNames<ClientCallOptions> = { ...CALL_OPTIONS, address: 'text?', isLongPoll: 'flag?' };
-const QUERY_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
+const CLIENT_CALL_OPTIONS: OptionRules<ClientCallOptions> = { ...CALL_OPTIONS, address: STRING, isLongPoll: BOOLEAN };
+const QUERY_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
 /** The timeout of one poll for changes. A node without new entries responds after half of it. */
 const POLL_TIMEOUT_MS = 20_000;
@@ -257,7 +257,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     return { requests: entriesIn(result.payload), nextIndex: result.nextIndex };
   }
 
-  #deadline(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
+  #deadline(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
     this.#assertOpen();
     return new Deadline(this.#deps.clock, options, this.#deps.timeoutMs, names);
   }

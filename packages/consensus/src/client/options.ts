@@ -1,7 +1,7 @@
 /** The options of a client and their validation. */
 
 import { ConfigError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkOptions, type OptionRules, STRING } from '../base/validation.ts';
 import { msgpackCodec } from '../codec/msgpack-codec.ts';
 import { DEFAULT_CONFIG } from '../config.ts';
 import { type AuthToken, HttpNetwork, type HttpNetworkOptions } from '../network/http/index.ts';
@@ -45,11 +45,11 @@ export interface ClientDeps {
   readonly random: Random;
 }
 
-const OPTIONS: OptionNames<ClientOptions> = {
+const OPTIONS: OptionRules<ClientOptions> = {
   endpoints: true,
   authToken: true,
   tls: true,
-  clusterName: 'text?',
+  clusterName: STRING,
   codec: true,
   timeoutMs: true,
   network: true,
@@ -60,7 +60,7 @@ const OPTIONS: OptionNames<ClientOptions> = {
 
 /** @throws TypeError, ConfigError */
 export function resolveClientOptions<Request, Response>(options: ClientOptions<Request, Response>): ClientDeps {
-  checkOptionNames('ConsensusClient', options, OPTIONS);
+  checkOptions('ConsensusClient', options, OPTIONS);
   const { endpoints, tls, timeoutMs = DEFAULT_CONFIG.proposeTimeoutMs, clusterName, codec } = options;
   // An explicit `undefined` is probably an unset environment variable. Pass it on, so that the network rejects it.
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};

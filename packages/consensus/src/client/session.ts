@@ -4,8 +4,8 @@ import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { fixedPause, isLeaderChange, isTransient, retry } from '../base/retry.ts';
+import { checkOptions, integerAtLeast, type OptionRules } from '../base/validation.ts';
 import { encodeRegistration, numberIn, putSessionHeader, UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Timers } from '../ports/clock.ts';
@@ -70,7 +70,7 @@ interface Registration<Response, Options> {
 }
 
 /** With a shorter TTL, a session could expire before each first request and register forever. */
-const SESSION_OPTIONS: OptionNames<SessionOptions> = { ttlMs: 'count>=100?' };
+const SESSION_OPTIONS: OptionRules<SessionOptions> = { ttlMs: integerAtLeast(100) };
 
 const DEFAULT_SESSION_TTL_MS = 600_000;
 
@@ -92,7 +92,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
 
   /** @internal */
   constructor(options: SessionOptions, deps: SessionDeps<Options>) {
-    checkOptionNames('a session', options, SESSION_OPTIONS);
+    checkOptions('a session', options, SESSION_OPTIONS);
     this.#deps = deps;
     this.#ttlMs = options.ttlMs ?? DEFAULT_SESSION_TTL_MS;
   }

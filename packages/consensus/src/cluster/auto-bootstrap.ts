@@ -5,7 +5,7 @@
 
 import { CALL_OPTIONS, Deadline } from '../base/deadline.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
+import type { OptionRules } from '../base/validation.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { NodeContext } from '../engine/context.ts';
@@ -132,7 +132,7 @@ export interface BootstrapIfNeededOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-const OPTIONS: OptionNames<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+const OPTIONS: OptionRules<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
 
 const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 

@@ -1,7 +1,7 @@
 /** Promotes healthy learners to voters and replaces voters that have failed, like HashiCorp's raft-autopilot. */
 
 import { ConfigError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { COUNT, checkOptions, type OptionRules } from '../base/validation.ts';
 import type { NodeId } from '../core/ids.ts';
 import { isVoter, type MembershipChange, voterIds } from '../core/membership/membership.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
@@ -21,7 +21,7 @@ export interface AutopilotOptions {
   readonly replaceAfterMs?: number | undefined;
 }
 
-const OPTIONS: OptionNames<AutopilotOptions> = { voters: 'count?', stableMs: 'count?', replaceAfterMs: 'count?' };
+const OPTIONS: OptionRules<AutopilotOptions> = { voters: COUNT, stableMs: COUNT, replaceAfterMs: COUNT };
 
 /**
  * Makes the node promote learners and replace failed voters whenever it is the leader. Each change emits a
@@ -32,7 +32,7 @@ const OPTIONS: OptionNames<AutopilotOptions> = { voters: 'count?', stableMs: 'co
  * @throws ConfigError (`CONFIG`) if `voters` is missing or less than 1.
  */
 export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: AutopilotOptions): () => void {
-  checkOptionNames('the autopilot', options, OPTIONS);
+  checkOptions('the autopilot', options, OPTIONS);
   const { voters, stableMs = 10_000, replaceAfterMs = 600_000 } = options;
   if (!(voters >= 1)) {
     throw new ConfigError([{ field: 'autopilot.voters', value: voters, rule: 'must be at least 1' }]);

@@ -1,10 +1,9 @@
 /** Adds and removes members: verifies new nodes, submits the change, and waits for learners to catch up. */
 
-import { checkNodeId, checkNodeIds } from '../base/arguments.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
 import { retry } from '../base/retry.ts';
+import { BOOLEAN, checkNodeId, checkNodeIds, type OptionRules } from '../base/validation.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import {
   type BasicNode,
@@ -97,13 +96,13 @@ export interface AddLearnerOptions extends AddMemberOptions {
   readonly blocking?: boolean | undefined;
 }
 
-const ADD_MEMBER_OPTIONS: OptionNames<AddMemberOptions> = { ...CALL_OPTIONS, metadata: true };
-const ADD_LEARNER_OPTIONS: OptionNames<AddLearnerOptions> = { ...ADD_MEMBER_OPTIONS, blocking: 'flag?' };
+const ADD_MEMBER_OPTIONS: OptionRules<AddMemberOptions> = { ...CALL_OPTIONS, metadata: true };
+const ADD_LEARNER_OPTIONS: OptionRules<AddLearnerOptions> = { ...ADD_MEMBER_OPTIONS, blocking: BOOLEAN };
 
 /** The options of `removeMember`. */
 export interface RemoveMemberOptions extends CallOptions, Pick<ChangeManner, 'force'> {}
 
-const REMOVE_OPTIONS: OptionNames<RemoveMemberOptions> = { ...CALL_OPTIONS, force: 'flag?' };
+const REMOVE_OPTIONS: OptionRules<RemoveMemberOptions> = { ...CALL_OPTIONS, force: BOOLEAN };
 
 /** @internal */
 export class Members {
@@ -208,7 +207,7 @@ export class Members {
     }
   }
 
-  #deadline(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
+  #deadline(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
     const { clock, config } = this.#runtime.context;
     return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }

@@ -1,8 +1,7 @@
 /** Validates the descriptions of members and membership changes that an application passes in. */
 
-import { checkNodeId, checkNodeIds, checkObject } from '../base/arguments.ts';
 import { describeValue } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkNodeId, checkNodeIds, checkObject, checkOptions, type OptionRules } from '../base/validation.ts';
 import { frozen } from '../core/frozen.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue, MembershipChange } from '../core/membership/membership.ts';
@@ -86,7 +85,7 @@ export function checkNode(network: AddressRules, nodeId: NodeId, address: string
 }
 
 /** `instanceId` is accepted and ignored, so that nodes can be passed as the membership lists them. */
-const INFO_NAMES: OptionNames<NodeInfo & Pick<BasicNode, 'instanceId'>> = {
+const INFO_NAMES: OptionRules<NodeInfo & Pick<BasicNode, 'instanceId'>> = {
   addr: true,
   metadata: true,
   instanceId: true,
@@ -105,7 +104,7 @@ export function checkNodeInfos(nodes: ReadonlyMap<NodeId, NodeInfo>): void {
 
 /** @throws TypeError, RangeError */
 export function checkNodeInfo(info: NodeInfo): void {
-  checkOptionNames('a node', info, INFO_NAMES);
+  checkOptions('a node', info, INFO_NAMES);
   checkedMetadata(info.metadata ?? null);
 }
 
@@ -132,7 +131,7 @@ export function checkChange(change: MembershipChange<NodeInfo>): void {
       `the type of a change must be one of ${types}, not ${describeValue(type)}; to replace all voters, pass an array of their IDs`,
     );
   }
-  checkOptionNames(`the change '${type}'`, change as object, { type: true, [CHANGE_FIELDS[type]]: true });
+  checkOptions(`the change '${type}'`, change as object, { type: true, [CHANGE_FIELDS[type]]: true });
   if ('ids' in change) {
     checkNodeIds(change.ids);
   } else if ('nodes' in change) {

@@ -26,8 +26,9 @@ export interface LossMark extends LogId {
 
 /**
  * Returns `hardState` with a loss mark that covers the entries up to `upTo`, and any earlier loss. For log stores.
- * @param loss.upTo The last entry that may be lost. By default, every entry of the current term.
- * @param loss.isConfirmed See `LossMark`. Default `false`.
+ *
+ * `upTo` is the last entry that may be lost; by default, every entry of the current term. For `isConfirmed`, which
+ * defaults to false, see `LossMark`.
  */
 export function withLossMark(
   hardState: HardState,

@@ -7,10 +7,9 @@ import {
   type ChangesOptions,
   logOf,
 } from '../apply/change-feed.ts';
-import { checkFunction, checkNodeId } from '../base/arguments.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
+import { checkFunction, checkNodeId, type OptionRules } from '../base/validation.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
 import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
@@ -40,7 +39,7 @@ export interface BootstrapOptions extends CallOptions {
   readonly metadata?: JsonValue | undefined;
 }
 
-const BOOTSTRAP_OPTIONS: OptionNames<BootstrapOptions> = { ...CALL_OPTIONS, metadata: true };
+const BOOTSTRAP_OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, metadata: true };
 
 /** Must be synchronous, as what `read` is given. */
 export type QueryFunction<View, Question> = (view: DeepReadonly<View>, question: Question) => unknown;
@@ -464,7 +463,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     assertInCluster(this.#runtime.group);
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
+  #budget(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
     this.#assertOpen();
     const { clock, config } = this.#runtime.context;
     return new Deadline(clock, options, config.proposeTimeoutMs, names);

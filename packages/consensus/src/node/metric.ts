@@ -1,7 +1,7 @@
 /** The quantities that one can wait for: openraft's `Metric`. */
 
-import { checkIndex, checkLogId, checkNodeId, checkObject } from '../base/arguments.ts';
 import { describeValue } from '../base/errors.ts';
+import { checkIndex, checkLogId, checkNodeId, checkObject } from '../base/validation.ts';
 import { compareLogIds, type LogId, type LogIndex, type NodeId, type Term } from '../core/ids.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 

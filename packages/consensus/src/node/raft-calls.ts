@@ -1,7 +1,7 @@
 /** What the calls of an engine take and return. */
 
 import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
-import type { OptionNames } from '../base/option-names.ts';
+import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import type { LogId } from '../core/ids.ts';
 import type { ReadPolicy } from '../core/input.ts';
 import type { ChangeManner } from '../engine/changes.ts';
@@ -21,7 +21,7 @@ export interface LinearizableOptions extends CallOptions {
 }
 
 /** @internal */
-export const LINEARIZABLE_OPTIONS: OptionNames<LinearizableOptions> = { ...CALL_OPTIONS, policy: true };
+export const LINEARIZABLE_OPTIONS: OptionRules<LinearizableOptions> = { ...CALL_OPTIONS, policy: true };
 /** @internal */
 export const POLICIES: readonly ReadPolicy[] = ['read-index', 'lease'];
 
@@ -29,10 +29,10 @@ export const POLICIES: readonly ReadPolicy[] = ['read-index', 'lease'];
 export interface ChangeMembershipOptions extends CallOptions, ChangeManner {}
 
 /** @internal */
-export const CHANGE_OPTIONS: OptionNames<ChangeMembershipOptions> = {
+export const CHANGE_OPTIONS: OptionRules<ChangeMembershipOptions> = {
   ...CALL_OPTIONS,
-  retain: 'flag?',
-  force: 'flag?',
+  retain: BOOLEAN,
+  force: BOOLEAN,
 };
 
 /** @internal */

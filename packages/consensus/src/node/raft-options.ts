@@ -1,7 +1,7 @@
 /** What a node is made of, and the start of its runtime. */
 
 import { ConfigError, type ConfigProblem } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkOptions, type OptionRules } from '../base/validation.ts';
 import { addressProblem } from '../cluster/node-info.ts';
 import { msgpackCodec } from '../codec/msgpack-codec.ts';
 import { type ConsensusConfig, resolveConfig } from '../config.ts';
@@ -42,7 +42,7 @@ export interface RaftOptions<Request, Response> {
   readonly random?: Random | undefined;
 }
 
-const RAFT_OPTIONS: OptionNames<RaftOptions<unknown, unknown>> = {
+const RAFT_OPTIONS: OptionRules<RaftOptions<unknown, unknown>> = {
   nodeId: true,
   address: true,
   config: true,
@@ -65,9 +65,9 @@ const RAFT_OPTIONS: OptionNames<RaftOptions<unknown, unknown>> = {
  * @internal
  */
 export async function startRuntime<Request, Response>(options: RaftOptions<Request, Response>): Promise<Runtime> {
-  checkOptionNames('a node', options, RAFT_OPTIONS);
+  checkOptions('a node', options, RAFT_OPTIONS);
   const { nodeId, address, network } = options;
-  const config = await checkOptions(options).catch(async (error: unknown) => {
+  const config = await validatedConfig(options).catch(async (error: unknown) => {
     await closeGiven(options);
     throw error;
   });
@@ -101,7 +101,7 @@ async function closeGiven<Request, Response>(options: RaftOptions<Request, Respo
   await Promise.allSettled(parts.map(async (part) => await part?.close?.()));
 }
 
-async function checkOptions<Request, Response>(options: RaftOptions<Request, Response>): Promise<ConsensusConfig> {
+async function validatedConfig<Request, Response>(options: RaftOptions<Request, Response>): Promise<ConsensusConfig> {
   const { nodeId, address, config, storage, stateMachine, network } = options;
   const lacking = partProblems(options);
   // What is no part at all can't be asked any further.

@@ -1,9 +1,8 @@
 /** The engine of one node: openraft's `Raft` handle, in camelCase and with deadlines. */
 
-import { checkFunction } from '../base/arguments.ts';
 import { type CallOptions, Deadline, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkFunction, checkOptions, type OptionRules, SIGNAL } from '../base/validation.ts';
 import { initialize, isInitialized } from '../cluster/bootstrap.ts';
 import { type AddLearnerOptions, Members, resolveInstanceIds, warnIfNoFaultTolerance } from '../cluster/members.ts';
 import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cluster/node-info.ts';
@@ -292,7 +291,7 @@ export class Raft<Request, Response> {
 
   /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
-    checkOptionNames('wait', options, { signal: 'signal?' });
+    checkOptions('wait', options, { signal: SIGNAL });
     return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.config().proposeTimeoutMs));
   }
 
@@ -366,7 +365,7 @@ export class Raft<Request, Response> {
     throw new TypeError(`there is no policy '${String(policy)}'; take ${POLICIES.join(' or ')}`);
   }
 
-  #budget(options: CallOptions, names?: OptionNames<CallOptions>): Deadline {
+  #budget(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
     this.#runtime.assertRunning();
     const { clock, config } = this.#runtime.context;
     return new Deadline(clock, options, config.proposeTimeoutMs, names);

@@ -1,7 +1,7 @@
 /** The server side of the peers' messages, as calls with an answer: for transports of one's own, and for tests. */
 
-import { checkFunction, checkNodeId, checkObject } from '../base/arguments.ts';
 import { ConsensusError, describeValue, ProtocolError } from '../base/errors.ts';
+import { checkFunction, checkNodeId, checkObject } from '../base/validation.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
 import type { NodeId } from '../core/ids.ts';

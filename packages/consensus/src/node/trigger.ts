@@ -1,8 +1,8 @@
 /** What an operator makes a node do now: openraft's `Trigger`. */
 
-import { checkIndex, checkNodeId } from '../base/arguments.ts';
 import { type CallOptions, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { ConsensusError, SnapshotError } from '../base/errors.ts';
+import { checkIndex, checkNodeId } from '../base/validation.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';

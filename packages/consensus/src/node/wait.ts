@@ -1,8 +1,8 @@
 /** Waits until a node is in a wanted condition, openraft's `Wait`: looked at after changes, as a rule after each one. */
 
-import { checkFunction, checkIndex, checkLogId, checkNodeId, checkNodeIds } from '../base/arguments.ts';
 import type { TimeLimit } from '../base/deadline.ts';
 import { describeValue, TimeoutError } from '../base/errors.ts';
+import { checkFunction, checkIndex, checkLogId, checkNodeId, checkNodeIds } from '../base/validation.ts';
 import { isSameLogId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';

@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
-import { checkOptionNames } from '../base/option-names.ts';
+import { checkOptions, required, STRING } from '../base/validation.ts';
 import type { MakeError } from '../codec/bytes.ts';
 import { hex } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
@@ -232,7 +232,7 @@ export interface BackupContent {
  * @throws StorageError if the file cannot be read, or is not a backup
  */
 export async function inspectBackup(options: InspectBackupOptions): Promise<BackupContent> {
-  checkOptionNames('inspectBackup', options, { ...OFFLINE_OPTIONS, file: 'text' });
+  checkOptions('inspectBackup', options, { ...OFFLINE_OPTIONS, file: required(STRING) });
   const file = resolve(options.file);
   const reader = await BackupReader.open(systemFileSystem, file);
   try {

@@ -1,7 +1,7 @@
 /** Writes a backup of a data directory. */
 import { dirname, resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
-import { checkOptionNames } from '../base/option-names.ts';
+import { BOOLEAN, COUNT, checkOptions, required, STRING } from '../base/validation.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
 import { IN_PLACE_FORMAT } from '../ports/state-machine.ts';
 import { LogView } from '../storage/wal/log-view.ts';
@@ -70,13 +70,13 @@ const USE_ANOTHER_NODE = 'back up another node of the cluster';
  * @throws RangeError if the directory cannot provide the state as of `toIndex`
  */
 export async function backupStorage(options: BackupOptions): Promise<BackupReport> {
-  checkOptionNames('backupStorage', options, {
+  checkOptions('backupStorage', options, {
     ...OFFLINE_OPTIONS,
-    directory: 'text',
-    file: 'text',
-    toIndex: 'count?',
-    dryRun: 'flag?',
-    sufficientIndex: 'count?',
+    directory: required(STRING),
+    file: required(STRING),
+    toIndex: COUNT,
+    dryRun: BOOLEAN,
+    sufficientIndex: COUNT,
   });
   const paths = await findStorage(options.directory);
   const file = resolve(options.file);

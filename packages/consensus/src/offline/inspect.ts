@@ -1,5 +1,5 @@
 /** `inspectStorage` and `verifyStorage`: read-only reports on a data directory. */
-import { checkOptionNames } from '../base/option-names.ts';
+import { COUNT, checkOptions, required, STRING } from '../base/validation.ts';
 import type { EntryKind } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
@@ -127,8 +127,13 @@ const DEFAULT_LIMIT = 10;
  * @throws CorruptionError if the log cannot be opened at all
  */
 export async function inspectStorage(options: InspectOptions): Promise<StorageReport> {
-  const names = { ...OFFLINE_OPTIONS, directory: 'text', fromIndex: 'count?', toIndex: 'count?', limit: 'count?' };
-  checkOptionNames('inspectStorage', options, names);
+  checkOptions('inspectStorage', options, {
+    ...OFFLINE_OPTIONS,
+    directory: required(STRING),
+    fromIndex: COUNT,
+    toIndex: COUNT,
+    limit: COUNT,
+  });
   const paths = await findStorage(options.directory);
   const isInUse = await isDirectoryInUse(paths.directory);
   return await LogView.use(paths.log, isInUse, async (view) => {
@@ -187,7 +192,7 @@ async function readEntries(
  * @throws CorruptionError if all files of the log are missing
  */
 export async function verifyStorage(options: VerifyOptions): Promise<VerifyReport> {
-  checkOptionNames('verifyStorage', options, { ...OFFLINE_OPTIONS, directory: 'text' });
+  checkOptions('verifyStorage', options, { ...OFFLINE_OPTIONS, directory: required(STRING) });
   const paths = await findStorage(options.directory);
   const { directory } = paths;
   const isInUse = await isDirectoryInUse(directory);

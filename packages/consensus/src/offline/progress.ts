@@ -1,5 +1,5 @@
 /** The options that all offline functions share, and the tracker that reports progress and checks for an abort. */
-import type { OptionNames } from '../base/option-names.ts';
+import { FUNCTION, type OptionRules, SIGNAL } from '../base/validation.ts';
 import type { AppliedState } from '../ports/state-machine.ts';
 import { systemTimers } from '../system/system-ports.ts';
 
@@ -44,10 +44,10 @@ export interface StateReader {
   close(): Promise<void>;
 }
 
-export const OFFLINE_OPTIONS: OptionNames<OfflineOptions> = Object.freeze({
-  signal: 'signal?',
-  onProgress: 'function?',
-  openStateReader: 'function?',
+export const OFFLINE_OPTIONS: OptionRules<OfflineOptions> = Object.freeze({
+  signal: SIGNAL,
+  onProgress: FUNCTION,
+  openStateReader: FUNCTION,
 });
 
 /** The tracker yields to the event loop after this many bytes, so that signal handlers and timers can run. */

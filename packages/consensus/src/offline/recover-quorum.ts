@@ -1,6 +1,15 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import {
+  BOOLEAN,
+  COUNT,
+  checkOptions,
+  FUNCTION,
+  type OptionRules,
+  POSITIVE,
+  required,
+  STRING,
+} from '../base/validation.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, compareLogIds, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
@@ -126,15 +135,15 @@ export interface RecoverQuorumReport {
   readonly isDone: boolean;
 }
 
-const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
+const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
   ...OFFLINE_OPTIONS,
-  directory: 'text',
-  nodeId: 'id',
-  address: 'text?',
-  skipEntry: 'count?',
-  bumpIndex: 'count?',
-  confirm: 'function?',
-  dryRun: 'flag?',
+  directory: required(STRING),
+  nodeId: required(POSITIVE),
+  address: STRING,
+  skipEntry: COUNT,
+  bumpIndex: COUNT,
+  confirm: FUNCTION,
+  dryRun: BOOLEAN,
 };
 
 /**
@@ -144,7 +153,7 @@ const RECOVER_OPTIONS: OptionNames<RecoverQuorumOptions> = {
  * @throws StorageError if a directory is not a data directory, or cannot be read
  */
 export async function compareStorages(options: CompareOptions): Promise<ComparisonReport> {
-  checkOptionNames('compareStorages', options, { ...OFFLINE_OPTIONS, directories: true });
+  checkOptions('compareStorages', options, { ...OFFLINE_OPTIONS, directories: true });
   const { directories } = options;
   if (!Array.isArray(directories) || directories.some((directory) => typeof directory !== 'string')) {
     throw new TypeError(`compareStorages: directories must be an array of paths, not ${describeValue(directories)}`);
@@ -199,7 +208,7 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * @throws RangeError if `skipEntry` is not an unapplied request, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
-  checkOptionNames('recoverQuorum', options, RECOVER_OPTIONS);
+  checkOptions('recoverQuorum', options, RECOVER_OPTIONS);
   const paths = await findStorage(options.directory);
   if (options.dryRun === true) {
     const isInUse = await isDirectoryInUse(paths.directory);

@@ -1,6 +1,6 @@
 /** Small changes to the data directory of a stopped node. They require access to the directory, not a credential. */
 import { MembershipError, ProtocolError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { checkOptions, type OptionRules, required, STRING } from '../base/validation.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import { readMovedMembers, writeMovedMembers } from '../storage/data-directory.ts';
@@ -21,11 +21,11 @@ export interface SetAddressOptions extends OfflineOptions {
   readonly address: string;
 }
 
-const SET_ADDRESS_OPTIONS: OptionNames<SetAddressOptions> = {
+const SET_ADDRESS_OPTIONS: OptionRules<SetAddressOptions> = {
   ...OFFLINE_OPTIONS,
-  directory: 'text',
+  directory: required(STRING),
   member: true,
-  address: 'text',
+  address: required(STRING),
 };
 
 /** The result of `setAddress`. */
@@ -45,7 +45,7 @@ export interface SetAddressReport {
  * @throws MembershipError if `member` is not a member, or is the node that owns the directory
  */
 export async function setAddress(options: SetAddressOptions): Promise<SetAddressReport> {
-  checkOptionNames('setAddress', options, SET_ADDRESS_OPTIONS);
+  checkOptions('setAddress', options, SET_ADDRESS_OPTIONS);
   const { member, address } = options;
   checkNode(member, address);
   const paths = await findStorage(options.directory);

@@ -3,7 +3,7 @@
 import { rmdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { IdentityError, StorageError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { BOOLEAN, COUNT, checkOptions, type OptionRules, required, STRING } from '../base/validation.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
@@ -48,16 +48,16 @@ export interface RestoreOptions extends OfflineOptions, BumpOptions {
   readonly dryRun?: boolean | undefined;
 }
 
-const RESTORE_OPTIONS: OptionNames<RestoreOptions> = {
+const RESTORE_OPTIONS: OptionRules<RestoreOptions> = {
   ...OFFLINE_OPTIONS,
-  file: 'text',
-  directory: 'text',
+  file: required(STRING),
+  directory: required(STRING),
   nodeId: true,
-  address: 'text',
-  clusterName: 'text?',
-  toIndex: 'count?',
-  bumpIndex: 'count?',
-  dryRun: 'flag?',
+  address: required(STRING),
+  clusterName: STRING,
+  toIndex: COUNT,
+  bumpIndex: COUNT,
+  dryRun: BOOLEAN,
 };
 
 /** The result of `restoreBackup`. */
@@ -89,7 +89,7 @@ export interface RestoreReport {
  * @throws StorageError if a file cannot be read or written, or the directory is not empty
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreReport> {
-  checkOptionNames('restoreBackup', options, RESTORE_OPTIONS);
+  checkOptions('restoreBackup', options, RESTORE_OPTIONS);
   const { nodeId, address } = options;
   checkNode(nodeId, address);
   const directory = resolve(options.directory);

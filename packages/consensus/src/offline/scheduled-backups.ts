@@ -2,7 +2,15 @@
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { ConsensusError, CorruptionError, StorageError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import {
+  COUNT,
+  checkOptions,
+  FUNCTION,
+  integerAtLeast,
+  type OptionRules,
+  required,
+  STRING,
+} from '../base/validation.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import { checkedFileSystem } from '../system/file-io.ts';
@@ -88,14 +96,14 @@ export interface BackupIntoReport extends BackupReport {
   readonly restoreError: StorageError | null;
 }
 
-const BACKUP_INTO_OPTIONS: OptionNames<BackupIntoOptions> = {
+const BACKUP_INTO_OPTIONS: OptionRules<BackupIntoOptions> = {
   ...OFFLINE_OPTIONS,
-  directory: 'text',
-  folder: 'text',
-  keepCount: 'count?',
-  keepMs: 'count?',
-  restoreIn: 'text?',
-  minIndex: 'count?',
+  directory: required(STRING),
+  folder: required(STRING),
+  keepCount: COUNT,
+  keepMs: COUNT,
+  restoreIn: STRING,
+  minIndex: COUNT,
   clusterId: true,
 };
 
@@ -113,7 +121,7 @@ const fileSystem = checkedFileSystem(systemFileSystem);
  * @throws CorruptionError if the data directory or the new backup is corrupt
  */
 export async function backupInto(options: BackupIntoOptions): Promise<BackupIntoReport> {
-  checkOptionNames('backupInto', options, BACKUP_INTO_OPTIONS);
+  checkOptions('backupInto', options, BACKUP_INTO_OPTIONS);
   const { directory, minIndex, signal, onProgress, openStateReader } = options;
   const folder = resolve(options.folder);
   await fileSystem.makeDirectory(folder);
@@ -225,14 +233,14 @@ export interface StartBackupsOptions extends Omit<BackupIntoOptions, keyof Offli
   readonly send?: ((report: BackupIntoReport, signal: AbortSignal) => Promise<void>) | undefined;
 }
 
-const START_OPTIONS: OptionNames<StartBackupsOptions> = {
-  directory: 'text',
-  folder: 'text',
-  keepCount: 'count?',
-  keepMs: 'count?',
-  restoreIn: 'text?',
-  everyMs: 'count>=1000?',
-  send: 'function?',
+const START_OPTIONS: OptionRules<StartBackupsOptions> = {
+  directory: required(STRING),
+  folder: required(STRING),
+  keepCount: COUNT,
+  keepMs: COUNT,
+  restoreIn: STRING,
+  everyMs: integerAtLeast(1000),
+  send: FUNCTION,
 };
 
 const DAY_MS = 24 * 60 * 60_000;
@@ -254,7 +262,7 @@ const RETRY_MS = 1000;
  * @returns a function that stops the schedule and aborts the backup in progress
  */
 export function startBackups(node: BackedUpNode, options: StartBackupsOptions): () => void {
-  checkOptionNames('startBackups', options, START_OPTIONS);
+  checkOptions('startBackups', options, START_OPTIONS);
   const controller = new AbortController();
   const signal = AbortSignal.any([controller.signal, node.raft.shutdownSignal]);
   runSchedule(node, options, signal).catch(() => undefined);

@@ -8,7 +8,7 @@
 
 import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
+import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import {
   type NodeReport,
   nodeReportSchema,
@@ -253,12 +253,12 @@ export type AdminOptions = CallOptions &
   Pick<RequestOf<'addLearner'>, 'metadata' | 'blocking'> &
   Pick<RequestOf<'changeMembership'>, 'retain' | 'force'>;
 
-export const ADMIN_OPTIONS: OptionNames<AdminOptions> = {
+export const ADMIN_OPTIONS: OptionRules<AdminOptions> = {
   ...CALL_OPTIONS,
   metadata: true,
-  blocking: 'flag?',
-  force: 'flag?',
-  retain: 'flag?',
+  blocking: BOOLEAN,
+  force: BOOLEAN,
+  retain: BOOLEAN,
 };
 
 /** Combines the arguments and options of an `admin` method into its request. The signal and timeout are not part of it. */

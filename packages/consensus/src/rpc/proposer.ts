@@ -10,8 +10,8 @@
 import type { PayloadResultMapper } from '../apply/result-codec.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS, type TimeLimit } from '../base/deadline.ts';
 import { type ApplyFailedError, ConsensusError, IndeterminateError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
 import { isLeaderChange } from '../base/retry.ts';
+import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import { type Recover, Session, type SessionOptions } from '../client/session.ts';
 import type { LogId } from '../core/ids.ts';
 import type { ProposalOptions } from '../engine/proposals.ts';
@@ -29,7 +29,7 @@ export interface ProposeOptions extends CallOptions {
   readonly waitForLocalApply?: boolean | undefined;
 }
 
-const PROPOSE_OPTIONS: OptionNames<ProposeOptions> = { ...CALL_OPTIONS, forward: 'flag?', waitForLocalApply: 'flag?' };
+const PROPOSE_OPTIONS: OptionRules<ProposeOptions> = { ...CALL_OPTIONS, forward: BOOLEAN, waitForLocalApply: BOOLEAN };
 
 interface Applied {
   readonly logId: LogId;

@@ -1,10 +1,9 @@
 /** Reads the state machine at the consistency level that the caller requests (thesis §6.4). */
 
-import { checkFunction, checkIndex, checkLogId } from '../base/arguments.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { isLeaderChange } from '../base/retry.ts';
+import { checkFunction, checkIndex, checkLogId, checkOptions, type OptionRules } from '../base/validation.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { CallKind } from '../engine/calls.ts';
 import type { ReadPosition } from '../engine/reads.ts';
@@ -33,7 +32,7 @@ export interface ReadOptions extends CallOptions {
   readonly maxAgeMs?: number | undefined;
 }
 
-const READ_OPTIONS: OptionNames<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
+const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
 const LEVELS: readonly unknown[] = ['linearizable', 'lease', 'leader', 'stale'] satisfies ReadConsistency[];
 
@@ -257,7 +256,7 @@ function checkConsistency({ consistency = 'linearizable', maxAgeMs }: ReadOption
   if (typeof consistency !== 'object' || consistency === null) {
     throw new TypeError(`unknown consistency ${describeValue(consistency)}; use ${LEVELS.join(', ')} or { atLeast }`);
   }
-  checkOptionNames('consistency', consistency, { atLeast: true });
+  checkOptions('consistency', consistency, { atLeast: true });
   const { atLeast } = consistency;
   if (typeof atLeast === 'object') {
     checkLogId(atLeast);

@@ -1,7 +1,6 @@
 /** The handlers that a `ConsensusNode` serves to clients and other members, and their local entry points. */
 
 import type { AppliedRequests } from '../apply/change-feed.ts';
-import { checkFunction } from '../base/arguments.ts';
 import { type CallOptions, Deadline, withTimeout } from '../base/deadline.ts';
 import {
   ConsensusError,
@@ -10,8 +9,8 @@ import {
   NotLeaderError,
   ProtocolError,
 } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
 import { isLeaderChange } from '../base/retry.ts';
+import { BOOLEAN, checkFunction, checkOptions, type OptionRules } from '../base/validation.ts';
 import { acceptClockJump, acceptLogLoss } from '../cluster/accept-risk.ts';
 import { drain } from '../cluster/graceful-shutdown.ts';
 import { Members } from '../cluster/members.ts';
@@ -67,7 +66,7 @@ export interface NodeServiceDeps {
 
 type Limits = Pick<CallContext, 'signal' | 'timeoutMs'>;
 
-const ON_CALL_OPTIONS: OptionNames<OnCallOptions> = { needsLeader: 'flag?' };
+const ON_CALL_OPTIONS: OptionRules<OnCallOptions> = { needsLeader: BOOLEAN };
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -106,7 +105,7 @@ export class NodeService implements Service {
   /** See `ConsensusNode.onCall`. */
   onCall(handler: CallHandler<unknown>, options: OnCallOptions = {}): void {
     checkFunction('the call handler', handler);
-    checkOptionNames('onCall', options, ON_CALL_OPTIONS);
+    checkOptions('onCall', options, ON_CALL_OPTIONS);
     const guarded: CallHandler<unknown> = (argument, { signal, timeoutMs }) =>
       this.#guard.run(signal, (signal) => handler(argument, { signal, timeoutMs }));
     this.#onCall = options.needsLeader === true ? guarded : handler;

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
-import { checkOptionNames } from '../base/option-names.ts';
+import { COUNT, checkOptions, required, SIGNAL, STRING } from '../base/validation.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../ports/log-store.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
@@ -61,8 +61,12 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  * @throws CorruptionError (`CORRUPTION`) if `moved.json` is malformed
  */
 export async function openDurableStorage(options: DurableStorageOptions): Promise<DurableStorage> {
-  const names = { ...LOCK_OPTIONS, directory: 'text', olderSnapshots: 'count?', signal: 'signal?' };
-  checkOptionNames('openDurableStorage', options, names);
+  checkOptions('openDurableStorage', options, {
+    ...LOCK_OPTIONS,
+    directory: required(STRING),
+    olderSnapshots: COUNT,
+    signal: SIGNAL,
+  });
   const { directory, olderSnapshots = 1 } = options;
   const lock = await lockDirectory(directory, options);
   let knownAddresses: readonly string[];

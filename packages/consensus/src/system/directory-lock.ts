@@ -17,7 +17,7 @@ import { open, readdir, realpath, rm, statfs } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
-import type { OptionNames } from '../base/option-names.ts';
+import { BOOLEAN, DURATION, type OptionRules } from '../base/validation.ts';
 import { storageFailure } from './file-io.ts';
 import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
@@ -49,7 +49,7 @@ export interface LockOptions {
   readonly allowUnlocked?: boolean | undefined;
 }
 
-export const LOCK_OPTIONS: OptionNames<LockOptions> = { lockTimeoutMs: 'duration?', allowUnlocked: 'flag?' };
+export const LOCK_OPTIONS: OptionRules<LockOptions> = { lockTimeoutMs: DURATION, allowUnlocked: BOOLEAN };
 
 /** A lock that is held until it is released or its thread exits. */
 export interface DirectoryLock {

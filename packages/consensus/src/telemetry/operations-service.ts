@@ -1,7 +1,7 @@
 /** The HTTP endpoints for operators and monitoring: probes, metrics, status, actions and the dashboard. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConfigError, ProtocolError } from '../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../base/option-names.ts';
+import { BOOLEAN, checkOptions, FUNCTION, type OptionRules, STRING } from '../base/validation.ts';
 import { type AuthToken, type IdentifyCertificate, identifyByAltName, tokenProblems } from '../network/http/auth.ts';
 import type { RaftService } from '../network/http/raft-service.ts';
 import { HttpRejection, toRejection } from '../network/http/rejection.ts';
@@ -30,14 +30,14 @@ export interface OperationsOptions {
   readonly identifyCertificate?: IdentifyCertificate | undefined;
 }
 
-const OPTIONS: OptionNames<OperationsOptions> = {
-  prefix: 'text?',
-  probes: 'flag?',
+const OPTIONS: OptionRules<OperationsOptions> = {
+  prefix: STRING,
+  probes: BOOLEAN,
   authToken: true,
   readToken: true,
-  allowUnauthenticated: 'flag?',
-  allowActions: 'flag?',
-  identifyCertificate: 'function?',
+  allowUnauthenticated: BOOLEAN,
+  allowActions: BOOLEAN,
+  identifyCertificate: FUNCTION,
 };
 
 /** A request handler for `node:http`. */
@@ -78,7 +78,7 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  * @throws ConfigError or TypeError if an option is invalid
  */
 export function operationsService(target: OperationsTarget, options: OperationsOptions = {}): OperationsService {
-  checkOptionNames('operationsService', options, OPTIONS);
+  checkOptions('operationsService', options, OPTIONS);
   const { prefix = '/raft', probes = true, readToken, authToken, allowUnauthenticated = false } = options;
   const read = 'readToken' in options ? tokenProblems({ authToken: readToken as AuthToken }) : [];
   const problems = [...tokenProblems(options), ...read.map((problem) => ({ ...problem, field: 'readToken' }))];

@@ -44,7 +44,7 @@ describe('configuration', () => {
     });
     assert.throws(
       () => checkNode(new MemHub().network('a:1'), '1' as unknown as number, 'a:1'),
-      /a node id is a positive safe integer, not "1" \(a string\)/,
+      /a node ID must be a positive safe integer, not "1" \(a string\)/,
     );
   });
 

@@ -69,7 +69,7 @@ const MAKERS: Readonly<Record<string, () => unknown>> = {
 };
 
 const refusesName = (error: unknown): boolean =>
-  error instanceof TypeError && /has no option 'timeoutMS'; there are \w+/.test(error.message);
+  error instanceof TypeError && /has no option 'timeoutMS'; valid options are \w+/.test(error.message);
 
 describe('an option that does not exist', () => {
   test('is refused by every call of a node', async (t) => {

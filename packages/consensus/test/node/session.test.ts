@@ -81,7 +81,7 @@ describe('a client session', () => {
     const session = cluster.node(1).session();
     await assert.rejects(session.propose({ key: 'a', value: 'x'.repeat(1000) }), PayloadTooLargeError);
     await assert.rejects(session.propose({ key: 'a', value: 1 }, { timeoutMs: -1 }), RangeError);
-    assert.throws(() => cluster.node(1).session({ ttlMs: 99 }), /ttlMs must be a whole number of at least 100, not 99/);
+    assert.throws(() => cluster.node(1).session({ ttlMs: 99 }), /ttlMs must be an integer of at least 100, not 99/);
     assert.equal(await session.propose({ key: 'a', value: 2 }), null);
     await cluster.node(1).shutdown();
     await assert.rejects(session.propose({ key: 'a', value: 3 }), StoppedError);

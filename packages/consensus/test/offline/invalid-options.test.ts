@@ -76,7 +76,7 @@ for (const [call, right, wrong] of CASES) {
     const run = call as (options: unknown) => Promise<unknown>;
     await assert.rejects(run(right), { code: 'STORAGE' });
     for (const options of [undefined, null, '/nowhere', []]) {
-      await assert.rejects(run(options), /takes an object/);
+      await assert.rejects(run(options), /takes an options object/);
     }
     for (const [option, values] of Object.entries({ ...EVERYWHERE, ...wrong })) {
       for (const value of values) {

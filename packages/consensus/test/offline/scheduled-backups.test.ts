@@ -137,7 +137,7 @@ test('removes abandoned partial files even if the backup fails, but keeps recent
 test('rejects an interval below one second', async (t) => {
   const { node } = await (await Workspace.prepare(t)).single(1);
   const options = { directory: 'data', folder: 'backups', everyMs: 0 };
-  assert.throws(() => startBackups(node, options), /everyMs must be a whole number of at least 1000, not 0/);
+  assert.throws(() => startBackups(node, options), /everyMs must be an integer of at least 1000, not 0/);
 });
 
 test('deletes no backup if the new one fails', async (t) => {

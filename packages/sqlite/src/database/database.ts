@@ -1,7 +1,7 @@
 /** The application's interface to a replicated database. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
-import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
+import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/internal';
 import { writeBackup } from '../file/database-file.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
@@ -28,15 +28,15 @@ export interface DatabaseDefaults {
   readonly rememberedMax: number;
 }
 
-const CALL_OPTIONS: OptionNames<CallOptions> = { signal: 'signal?', timeoutMs: true };
-const TRANSACTION_OPTIONS: OptionNames<TransactionOptions> = { ...CALL_OPTIONS, id: 'text?' };
-const BEGIN_OPTIONS: OptionNames<AsyncTransactionOptions> = {
+const CALL_OPTIONS: OptionRules<CallOptions> = { signal: SIGNAL, timeoutMs: true };
+const TRANSACTION_OPTIONS: OptionRules<TransactionOptions> = { ...CALL_OPTIONS, id: STRING };
+const BEGIN_OPTIONS: OptionRules<AsyncTransactionOptions> = {
   ...CALL_OPTIONS,
   limitMs: true,
-  enforcesForeignKeys: 'flag?',
+  enforcesForeignKeys: BOOLEAN,
 };
 const ASYNC_OPTIONS = { ...BEGIN_OPTIONS, ...TRANSACTION_OPTIONS };
-const WATCH_OPTIONS: OptionNames<WatchOptions> = { from: 'count?', signal: 'signal?' };
+const WATCH_OPTIONS: OptionRules<WatchOptions> = { from: COUNT, signal: SIGNAL };
 
 /**
  * A replicated SQLite database, returned by `openDatabase`.
@@ -102,7 +102,7 @@ export class Database extends View {
    * @throws IndeterminateError (`INDETERMINATE`): the transaction may have been applied, or may still be applied later
    */
   async transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
-    checkOptionNames('a transaction', options, TRANSACTION_OPTIONS);
+    checkOptions('a transaction', options, TRANSACTION_OPTIONS);
     return await this.#transact(run, options, { allowsSavepoints: true });
   }
 
@@ -118,7 +118,7 @@ export class Database extends View {
     run: (transaction: Transaction) => Promise<T>,
     options: AsyncTransactionOptions & TransactionOptions = {},
   ): Promise<T> {
-    checkOptionNames('transactionAsync', options, ASYNC_OPTIONS);
+    checkOptions('transactionAsync', options, ASYNC_OPTIONS);
     const { id, ...others } = options;
     const { rememberedMax } = this.#defaults;
     const runDeduplicated =
@@ -134,7 +134,7 @@ export class Database extends View {
    * @throws `BUSY`, `TIMEOUT`, `STOPPED`, or the signal's reason
    */
   async begin(options: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
-    checkOptionNames('begin', options, BEGIN_OPTIONS);
+    checkOptions('begin', options, BEGIN_OPTIONS);
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
     const open = await this.#state.openTransaction(limitMs, all);
@@ -169,7 +169,7 @@ export class Database extends View {
    * @throws from `next`: the signal's reason, or FatalError (`FATAL`) if the node stops without `close`
    */
   watch(tables: readonly string[], options: WatchOptions = {}): AsyncGenerator<TableChange, void> {
-    checkOptionNames('watch', options, WATCH_OPTIONS);
+    checkOptions('watch', options, WATCH_OPTIONS);
     return this.#state.watch(tables, options);
   }
 
@@ -204,7 +204,7 @@ export class Database extends View {
     run: (transaction: Transaction, query: Sql) => T,
     options: TransactionOptions = {},
   ): Promise<T> {
-    checkOptionNames('a write', options, TRANSACTION_OPTIONS);
+    checkOptions('a write', options, TRANSACTION_OPTIONS);
     const copy = copySql(query);
     return await this.#transact((transaction) => run(transaction, copy), options, { allowsSavepoints: false });
   }

@@ -1,5 +1,5 @@
 /** Synchronous reads of one state of the database. */
-import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
+import { BOOLEAN, checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 
@@ -14,7 +14,7 @@ export interface PrepareOptions {
   readonly readBigInts?: boolean;
 }
 
-const PREPARE_OPTIONS: OptionNames<PrepareOptions> = { readBigInts: 'flag?' };
+const PREPARE_OPTIONS: OptionRules<PrepareOptions> = { readBigInts: BOOLEAN };
 
 /** A reusable statement with a `?` placeholder for each value. The methods behave like those of `View`. */
 export interface Prepared<Values extends readonly SqlValue[], Found> {
@@ -67,7 +67,7 @@ export class View {
     text: string,
     options: PrepareOptions = {},
   ): Prepared<Values, Found> {
-    checkOptionNames('prepare', options, PREPARE_OPTIONS);
+    checkOptions('prepare', options, PREPARE_OPTIONS);
     const { readBigInts: readsBigInts = false } = options;
     return {
       get: (...values) => this.get<Found>({ text, values, readsBigInts }),

@@ -8,7 +8,7 @@
  * None of them decides which statements are allowed. That is done for all callers in sql/connection.ts.
  */
 import type { ReadConsistency } from 'zlayer-consensus';
-import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';
@@ -46,11 +46,11 @@ const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
 const HINT = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
 
-const ORM_OPTIONS: OptionNames<OrmOptions> = { consistency: true, limitMs: true };
+const ORM_OPTIONS: OptionRules<OrmOptions> = { consistency: true, limitMs: true };
 
 /** @throws TypeError for an unknown option */
 export function checkOrmOptions(owner: string, options: OrmOptions): void {
-  checkOptionNames(owner, options, ORM_OPTIONS);
+  checkOptions(owner, options, ORM_OPTIONS);
 }
 
 /** Runs each statement in its own transaction. */

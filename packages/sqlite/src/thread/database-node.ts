@@ -10,15 +10,15 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
-import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/internal';
 import type { View } from '../database/view.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call } from './thread-rpc.ts';
 import { deserializeError, type SerializedError } from './thread-rpc.ts';
 
-const READ_OPTIONS: OptionNames<ReadOptions> = {
-  signal: 'signal?',
+const READ_OPTIONS: OptionRules<ReadOptions> = {
+  signal: SIGNAL,
   timeoutMs: true,
   consistency: true,
   maxAgeMs: true,
@@ -49,7 +49,7 @@ export class DatabaseNode {
    */
   async read<T>(query: (view: View) => T, options: ReadOptions = {}): Promise<T> {
     // The node validates options too, but a stale read never reaches it.
-    checkOptionNames('read', options, READ_OPTIONS);
+    checkOptions('read', options, READ_OPTIONS);
     const isStale = options.consistency === 'stale' && options.maxAgeMs === undefined;
     if (Object.entries(options).every(([name, value]) => name === 'consistency' && value === 'linearizable')) {
       this.#nextReadIndex ??= this.#requestReadIndex();

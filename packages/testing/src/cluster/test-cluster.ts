@@ -3,7 +3,16 @@
  * simulated disks and a virtual clock.
  */
 import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
-import { checkOptionNames, describeValue, type OptionNames } from 'zlayer-consensus/internal';
+import {
+  BOOLEAN,
+  COUNT,
+  checkOptions,
+  describeValue,
+  type OptionRules,
+  POSITIVE,
+  required,
+  SYNC_FUNCTION,
+} from 'zlayer-consensus/internal';
 import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
@@ -22,13 +31,13 @@ export interface TestClusterOptions<State, Request, Response>
   readonly seed?: number | undefined;
 }
 
-const OPTIONS: OptionNames<TestClusterOptions<unknown, unknown, unknown>> = {
-  initialState: 'synchronous',
-  apply: 'synchronous',
-  validate: 'synchronous?',
-  nodes: 'id?',
+const OPTIONS: OptionRules<TestClusterOptions<unknown, unknown, unknown>> = {
+  initialState: required(SYNC_FUNCTION),
+  apply: required(SYNC_FUNCTION),
+  validate: SYNC_FUNCTION,
+  nodes: POSITIVE,
   config: true,
-  seed: 'count?',
+  seed: COUNT,
 };
 
 /** Limit on each wait, in virtual time. It is longer than any election and any default call timeout. */
@@ -56,7 +65,7 @@ const DETECTION_MAX_MS = 100;
 export async function startTestCluster<State, Request, Response>(
   options: TestClusterOptions<State, Request, Response>,
 ): Promise<TestCluster<State, Request, Response>> {
-  checkOptionNames('startTestCluster', options, OPTIONS);
+  checkOptions('startTestCluster', options, OPTIONS);
   const cluster = new TestCluster(options);
   await Promise.all(cluster.ids.map((id) => cluster.restart(id)));
   return cluster;
@@ -186,7 +195,7 @@ export class TestCluster<State, Request, Response> {
    * @param options With `losesData`, the disk is wiped, as if `startNode` had been called without a `directory`.
    */
   crash(id: NodeId, options: { readonly losesData?: boolean } = {}): void {
-    checkOptionNames('crash', options, { losesData: 'flag?' });
+    checkOptions('crash', options, { losesData: BOOLEAN });
     const machine = this.#machine(id);
     machine.crash();
     if (options.losesData === true) {

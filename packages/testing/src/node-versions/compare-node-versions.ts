@@ -4,7 +4,7 @@ import { extname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { msgpackCodec } from 'zlayer-consensus';
-import { checkOptionNames, type OptionNames } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import { differenceOf } from '../difference.ts';
 import type { ApplyOutcome, ApplyTask } from './apply-requests.ts';
 
@@ -23,7 +23,7 @@ export interface CompareNodeVersionsOptions {
   readonly execArgv?: readonly string[] | undefined;
 }
 
-const OPTIONS: OptionNames<CompareNodeVersionsOptions> = {
+const OPTIONS: OptionRules<CompareNodeVersionsOptions> = {
   module: true,
   requests: true,
   executables: true,
@@ -53,7 +53,7 @@ type Applied = Exclude<ApplyOutcome, { error: string }>;
  * @throws RangeError if there are fewer than two executables.
  */
 export async function compareNodeVersions(options: CompareNodeVersionsOptions): Promise<readonly string[]> {
-  checkOptionNames('compareNodeVersions', options, OPTIONS);
+  checkOptions('compareNodeVersions', options, OPTIONS);
   const { module, requests, executables, execArgv = [] } = options;
   if (executables.length < 2) {
     throw new RangeError('compareNodeVersions needs at least two executables');

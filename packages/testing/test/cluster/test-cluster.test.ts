@@ -193,7 +193,7 @@ describe('TestCluster', () => {
     );
     await assert.rejects(cluster.restart(1), /node 1 is already running/);
     assert.throws(() => cluster.crash(4), /unknown node 4; the node IDs are 1, 2, 3/);
-    await assert.rejects(start({ nodes: 0 }), /nodes must be a positive safe integer/);
+    await assert.rejects(start({ nodes: 0 }), /nodes must be a positive integer/);
     await assert.rejects(start({ config: { heartbeatIntervalMs: -1 } }), ConfigError);
   });
 });

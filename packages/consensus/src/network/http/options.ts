@@ -1,8 +1,15 @@
 /** The options of `HttpNetwork` and `raftService`, with their defaults and validation. */
 import type { ConnectionOptions } from 'node:tls';
 import { ConfigError, type ConfigProblem } from '../../base/errors.ts';
-import { type Check, flag, positiveInteger } from '../../base/field-checks.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
+import {
+  BOOLEAN,
+  checkOptions,
+  integerAtLeast,
+  invalidFields,
+  type OptionRules,
+  POSITIVE,
+  rule,
+} from '../../base/validation.ts';
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
 import type { Clock, Random, Timers } from '../../ports/clock.ts';
 import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } from '../../ports/network.ts';
@@ -185,14 +192,10 @@ function resolve<Config extends SharedHttpSettings>(
   options: SharedHttpOptions,
   node: Partial<NetworkSettings>,
 ): Config {
-  checkOptionNames<object>(owner, options, Object.fromEntries(Object.keys(defaults).map((name) => [name, true])));
+  checkOptions<object>(owner, options, Object.fromEntries(Object.keys(defaults).map((name) => [name, true])));
   const fields = Object.entries(defaults).map(([field, value]) => [field, Reflect.get(options, field) ?? value]);
   const config = Object.fromEntries(fields);
-  const invalid: ConfigProblem[] = Object.entries(CHECKS).flatMap(([field, check]) => {
-    const rule = field in config ? check(config[field]) : null;
-    return rule === null ? [] : [{ field, value: config[field], rule }];
-  });
-  invalid.push(...tokenProblems(options));
+  const invalid = [...invalidFields(config, RULES), ...tokenProblems(options)];
   const problems = invalid.length > 0 ? invalid : conflicts(config, node);
   if (problems.length > 0) {
     throw new ConfigError(problems);
@@ -200,28 +203,29 @@ function resolve<Config extends SharedHttpSettings>(
   return config;
 }
 
-const time: Check = (value) =>
-  typeof value === 'number' && value >= 1 && value <= 0x7fff_ffff ? null : 'must be a number of ms, at least 1';
-const size: Check = (value) =>
-  Number.isSafeInteger(value) && Number(value) >= 1024 ? null : 'must be an integer of at least 1024';
+const TIME = rule(
+  'a number of ms, at least 1',
+  (value) => typeof value === 'number' && value >= 1 && value <= 0x7fff_ffff,
+);
 const PATH = /^(\/[\w.~-]+)+$/;
-const path: Check = (value) =>
-  typeof value === 'string' && PATH.test(value) ? null : 'must be a path such as /raft, without a trailing slash';
 
-const CHECKS: { readonly [field in keyof (HttpNetworkSettings & RaftServiceSettings)]: Check } = {
-  prefix: path,
-  allowUnauthenticated: flag,
-  maxFrameBytes: size,
-  maxQueueBytes: size,
-  maxPendingRequests: positiveInteger,
-  connectTimeoutMs: time,
-  rpcTimeoutMs: time,
-  backoffMinMs: time,
-  backoffMaxMs: time,
-  rejectedRetryMs: time,
-  maxStreams: positiveInteger,
-  maxStreamsPerPeer: positiveInteger,
-  frameTimeoutMs: time,
+const RULES: OptionRules<HttpNetworkSettings & RaftServiceSettings> = {
+  prefix: rule(
+    'a path such as /raft, without a trailing slash',
+    (value) => typeof value === 'string' && PATH.test(value),
+  ),
+  allowUnauthenticated: BOOLEAN,
+  maxFrameBytes: integerAtLeast(1024),
+  maxQueueBytes: integerAtLeast(1024),
+  maxPendingRequests: POSITIVE,
+  connectTimeoutMs: TIME,
+  rpcTimeoutMs: TIME,
+  backoffMinMs: TIME,
+  backoffMaxMs: TIME,
+  rejectedRetryMs: TIME,
+  maxStreams: POSITIVE,
+  maxStreamsPerPeer: POSITIVE,
+  frameTimeoutMs: TIME,
 };
 
 /** Finds contradictory settings. An entry that does not fit in a frame would block replication permanently. */

@@ -1,6 +1,6 @@
 /** The in-process network for tests, demos and simulations: a hub, and the `Network` that it gives each node. */
 import { UnreachableError } from '../../base/errors.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
+import { checkOptions } from '../../base/validation.ts';
 import type { Random, Timers } from '../../ports/clock.ts';
 import type {
   HandshakeOptions,
@@ -53,7 +53,7 @@ export class MemHub {
   readonly #router: MemRouter;
 
   constructor(options: MemHubOptions = {}) {
-    checkOptionNames('MemHub', options, { timers: true, random: true, maxQueueBytes: true });
+    checkOptions('MemHub', options, { timers: true, random: true, maxQueueBytes: true });
     this.#router = new MemRouter({
       timers: options.timers ?? null,
       random: options.random ?? null,

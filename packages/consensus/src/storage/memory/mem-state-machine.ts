@@ -1,8 +1,8 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
 import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
-import { checkOptionNames, type OptionNames } from '../../base/option-names.ts';
 import { Slices } from '../../base/slices.ts';
+import { BOOLEAN, checkOptions, FUNCTION, type OptionRules, required, SYNC_FUNCTION } from '../../base/validation.ts';
 import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
 import type { Entry } from '../../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
@@ -162,7 +162,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
 
   /** @throws TypeError, RangeError if options are missing, invalid or contradictory */
   constructor(options: MemStateMachineOptions<State, Request, Response>) {
-    checkOptions(options);
+    checkStateMachineOptions(options);
     const { initialState, validate, snapshot, restore, mutableLevels = null, isSnapshotDetached = false } = options;
     const { clock = systemClock, timers = systemTimers } = options;
     this.#options = options;
@@ -380,23 +380,25 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
 
 const keepUnchanged: KeepResponse = (_logId, response) => response;
 
-const OPTION_NAMES: OptionNames<MemStateMachineOptions<unknown, unknown, unknown>> = {
-  initialState: 'synchronous',
-  apply: 'synchronous',
-  validate: 'synchronous?',
+const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown>> = {
+  initialState: required(SYNC_FUNCTION),
+  apply: required(SYNC_FUNCTION),
+  validate: SYNC_FUNCTION,
   versions: true,
-  fatalApplyErrors: 'flag?',
-  guardsQueries: 'flag?',
+  fatalApplyErrors: BOOLEAN,
+  guardsQueries: BOOLEAN,
   mutableLevels: true,
-  snapshot: 'function?',
-  isSnapshotDetached: 'flag?',
-  restore: 'function?',
+  snapshot: FUNCTION,
+  isSnapshotDetached: BOOLEAN,
+  restore: FUNCTION,
   clock: true,
   timers: true,
 };
 
-function checkOptions<State, Request, Response>(options: MemStateMachineOptions<State, Request, Response>): void {
-  checkOptionNames('MemStateMachine', options, OPTION_NAMES);
+function checkStateMachineOptions<State, Request, Response>(
+  options: MemStateMachineOptions<State, Request, Response>,
+): void {
+  checkOptions('MemStateMachine', options, OPTION_NAMES);
   const { snapshot, restore, mutableLevels, isSnapshotDetached } = options;
   if ((snapshot === undefined) !== (restore === undefined)) {
     throw new TypeError("pass both 'snapshot' and 'restore', or neither");

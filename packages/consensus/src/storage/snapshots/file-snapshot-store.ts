@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { CorruptionError, describeValue, StorageError } from '../../base/errors.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
+import { checkOptions, required, STRING } from '../../base/validation.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { FileSystem } from '../../ports/file-system.ts';
 import type { StoreIdentity, StoreOptions } from '../../ports/log-store.ts';
@@ -77,8 +77,12 @@ export class FileSnapshotStore implements SnapshotStore {
 
   /** @throws TypeError, RangeError if an option is unknown or out of range */
   constructor(options: FileSnapshotStoreOptions) {
-    const names = { ...FILE_SNAPSHOT_STORE_DEFAULTS, directory: 'text', fileSystem: true };
-    checkOptionNames('FileSnapshotStore', options, names);
+    checkOptions('FileSnapshotStore', options, {
+      keepOlder: true,
+      blockBytes: true,
+      directory: required(STRING),
+      fileSystem: true,
+    });
     const { directory, keepOlder, blockBytes } = { ...FILE_SNAPSHOT_STORE_DEFAULTS, ...options };
     requireWithin('keepOlder', keepOlder, [0, Number.MAX_SAFE_INTEGER]);
     requireWithin('blockBytes', blockBytes, [BLOCK_BYTES_MIN, BLOCK_BYTES_MAX]);

@@ -1,7 +1,7 @@
 /** The `LogStore` that stores the log in a write-ahead log (WAL) of segment files. */
 
 import { StorageError } from '../../base/errors.ts';
-import { checkOptionNames } from '../../base/option-names.ts';
+import { COUNT, checkOptions, required, STRING } from '../../base/validation.ts';
 import { encodeEntryChunks } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
@@ -81,8 +81,13 @@ export class FileLogStore implements LogStore {
    * @throws TypeError, RangeError if an option is unknown or invalid
    */
   constructor(options: FileLogStoreOptions) {
-    const names = { directory: 'text', segmentBytes: 'count?', fileSystem: '', lock: '', timers: '' } as const;
-    checkOptionNames('FileLogStore', options, names);
+    checkOptions('FileLogStore', options, {
+      directory: required(STRING),
+      segmentBytes: COUNT,
+      fileSystem: true,
+      lock: true,
+      timers: true,
+    });
     const { directory, segmentBytes = FILE_LOG_STORE_DEFAULTS.segmentBytes, fileSystem, lock = null, timers } = options;
     if (segmentBytes < SEGMENT_BYTES_MIN) {
       throw new RangeError(`FileLogStore: segmentBytes must be ${SEGMENT_BYTES_MIN} or more, not ${segmentBytes}`);

@@ -1,0 +1,155 @@
+/**
+ * Runtime validation of options and arguments, for values that the compiler has not checked: those from JavaScript
+ * callers, JSON or environment variables.
+ */
+import { isCounter, isNodeId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
+import { type ConfigProblem, describeValue } from './errors.ts';
+
+/** A requirement on the value of an option whose declared type is `T`. */
+export interface Rule<T> {
+  /** Completes the sentence "NAME must be ...". */
+  readonly expected: string;
+  /** Must handle any value. The parameter type only restricts the options for which the rule can be used. */
+  readonly accepts: (value: T) => boolean;
+  readonly isRequired?: true;
+}
+
+/**
+ * The rule for each option of a type. A missing option, or a rule for the wrong type, is a compile error. `true` marks
+ * an option whose value is validated by the code that uses it.
+ */
+export type OptionRules<Options> = {
+  readonly [Name in keyof Options]-?: Rule<Widened<NonNullable<Options[Name]>>> | true;
+};
+
+/** A function's signature cannot be checked at run time, so all functions share their rules. */
+type Widened<T> = T extends CallableFunction ? CallableFunction : T;
+
+type AnyRules = Readonly<Record<string, Rule<unknown> | true>>;
+
+export function rule<T>(expected: string, accepts: (value: unknown) => boolean): Rule<T> {
+  return { expected, accepts };
+}
+
+/** Makes `checkOptions` reject an omitted option. */
+export function required<T>(optional: Rule<T>): Rule<T> {
+  return { ...optional, isRequired: true };
+}
+
+export function integerAtLeast(min: number): Rule<number> {
+  return rule(`an integer of at least ${min}`, (value) => isCounter(value) && value >= min);
+}
+
+export const BOOLEAN: Rule<boolean> = rule('true or false', (value) => typeof value === 'boolean');
+export const STRING: Rule<string> = rule('a non-empty string', (value) => typeof value === 'string' && value !== '');
+export const COUNT: Rule<number> = rule('a non-negative integer', isCounter);
+export const POSITIVE: Rule<number> = rule('a positive integer', (value) => isCounter(value) && value > 0);
+export const DURATION: Rule<number> = rule(
+  '0 or more milliseconds',
+  (value) => typeof value === 'number' && value >= 0,
+);
+export const FUNCTION: Rule<CallableFunction> = rule('a function', (value) => typeof value === 'function');
+
+/** Async functions and generators return before their body has finished. */
+export const SYNC_FUNCTION: Rule<CallableFunction> = rule(
+  'a function that is neither async nor a generator',
+  (value) => typeof value === 'function' && Object.prototype.toString.call(value) === '[object Function]',
+);
+
+/** Avoids `instanceof`, because some test environments have their own `AbortSignal` class. */
+export const SIGNAL: Rule<AbortSignal> = rule(
+  'an AbortSignal',
+  (value) => typeof Object(value).throwIfAborted === 'function',
+);
+
+/**
+ * Validates an options object. Unknown names are rejected, so that a misspelled option is not mistaken for an omitted
+ * one.
+ * @param owner - The function or class that takes the options, for the message.
+ * @throws TypeError for the first option that is unknown or violates its rule
+ */
+export function checkOptions<Options extends object>(
+  owner: string,
+  options: Options,
+  rules: OptionRules<NoInfer<Options>>,
+): void {
+  if (!isObject(options)) {
+    throw new TypeError(`${owner} takes an options object, not ${describeValue(options)}`);
+  }
+  for (const name of Object.keys(options)) {
+    if (!Object.hasOwn(rules, name)) {
+      throw new TypeError(`${owner} has no option '${name}'; valid options are ${Object.keys(rules).join(', ')}`);
+    }
+  }
+  // Safe: every rule handles any value.
+  const table = rules as AnyRules;
+  for (const name of Object.keys(table)) {
+    const rule = table[name];
+    const value: unknown = Reflect.get(options, name);
+    if (typeof rule === 'object' && (value !== undefined || rule.isRequired) && !rule.accepts(value)) {
+      throw new TypeError(`${owner}: ${name} must be ${rule.expected}, not ${describeValue(value)}`);
+    }
+  }
+}
+
+/** Returns every field of `settings` that violates its rule, for a `ConfigError`. Defaults must be filled in already. */
+export function invalidFields<Settings extends object>(
+  settings: Settings,
+  rules: OptionRules<NoInfer<Settings>>,
+): ConfigProblem[] {
+  // Safe: every rule handles any value.
+  return Object.entries(rules as AnyRules).flatMap(([field, rule]) => {
+    const value: unknown = Reflect.get(settings, field);
+    const isValid = rule === true || !(field in settings) || rule.accepts(value);
+    return isValid ? [] : [{ field, value, rule: `must be ${rule.expected}` }];
+  });
+}
+
+/** @throws RangeError */
+export function checkNodeId(id: NodeId): void {
+  if (!isNodeId(id)) {
+    throw new RangeError(`a node ID must be a positive safe integer, not ${describeValue(id)}`);
+  }
+}
+
+/** @throws TypeError, RangeError */
+export function checkNodeIds(ids: readonly NodeId[]): void {
+  if (!Array.isArray(ids)) {
+    throw new TypeError(`node IDs must be an array, not ${describeValue(ids)}`);
+  }
+  for (const id of ids) {
+    checkNodeId(id);
+  }
+}
+
+/** @throws RangeError */
+export function checkIndex(index: LogIndex): void {
+  if (!isCounter(index)) {
+    throw new RangeError(`a term or index must be a non-negative integer, not ${describeValue(index)}`);
+  }
+}
+
+/** @throws TypeError, RangeError */
+export function checkLogId(logId: LogId): void {
+  checkObject('a log ID ({ term, index })', logId);
+  checkIndex(logId.term);
+  checkIndex(logId.index);
+}
+
+/** @throws TypeError that calls the value `name` */
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') {
+    throw new TypeError(`${name} must be a function, not ${describeValue(value)}`);
+  }
+}
+
+/** @throws TypeError that calls the value `name` */
+export function checkObject(name: string, value: unknown): asserts value is object {
+  if (!isObject(value)) {
+    throw new TypeError(`${name} must be an object, not ${describeValue(value)}`);
+  }
+}
+
+function isObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
