@@ -2,53 +2,40 @@
  * `npm run bench:compare -- BEFORE AFTER`: two commits under the same load, alternating in one run, as ratios. BEFORE is
  * measured twice in every round; how far it lies from itself is what a difference has to exceed to mean anything.
  */
+
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { integer, readArguments, several, text, words } from '../shared/arguments.ts';
-import { runCommand } from '../shared/command.ts';
-import { UsageError } from '../shared/usage-error.ts';
+import { createCommand, integer, repeatable, runCommand } from '../shared/command.ts';
 import { compareRounds, comparisonHeading, comparisonRow, perSecond } from './support/comparison.ts';
-
-const HELP = `npm run bench:compare -- BEFORE AFTER [options]
-
-  BEFORE, AFTER   commits, or folders with a checkout and its packages
-  --only NAME     a scenario of npm run bench (default memory-writes); may be given several times
-  --in-flight N   a level of load (default 1 and 256); may be given several times
-  --rounds N      how often each is measured (default 5)`;
 
 const scratch = mkdtempSync(join(tmpdir(), 'compare-'));
 const worktrees: string[] = [];
 
-await runCommand({
-  name: 'npm run bench:compare',
-  help: HELP,
-  async run(given) {
-    const { commits, only, rounds, ...values } = readArguments(given, {
-      commits: words,
-      only: several(text(''), ['memory-writes']),
-      'in-flight': several(integer({ min: 1 }, 1), [1, 256]),
-      rounds: integer({ min: 1 }, 5),
-    });
-    const [before, after] = commits;
-    if (before === undefined || after === undefined || commits.length > 2) {
-      throw new UsageError('name two commits');
+await runCommand(async (argv) => {
+  const command = createCommand('bench:compare', 'Benchmarks two commits alternately, and prints the ratios.')
+    .argument('<before>', 'a commit, or a checkout with its dependencies installed')
+    .argument('<after>', 'the commit or checkout to compare with it')
+    .addOption(repeatable('--only <scenario>', 'a scenario of npm run bench', String, ['memory-writes']))
+    .addOption(repeatable('--in-flight <n>', 'a concurrency level', integer({ min: 1 }), [1, 256]))
+    .option('--rounds <n>', 'number of rounds', integer({ min: 1 }), 5)
+    .parse(argv, { from: 'user' });
+  const { only, inFlight, rounds } = command.opts<{ only: string[]; inFlight: number[]; rounds: number }>();
+  const [before = '', after = ''] = command.args;
+  const levels = inFlight.flatMap((level) => ['--in-flight', String(level)]);
+  try {
+    const folders = [checkout(before), checkout(after)] as const;
+    for (const scenario of only) {
+      compare(folders, ['--only', scenario, ...levels], rounds);
     }
-    const levels = values['in-flight'].flatMap((level) => ['--in-flight', String(level)]);
-    try {
-      const folders = [checkout(before), checkout(after)] as const;
-      for (const scenario of only) {
-        compare(folders, ['--only', scenario, ...levels], rounds);
-      }
-    } finally {
-      for (const folder of worktrees) {
-        execute('git', ['worktree', 'remove', '--force', folder], '.');
-      }
-      rmSync(scratch, { recursive: true, force: true });
+  } finally {
+    for (const folder of worktrees) {
+      execute('git', ['worktree', 'remove', '--force', folder], '.');
     }
-    return 0;
-  },
+    rmSync(scratch, { recursive: true, force: true });
+  }
+  return 0;
 });
 
 function compare([before, after]: readonly [string, string], load: readonly string[], rounds: number): void {

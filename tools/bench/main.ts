@@ -2,8 +2,8 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runCommand } from '../shared/command.ts';
-import { findScenario, SCENARIOS, USUAL_SCENARIOS } from './scenarios.ts';
-import { type BenchArguments, HELP, parseArguments } from './support/arguments.ts';
+import { findScenario, USUAL_SCENARIOS } from './scenarios.ts';
+import { type BenchArguments, parseArguments } from './support/arguments.ts';
 import { busyCores, describeMachine } from './support/machine.ts';
 import { printProfiles } from './support/print-profiles.ts';
 import { type MeasuredScenario, writeResults } from './support/results-file.ts';
@@ -62,8 +62,4 @@ async function runOne(
   return { ...outcome, busyCoresBefore };
 }
 
-await runCommand({
-  name: 'npm run bench',
-  help: `${HELP}\n\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(18)}${title}`).join('\n')}`,
-  run: (given) => runAll(parseArguments(given)),
-});
+await runCommand((argv) => runAll(parseArguments(argv)));

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
-import { answerCommands } from '../shared/channel.ts';
+import { serveRpc } from '../shared/rpc.ts';
 import { type KvRequest, type KvResponse, keyOf, kvInMemory, kvOnDisk, requestSource } from './support/key-value.ts';
 import { ownMemoryBytes } from './support/linux-process.ts';
 import { runLoad } from './support/load.ts';
@@ -24,7 +24,7 @@ let stopService = async (): Promise<void> => undefined;
 let started: ConsensusNode<KvRequest, KvResponse> | null = null;
 
 /** The address must be known before the node is built: the server listens first. */
-async function start({ nodeId, ...setup }: NodeCommands['start']['given']): Promise<NodeCommands['start']['answer']> {
+async function start({ nodeId, ...setup }: NodeCommands['start']['params']): Promise<NodeCommands['start']['result']> {
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
     server.listen(setup.port ?? 0, '127.0.0.1', resolve);
@@ -87,7 +87,7 @@ async function stop(): Promise<null> {
   return null;
 }
 
-answerCommands<NodeCommands>({
+serveRpc<NodeCommands>({
   start,
   stop,
   async bootstrap() {

@@ -1,12 +1,12 @@
 /** Runs one scenario in a process of its own. */
-import { answerCommands, sayNews } from '../shared/channel.ts';
+import { notifyParent, serveRpc } from '../shared/rpc.ts';
 import { findScenario } from './scenarios.ts';
 import type { ScenarioCommands } from './support/scenario.ts';
 
-answerCommands<ScenarioCommands>({
+serveRpc<ScenarioCommands>({
   async measure({ name, ...settings }) {
     for await (const figure of findScenario(name).measure(settings)) {
-      sayNews(figure);
+      notifyParent(figure);
     }
     return null;
   },

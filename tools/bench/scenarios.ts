@@ -1,5 +1,5 @@
 /** All scenarios, in the order they are run. */
-import { UsageError } from '../shared/usage-error.ts';
+import { UsageError } from '../shared/command.ts';
 import { durableRecovery } from './scenarios/durable-recovery.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
 import { failover } from './scenarios/failover.ts';

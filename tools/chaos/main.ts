@@ -5,7 +5,7 @@ import { runCommand } from '../shared/command.ts';
 import { sweepNow, watchOver } from './cleanup/cleaner.ts';
 import { ownMark, workDirectory } from './cleanup/run-mark.ts';
 import { sweepDeadRuns } from './cleanup/sweep.ts';
-import { type ChaosArguments, type Command, HELP, parseArguments } from './cli/arguments.ts';
+import { type ChaosArguments, type Command, parseArguments } from './cli/arguments.ts';
 import { EXIT_CODES } from './cli/exit-codes.ts';
 import { describeFault, makeSchedule } from './nemesis/schedule.ts';
 import { reportTable } from './report/console-table.ts';
@@ -106,8 +106,4 @@ async function execute(command: Command): Promise<number> {
   }
 }
 
-await runCommand({
-  name: 'npm run chaos',
-  help: HELP,
-  run: (given) => execute(parseArguments(given, randomInt(2 ** 31))),
-});
+await runCommand((argv) => execute(parseArguments(argv, randomInt(2 ** 31))));

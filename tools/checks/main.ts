@@ -2,8 +2,10 @@
  * Runs every check of the project and changes nothing: `npm run check`, or only the parts named, or all but some:
  * `npm run check -- format types`, `npm run check -- --without=test`.
  */
+
 import { exec } from 'node:child_process';
 import { availableParallelism } from 'node:os';
+import { Argument, Option, program } from 'commander';
 
 /** Part names and the npm script of each, cheapest first. As many run at a time as there are cores. */
 const parts: ReadonlyMap<string, string> = new Map([
@@ -21,14 +23,15 @@ const parts: ReadonlyMap<string, string> = new Map([
 /** Packing lays files among the sources for a moment, and the tests take all cores by themselves. */
 const ALONE = new Set(['exports', 'test']);
 
-const withoutOption = '--without=';
-const given = process.argv.slice(2);
-const without = given.filter((name) => name.startsWith(withoutOption)).map((name) => name.slice(withoutOption.length));
-const named = given.filter((name) => !name.startsWith(withoutOption));
-const unknown = [...named, ...without].filter((name) => !parts.has(name));
-if (unknown.length > 0) {
-  throw new RangeError(`no such part: ${unknown.join(', ')}; the parts are ${[...parts.keys()].join(', ')}`);
-}
+const names = [...parts.keys()];
+program
+  .name('npm run check --')
+  .description('Runs the checks of the repository without modifying any source file.')
+  .addArgument(new Argument('[part...]', 'run only these parts').choices(names))
+  .addOption(new Option('--without <part...>', 'skip these parts').choices(names))
+  .parse();
+const named = program.args;
+const { without = [] } = program.opts<{ without?: string[] }>();
 
 const failed: string[] = [];
 const wanted = [...parts].filter(([name]) => !without.includes(name) && (named.length === 0 || named.includes(name)));

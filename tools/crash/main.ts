@@ -1,49 +1,57 @@
 /** `npm run crash`: kills processes that write to real files, at seeded moments, and checks what each of them left. */
-import { decimal, flag, integer, oneOf, readArguments } from '../shared/arguments.ts';
-import { runCommand } from '../shared/command.ts';
-import { tableLine } from '../shared/table.ts';
+import { Option } from 'commander';
+import { createCommand, decimal, integer, runCommand } from '../shared/command.ts';
+import { formatRow } from '../shared/table.ts';
 import { CRASH_WORKLOADS } from './crash-workloads.ts';
 import { type CrashRunOptions, type CrashWorkload, runCrashPoints } from './support/crash-run.ts';
 import { describeKillPoint } from './support/kill-point.ts';
 
 const NAMES = CRASH_WORKLOADS.map(({ name }) => name);
 
-const HELP = `npm run crash -- [options]
+const DESCRIPTION = 'Kills processes at seeded points while they write to disk, and checks the files that they leave.';
 
-  --points N         how often a process is killed in each workload (default 500)
-  --from-seed S      the first seed (default 1)
-  --workload NAME    only this one of ${NAMES.join(', ')}
-  --reach X          kill within this part of each process's work, 0.01 to 1: less is quicker (default 1)
-  --power-cut        cut the power with each kill: on an ext4 whose disk loses what was not flushed (Linux, as root)
-  --trace            print every point
-
-Exit code 1 when something was lost; the directory is kept then.`;
+interface Options {
+  readonly points: number;
+  readonly fromSeed: number;
+  readonly workload?: string;
+  readonly reach: number;
+  readonly powerCut?: true;
+  readonly trace?: true;
+}
 
 const HEADINGS = ['workload', 'points', 'acknowledged, all found', 'found though not acknowledged', 'seconds'];
 const WIDTHS = HEADINGS.map((heading) => Math.max(heading.length, 14));
 
-await runCommand({
-  name: 'npm run crash',
-  help: HELP,
-  async run(given) {
-    const { points, workload, reach, trace, ...values } = readArguments(given, {
-      points: integer({ min: 1 }, 500),
-      'from-seed': integer({ min: 0 }, 1),
-      workload: oneOf(NAMES, null),
-      reach: decimal({ min: 0.01, max: 1 }, 1),
-      'power-cut': flag,
-      trace: flag,
-    });
-    const chosen = CRASH_WORKLOADS.filter(({ name }) => workload === null || name === workload);
-    const options = { points, reach, fromSeed: values['from-seed'], isPowerCut: values['power-cut'], isTraced: trace };
-    console.log(tableLine(HEADINGS, WIDTHS));
-    let failures = 0;
-    for (const each of chosen) {
-      failures += (await isSafe(each, options)) ? 0 : 1;
-    }
-    console.log(failures === 0 ? 'nothing was lost' : `${failures} of ${chosen.length} workloads failed`);
-    return failures === 0 ? 0 : 1;
-  },
+await runCommand(async (argv) => {
+  const {
+    workload,
+    powerCut = false,
+    trace = false,
+    ...values
+  } = createCommand('crash', DESCRIPTION)
+    .option('--points <n>', 'number of crash points per workload', integer({ min: 1 }), 500)
+    .option('--from-seed <seed>', 'the first seed', integer({ min: 0 }), 1)
+    .addOption(new Option('--workload <name>', 'run only this workload').choices(NAMES))
+    .option(
+      '--reach <x>',
+      'kill within this fraction of the workload, 0.01 to 1; less is faster',
+      decimal({ min: 0.01, max: 1 }),
+      1,
+    )
+    .option('--power-cut', 'also discard unflushed writes at each kill, on an ext4 volume (Linux, root)')
+    .option('--trace', 'print every crash point')
+    .addHelpText('after', '\nExits with 1 if data was lost, and keeps the directory in that case.')
+    .parse(argv, { from: 'user' })
+    .opts<Options>();
+  const chosen = CRASH_WORKLOADS.filter(({ name }) => workload === undefined || name === workload);
+  const options = { ...values, isPowerCut: powerCut, isTraced: trace };
+  console.log(formatRow(HEADINGS, WIDTHS));
+  let failures = 0;
+  for (const each of chosen) {
+    failures += (await isSafe(each, options)) ? 0 : 1;
+  }
+  console.log(failures === 0 ? 'nothing was lost' : `${failures} of ${chosen.length} workloads failed`);
+  return failures === 0 ? 0 : 1;
 });
 
 async function isSafe(
@@ -60,7 +68,7 @@ async function isSafe(
     const totals = await runCrashPoints({ workload, ...options, onPoint });
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(0);
     const counts = [totals.points, totals.acknowledged, totals.unacknowledged].map(String);
-    console.log(tableLine([workload.name, ...counts, seconds], WIDTHS));
+    console.log(formatRow([workload.name, ...counts, seconds], WIDTHS));
     if (options.isPowerCut === true) {
       console.log(`    ${String(totals.tornPoints).padStart(5)} of all lost sectors that the disk had been given`);
     }

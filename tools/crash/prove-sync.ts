@@ -3,15 +3,18 @@
  * `npx node --conditions=zlayer-source tools/crash/prove-sync.ts --cuts 300 --seed 1`.
  * Exit code 1 when something came too early or would be lost, 2 when there is no strace.
  */
-import { integer, readArguments } from '../shared/arguments.ts';
+import { program } from 'commander';
+import { integer } from '../shared/command.ts';
 import { cutPower } from './trace/cut-log.ts';
 import { checkPublishOrder, type SyncOrder } from './trace/sync-order.ts';
 import { canTrace, runTraced } from './trace/traced-run.ts';
 
-const { cuts, seed } = readArguments(process.argv.slice(2), {
-  cuts: integer({ min: 1 }, 300),
-  seed: integer({ min: 0 }, 1),
-});
+const { cuts, seed } = program
+  .description('Checks in the system calls of real runs that nothing is acknowledged before it is durable.')
+  .option('--cuts <n>', 'number of simulated power cuts', integer({ min: 1 }), 300)
+  .option('--seed <n>', 'seed for the workload and the cuts', integer({ min: 0 }), 1)
+  .parse()
+  .opts<{ cuts: number; seed: number }>();
 
 if (canTrace()) {
   await prove();

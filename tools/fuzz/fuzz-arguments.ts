@@ -1,41 +1,43 @@
 /** The command line of the fuzzer. */
-import { decimal, integer, oneOf, readArguments } from '../shared/arguments.ts';
+import { Option } from 'commander';
+import { createCommand, decimal, integer } from '../shared/command.ts';
 import type { FuzzJob } from './run/fuzz-job.ts';
 import { TARGET_NAMES, type TargetName } from './targets.ts';
 
 const SECONDS = 10;
 
-export const HELP: string = `Damages what real nodes sent and stored, with checksums that are right again, and lets nodes read it.
+const DESCRIPTION = 'Mutates recorded network frames and files, repairs their checksums, and feeds them to nodes.';
 
-  npm run fuzz -- [options]
+const EPILOG = `
+Exit codes: 0 every input was rejected or handled, 1 usage error, 2 an input caused a failure, 4 the fuzzer crashed.`;
 
-  --target NAME   only this one of ${TARGET_NAMES.join(', ')}
-  --seed S        decides what is recorded and how it is damaged (default 1)
-  --seconds N     how long each target is tried (default ${SECONDS}; with --frames no limit)
-  --frames N      how many frames of each target instead
-  --from N        the first frame (default 0)
-  --help          print this
-
-Exit codes: 0 all was refused or understood, 1 wrong usage, 2 something else happened, 4 the fuzzer broke.
-`;
+interface Options {
+  readonly target?: TargetName;
+  readonly seed: number;
+  readonly seconds?: number;
+  readonly frames?: number;
+  readonly from: number;
+}
 
 export interface FuzzArguments extends Omit<FuzzJob, 'module'> {
   readonly targets: readonly TargetName[];
 }
 
 /** @throws UsageError */
-export function parseArguments(given: readonly string[]): FuzzArguments {
-  const { target, seconds, frames, ...rest } = readArguments(given, {
-    target: oneOf(TARGET_NAMES, null),
-    seed: integer({ min: 0 }, 1),
-    seconds: decimal({ min: 0.1 }, null),
-    frames: integer({ min: 1 }, null),
-    from: integer({ min: 0 }, 0),
-  });
+export function parseArguments(argv: readonly string[]): FuzzArguments {
+  const { target, seconds, frames, ...rest } = createCommand('fuzz', DESCRIPTION)
+    .addOption(new Option('--target <name>', 'run only this target').choices(TARGET_NAMES))
+    .option('--seed <n>', 'seed for the recording and the mutations', integer({ min: 0 }), 1)
+    .option('--seconds <n>', `time per target (default: ${SECONDS}; unlimited with --frames)`, decimal({ min: 0.1 }))
+    .option('--frames <n>', 'number of frames per target', integer({ min: 1 }))
+    .option('--from <n>', 'the first frame', integer({ min: 0 }), 0)
+    .addHelpText('after', EPILOG)
+    .parse(argv, { from: 'user' })
+    .opts<Options>();
   return {
     ...rest,
-    targets: target === null ? TARGET_NAMES : [target],
+    targets: target === undefined ? TARGET_NAMES : [target],
     frames: frames ?? Number.POSITIVE_INFINITY,
-    seconds: seconds ?? (frames === null ? SECONDS : Number.POSITIVE_INFINITY),
+    seconds: seconds ?? (frames === undefined ? SECONDS : Number.POSITIVE_INFINITY),
   };
 }

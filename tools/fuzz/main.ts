@@ -1,7 +1,7 @@
 /** `npm run fuzz`: hostile bytes for everything that reads bytes. See docs/internals/fuzzing.md. */
 import { runCommand } from '../shared/command.ts';
-import { tableLine } from '../shared/table.ts';
-import { HELP, parseArguments } from './fuzz-arguments.ts';
+import { formatRow } from '../shared/table.ts';
+import { parseArguments } from './fuzz-arguments.ts';
 import { runTarget, type TargetResult } from './run/run-target.ts';
 import { TARGETS } from './targets.ts';
 
@@ -9,25 +9,21 @@ const EXIT_FOUND = 2;
 const HEADINGS = ['target', 'refused', 'taken', 'seconds', 'MiB at most'];
 const WIDTHS = [7, 10, 10, 7, 11];
 
-await runCommand({
-  name: 'npm run fuzz',
-  help: HELP,
-  async run(given) {
-    const { targets, ...options } = parseArguments(given);
-    console.log(tableLine(HEADINGS, WIDTHS));
-    let exitCode = 0;
-    for (const target of targets) {
-      const result = await runTarget({ module: TARGETS[target], ...options });
-      console.log(tableLine([target, ...countsOf(result)], WIDTHS));
-      if (result.finding !== null) {
-        const { frame, message } = result.finding;
-        console.error(`frame ${frame} of ${target}, seed ${options.seed}: ${message}`);
-        console.error(`  again: npm run fuzz -- --target ${target} --seed ${options.seed} --from ${frame} --frames 1`);
-        exitCode = EXIT_FOUND;
-      }
+await runCommand(async (argv) => {
+  const { targets, ...options } = parseArguments(argv);
+  console.log(formatRow(HEADINGS, WIDTHS));
+  let exitCode = 0;
+  for (const target of targets) {
+    const result = await runTarget({ module: TARGETS[target], ...options });
+    console.log(formatRow([target, ...countsOf(result)], WIDTHS));
+    if (result.finding !== null) {
+      const { frame, message } = result.finding;
+      console.error(`frame ${frame} of ${target}, seed ${options.seed}: ${message}`);
+      console.error(`  again: npm run fuzz -- --target ${target} --seed ${options.seed} --from ${frame} --frames 1`);
+      exitCode = EXIT_FOUND;
     }
-    return exitCode;
-  },
+  }
+  return exitCode;
 });
 
 function countsOf({ refused, taken, seconds, memoryMib }: TargetResult): readonly string[] {

@@ -39,7 +39,7 @@ export async function runBaseline(
   const pool = new WorkerPool<SeedCommands>(SEED_WORKERS);
   try {
     await inParallel(runs, workers, async ({ options, seed }) => {
-      const summary = await pool.ask('run', { ...options, seed });
+      const summary = await pool.call('run', { ...options, seed });
       if (summary.outcome !== 'ok') {
         failures.push({ options, seed, summary });
       }

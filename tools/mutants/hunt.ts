@@ -34,7 +34,7 @@ export async function hunt(mutant: Mutant, { seeds, onSeed }: HuntOptions): Prom
   let caught: SeedSummary | null = null;
   try {
     for (const seed of seeds) {
-      const summary = await runner.ask('run', { ...mutant.options, seed });
+      const summary = await runner.call('run', { ...mutant.options, seed });
       run.push(seed);
       cpuMs += summary.cpuMs;
       onSeed(mutant, summary);

@@ -1,11 +1,11 @@
 /** `npm run mutants`: is every known bug caught, if somebody puts it back? See docs/internals/mutants.md. */
+
 import { availableParallelism } from 'node:os';
 import process from 'node:process';
-import { EXIT_CODES, runCommand } from '../shared/command.ts';
-import { UsageError } from '../shared/usage-error.ts';
+import { EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
 import { MUTANTS } from './all-mutants.ts';
 import type { Mutant } from './mutant.ts';
-import { HELP, type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
+import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
 import { reportJson, runMutants } from './run-mutants.ts';
 
@@ -44,12 +44,8 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => process.exit(EXIT_CODES.interrupted));
 }
 
-await runCommand({
-  name: 'npm run mutants',
-  help: HELP,
-  async run(given) {
-    const args = parseMutantArguments(given, availableParallelism());
-    const mutants = chooseMutants(args);
-    return args.isListing ? list(mutants) : await run(mutants, args);
-  },
+await runCommand(async (argv) => {
+  const args = parseMutantArguments(argv, availableParallelism());
+  const mutants = chooseMutants(args);
+  return args.isListing ? list(mutants) : await run(mutants, args);
 });

@@ -1,25 +1,21 @@
+import { Option } from 'commander';
+import { createCommand, integer, UsageError } from '../shared/command.ts';
+
 /** The command line of `npm run mutants`. */
-import { flag, integer, readArguments, text } from '../shared/arguments.ts';
-import { UsageError } from '../shared/usage-error.ts';
 
-export const HELP: string = `Puts known bugs of consensus systems back into the library, one at a time and only in the processes that this command
-starts, and runs the simulator on each until it catches the bug. Fails when it misses one. See docs/internals/mutants.md.
+const DESCRIPTION =
+  'Injects known consensus bugs into the library, one at a time and only in memory, and runs the simulator until it ' +
+  'catches each. See docs/internals/mutants.md.';
 
-  npm run mutants -- [options]
+const EPILOG = `
+Exit codes: 0 all mutants were caught and the unmodified library passes the same seeds, 1 usage error, 2 a mutant was
+not caught, 3 the unmodified library fails a seed, 4 a mutant cannot be run, 130 interrupted.`;
 
-  --only NAMES       only these mutants, comma-separated
-  --seeds N          most seeds for each (default 2000)
-  --from S           the first seed (default 1)
-  --reduced          first the seeds that are known to catch each mutant, then at most 300 others, for a quick check
-  --workers N        mutants to run at a time (default: one for each processor)
-  --file FILE        the mutants of this JSON file instead of the known ones
-  --list             list the mutants and end
-  --json             print the results as JSON on the standard output
-  --help             print this
-
-Exit codes: 0 all mutants are caught and the unchanged library passes the same seeds, 1 wrong usage, 2 a mutant is not
-caught, 3 the unchanged library fails a seed, 4 a mutant can't be run, 130 interrupted.
-`;
+type Options = Partial<
+  Record<'seeds' | 'from' | 'workers', number> &
+    Record<'only' | 'file', string> &
+    Record<'reduced' | 'list' | 'json', true>
+>;
 
 export interface MutantArguments {
   /** `null`: all of them. */
@@ -36,31 +32,33 @@ export interface MutantArguments {
 const DEFAULT_SEEDS = 2000;
 
 /** @throws UsageError */
-export function parseMutantArguments(given: readonly string[], processors: number): MutantArguments {
-  const { only, seeds, from, reduced, workers, file, list, json } = readArguments(given, {
-    only: text(null),
-    seeds: integer({ min: 1 }, null),
-    from: integer({ min: 0 }, null),
-    reduced: flag,
-    workers: integer({ min: 1 }, processors),
-    file: text(null),
-    list: flag,
-    json: flag,
-  });
-  if (reduced && (seeds !== null || from !== null)) {
-    throw new UsageError(
-      '--reduced runs the seeds that are known to catch a mutant first: leave out --seeds and --from',
-    );
-  }
+export function parseMutantArguments(argv: readonly string[], processors: number): MutantArguments {
+  const { only, seeds, from, reduced, workers, file, list, json } = createCommand('mutants', DESCRIPTION)
+    .option('--only <names>', 'run only these mutants, comma-separated')
+    .option('--seeds <n>', `maximum number of seeds per mutant (default: ${DEFAULT_SEEDS})`, integer({ min: 1 }))
+    .option('--from <seed>', 'the first seed (default: 1)', integer({ min: 0 }))
+    .addOption(
+      new Option('--reduced', 'quick check: the pinned seeds of each mutant, then at most 300 others').conflicts([
+        'seeds',
+        'from',
+      ]),
+    )
+    .option('--workers <n>', 'number of mutants to run in parallel (default: one per CPU)', integer({ min: 1 }))
+    .option('--file <file>', 'read the mutants from this JSON file instead of using the built-in ones')
+    .option('--list', 'list the mutants and exit')
+    .option('--json', 'print the results as JSON on standard output')
+    .addHelpText('after', EPILOG)
+    .parse(argv, { from: 'user' })
+    .opts<Options>();
   return {
-    only: only === null ? null : namesOf(only),
+    only: only === undefined ? null : namesOf(only),
     seeds: seeds ?? DEFAULT_SEEDS,
     from: from ?? 1,
-    isReduced: reduced,
-    workers,
-    file,
-    isListing: list,
-    isJson: json,
+    isReduced: reduced ?? false,
+    workers: workers ?? processors,
+    file: file ?? null,
+    isListing: list ?? false,
+    isJson: json ?? false,
   };
 }
 

@@ -1,6 +1,6 @@
 /** Mutants from a file, to find out whether a bug of your own would be noticed. */
 import { readFileSync } from 'node:fs';
-import { UsageError } from '../shared/usage-error.ts';
+import { UsageError } from '../shared/command.ts';
 import type { Mutant, Patch } from './mutant.ts';
 
 /**

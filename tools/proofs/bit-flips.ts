@@ -1,15 +1,17 @@
 /**
- * Flips bits of a state's file, one at a time, opens, reads and changes the state, and counts what became of it:
- * `npx node --conditions=zlayer-source tools/proofs/bit-flips.ts --flips 300 --seed 1`.
- * So many flips are in meta pages, tree pages and values each. Exit code 1 when a flip was neither harmless nor noticed.
+ * Flips one bit at a time in an LMDB state file, then opens, reads and modifies the state, and counts the outcomes:
+ * `npx node --conditions=zlayer-source tools/proofs/bit-flips.ts`. Exits with 1 if a flip led to a wrong result.
  */
+import { program } from 'commander';
 import { countFlips, runBitFlips } from '../../packages/lmdb/test/state/bit-flips.ts';
-import { integer, readArguments } from '../shared/arguments.ts';
+import { integer } from '../shared/command.ts';
 
-const { flips: count, seed } = readArguments(process.argv.slice(2), {
-  flips: integer({ min: 1 }, 300),
-  seed: integer({ min: 0 }, 1),
-});
+const { flips: count, seed } = program
+  .description('Flips bits in an LMDB state file, and checks that each flip is harmless or detected.')
+  .option('--flips <n>', 'flips in each of meta pages, tree pages and values', integer({ min: 1 }), 300)
+  .option('--seed <n>', 'seed for the choice of bits', integer({ min: 0 }), 1)
+  .parse()
+  .opts<{ flips: number; seed: number }>();
 
 const flips = await runBitFlips(count, seed);
 for (const [name, number] of countFlips(flips)) {

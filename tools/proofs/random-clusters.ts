@@ -1,17 +1,16 @@
-/**
- * Runs random clusters from the command line, one seed after the other, and goes on after a failure.
- * `npx node tools/proofs/random-clusters.ts --from 1 --count 1000 --steps 400`; `--trace` prints every step.
- * Exit code 1 when a seed failed.
- */
+/** Runs the random cluster test for a range of seeds: `npx node tools/proofs/random-clusters.ts --count 1000`. */
+import { program } from 'commander';
 import { runRandomCluster } from '../../packages/consensus/test/support/random-faults.ts';
-import { flag, integer, readArguments } from '../shared/arguments.ts';
+import { integer } from '../shared/command.ts';
 
-const { from, count, steps, ...values } = readArguments(process.argv.slice(2), {
-  from: integer({ min: 0 }, 1),
-  count: integer({ min: 1 }, 1),
-  steps: integer({ min: 1 }, 400),
-  trace: flag,
-});
+const { from, count, steps, ...values } = program
+  .description('Runs one random cluster per seed. Continues after a failure, and exits with 1 if any seed failed.')
+  .option('--from <seed>', 'the first seed', integer({ min: 0 }), 1)
+  .option('--count <n>', 'number of seeds', integer({ min: 1 }), 1)
+  .option('--steps <n>', 'steps per seed', integer({ min: 1 }), 400)
+  .option('--trace', 'print every step')
+  .parse()
+  .opts<{ from: number; count: number; steps: number; trace?: true }>();
 
 const trace = values.trace ? (line: string): void => console.log(line) : undefined;
 let failures = 0;

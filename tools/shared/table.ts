@@ -1,23 +1,27 @@
-/** Text in columns: the first is flush left, the others, numbers as a rule, are flush right. */
+/** The table style of the tools: no borders, the first column left-aligned and all others right-aligned. */
+import Table from 'cli-table3';
 
-type Cells = readonly string[];
+type Row = readonly string[];
 
-/** A line of a table that is printed bit by bit: its columns can't grow any more. */
-export function tableLine(cells: Cells, widths: readonly number[]): string {
-  const padded = widths.map((width, column) => {
-    const cell = cells[column] ?? '';
-    return column === 0 ? cell.padEnd(width) : cell.padStart(width);
+const BORDERS = ['top', 'bottom'].flatMap((side) => [side, `${side}-left`, `${side}-mid`, `${side}-right`]);
+const NO_BORDERS = Object.fromEntries(
+  [...BORDERS, 'left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid'].map((name) => [name, '']),
+);
+
+/** Formats a table. Columns without an entry in `widths` are as wide as their widest cell. */
+export function formatTable(rows: readonly Row[], widths: readonly number[] = []): string {
+  const table = new Table({
+    colWidths: [...widths],
+    colAligns: (rows[0] ?? []).map((_, column) => (column === 0 ? 'left' : 'right')),
+    chars: { ...NO_BORDERS, middle: '  ' },
+    style: { border: [], 'padding-left': 0, 'padding-right': 0 },
   });
-  return padded.join('  ').trimEnd();
+  table.push(...rows.map((row) => [...row]));
+  return table.toString().replaceAll(/ +$/gm, '');
 }
 
-/** All lines; each column is as wide as its widest cell. */
-export function table(rows: readonly Cells[]): string {
-  const widths: number[] = [];
-  for (const row of rows) {
-    for (const [column, cell] of row.entries()) {
-      widths[column] = Math.max(widths[column] ?? 0, cell.length);
-    }
-  }
-  return rows.map((row) => tableLine(row, widths)).join('\n');
+/** Formats one row of a table that is printed while results arrive. A cell that exceeds its width is not truncated. */
+export function formatRow(row: Row, minWidths: readonly number[]): string {
+  const widths = row.map((cell, column) => Math.max(cell.length, minWidths[column] ?? 0));
+  return formatTable([row], widths);
 }

@@ -1,20 +1,20 @@
-/** Processes that answer the same commands, each one at a time: as many are started as are asked at the same time. */
+/** A pool of identical child processes. Each handles one call at a time; a new one starts when all are busy. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { Asker, type CommandTable } from './channel.ts';
+import { RpcClient, type RpcMethods } from './rpc.ts';
 
 export interface WorkerPoolOptions {
-  /** Of a program that calls `answerCommands`. */
+  /** A program that calls `serveRpc`. */
   readonly program: URL;
   readonly args?: readonly string[];
-  /** A worker that takes longer is given up. */
-  readonly answerMs: number;
+  /** The timeout of each call. A worker whose call failed or timed out is not used again. */
+  readonly timeoutMs: number;
 }
 
-export class WorkerPool<Commands extends CommandTable> {
+export class WorkerPool<Methods extends RpcMethods> {
   readonly #options: WorkerPoolOptions;
   readonly #workers: ChildProcess[] = [];
-  readonly #idle: Asker<Commands>[] = [];
-  /** A worker that is busy would not notice that nobody waits for it any more. */
+  readonly #idle: RpcClient<Methods>[] = [];
+  /** Uses SIGKILL because a worker in a synchronous loop would not notice that its parent has disconnected. */
   readonly #kill = (): void => {
     for (const worker of this.#workers) {
       worker.kill('SIGKILL');
@@ -26,27 +26,27 @@ export class WorkerPool<Commands extends CommandTable> {
     process.once('exit', this.#kill);
   }
 
-  /** @throws CommandError when it failed there; Error when the worker ended or did not answer in time */
-  async ask<Name extends keyof Commands & string>(
-    command: Name,
-    given: Commands[Name]['given'],
-  ): Promise<Commands[Name]['answer']> {
+  /** @throws RpcError if the handler threw; Error if the worker exited or the call timed out */
+  async call<Name extends keyof Methods & string>(
+    method: Name,
+    params: Methods[Name]['params'],
+  ): Promise<Methods[Name]['result']> {
     const worker = this.#idle.pop() ?? this.#start();
-    const answer = await worker.ask(command, given, this.#options.answerMs);
+    const result = await worker.call(method, params, this.#options.timeoutMs);
     this.#idle.push(worker);
-    return answer;
+    return result;
   }
 
-  /** Ends all workers, whatever they are doing. */
+  /** Kills all workers, including busy ones. */
   close(): void {
     process.off('exit', this.#kill);
     this.#kill();
   }
 
-  #start(): Asker<Commands> {
+  #start(): RpcClient<Methods> {
     const { program, args = [] } = this.#options;
     const worker = fork(program, args);
     this.#workers.push(worker);
-    return new Asker(worker);
+    return new RpcClient(worker);
   }
 }

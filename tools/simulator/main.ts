@@ -6,7 +6,7 @@ import { EXIT_CODES as COMMON_CODES, runCommand } from '../shared/command.ts';
 import { replayCommand, reportFailure, shrinkCommand, traceSeed } from './cli/failure-report.ts';
 import { type SeedSummary, summaryOf } from './cli/run-guarded.ts';
 import { runSeeds } from './cli/run-seeds.ts';
-import { HELP, parseArguments, type SimArguments } from './cli/sim-arguments.ts';
+import { parseArguments, type SimArguments } from './cli/sim-arguments.ts';
 
 /** The more certainly a failure indicates a bug in the library, the lower its code. */
 const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3 } as const;
@@ -111,8 +111,4 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => process.exit(EXIT_CODES.interrupted));
 }
 
-await runCommand({
-  name: 'npm run sim',
-  help: HELP,
-  run: (given) => new Session(parseArguments(given, availableParallelism())).run(),
-});
+await runCommand((argv) => new Session(parseArguments(argv, availableParallelism())).run());

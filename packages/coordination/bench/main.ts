@@ -4,7 +4,9 @@
  *
  * `node --conditions=zlayer-source packages/coordination/bench/main.ts watches`
  */
+
 import { setTimeout } from 'node:timers/promises';
+import { Argument, program } from 'commander';
 import type { Coordination, Lease } from 'zlayer-coordination';
 import { openCluster } from './cluster.ts';
 import { cpuShare, heapMiB, ms, percentile, print, timeMs } from './figures.ts';
@@ -166,8 +168,14 @@ async function measureLeases(name: string, keys: Coordination): Promise<void> {
   }
 }
 
+const PARTS = ['locks', 'watches', 'leases', 'start'] as const;
+const chosen = program
+  .description('Benchmarks locks, watches, leases and startup.')
+  .addArgument(new Argument('[part...]', 'run only these parts').choices(PARTS))
+  .parse().args;
+
 const { leader, follower, close } = await openCluster();
-const parts: Readonly<Record<string, () => Promise<void>>> = {
+const parts: Readonly<Record<(typeof PARTS)[number], () => Promise<void>>> = {
   async locks() {
     await measureLocks('on the leader', leader);
     await measureLocks('on another node', follower);
@@ -187,7 +195,6 @@ const parts: Readonly<Record<string, () => Promise<void>>> = {
   },
   start: measureStart,
 };
-const chosen = process.argv.slice(2);
 for (const [name, measure] of Object.entries(parts)) {
   if (chosen.length === 0 || chosen.includes(name)) {
     await measure();

@@ -2,24 +2,17 @@
  * `npm run bench:etcd`: runs the same load against etcd and zlayer-etcd alternately, so that background noise affects
  * both. This process is the client.
  */
+
 import { mkdirSync, mkdtempSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { decimal, flag, integer, oneOf, readArguments, several, text } from '../../../tools/shared/arguments.ts';
-import { runCommand } from '../../../tools/shared/command.ts';
+import { Option } from 'commander';
+import { createCommand, decimal, integer, repeatable, runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
-import { tableLine } from '../../../tools/shared/table.ts';
+import { formatRow } from '../../../tools/shared/table.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
 import { bareCaller, type Caller, grpcCaller, KEYS, keysCaller } from './callers.ts';
 
-const HELP = `Compares the throughput of etcd and zlayer-etcd, over gRPC and through KeysClient, in alternating runs.
-
-  --etcd PROGRAM  may be given several times; ratios are to the first. Default: etcd
-  --members N     of each cluster. Default: 3
-  --only put|get  Default: both
-  --floor         also members without keys: gRPC with empty handlers, and the library with an empty apply
-  --warm-up N     seconds of load on each contender before its puts and before its gets. Default: 20
-  --rounds N      Default: 5; the figures are medians
-  --seconds N     of each load. Default: 2`;
+const DESCRIPTION = 'Compares the throughput of etcd and zlayer-etcd, over gRPC and through KeysClient.';
 
 const FOLDER = '.bench';
 const IN_FLIGHT = [1, 64, 256];
@@ -35,9 +28,9 @@ const EMPTY_PROGRAM: Program = [
 interface Settings {
   readonly etcd: readonly string[];
   readonly members: number;
-  readonly only: Load['operation'] | null;
-  readonly floor: boolean;
-  readonly 'warm-up': number;
+  readonly only?: Load['operation'];
+  readonly floor?: true;
+  readonly warmUp: number;
   readonly rounds: number;
   readonly seconds: number;
 }
@@ -85,7 +78,7 @@ async function run(settings: Settings): Promise<void> {
 }
 
 async function compare(contenders: readonly Contender[], settings: Settings): Promise<void> {
-  const { only, 'warm-up': warmUpSeconds, rounds, seconds } = settings;
+  const { only, warmUp: warmUpSeconds, rounds, seconds } = settings;
   const measureAll = async (load: Load): Promise<readonly Figures[]> => {
     const all: Figures[] = [];
     for (const contender of contenders) {
@@ -93,10 +86,10 @@ async function compare(contenders: readonly Contender[], settings: Settings): Pr
     }
     return all;
   };
-  console.log(tableLine(['in flight', 'per second', 'p50 ms', 'p99 ms', 'members, us', 'ratio (range)'], WIDTHS));
+  console.log(formatRow(['in flight', 'per second', 'p50 ms', 'p99 ms', 'members, us', 'ratio (range)'], WIDTHS));
   // Create all keys first.
   await measureAll({ operation: 'put', inFlight: 256, isDone: (calls) => calls >= KEYS });
-  for (const operation of only === null ? OPERATIONS : [only]) {
+  for (const operation of only === undefined ? OPERATIONS : [only]) {
     // Warm up with small batches, because V8 optimizes per-batch code only after many batches.
     await measureAll({ operation, inFlight: 4, isDone: (_, tookMs) => tookMs >= 1000 * warmUpSeconds });
     for (const inFlight of IN_FLIGHT.toReversed()) {
@@ -105,7 +98,7 @@ async function compare(contenders: readonly Contender[], settings: Settings): Pr
         measured.push(await measureAll({ operation, inFlight, isDone: (_, tookMs) => tookMs >= 1000 * seconds }));
       }
       for (const [index, { name }] of contenders.entries()) {
-        console.log(tableLine([`${operation} ${inFlight} ${name}`, ...cellsOf(measured, index)], WIDTHS));
+        console.log(formatRow([`${operation} ${inFlight} ${name}`, ...cellsOf(measured, index)], WIDTHS));
       }
     }
   }
@@ -157,20 +150,15 @@ function rank(values: readonly number[], share: number): number {
   return percentile(sorted, share);
 }
 
-await runCommand({
-  name: 'npm run bench:etcd',
-  help: HELP,
-  run: async (given) => {
-    const options = {
-      etcd: several(text('etcd'), ['etcd']),
-      members: integer({ min: 1 }, 3),
-      only: oneOf(OPERATIONS, null),
-      floor: flag,
-      'warm-up': decimal({ min: 0 }, 20),
-      rounds: integer({ min: 1 }, 5),
-      seconds: decimal({ min: 0.1 }, 2),
-    };
-    await run(readArguments(given, options));
-    return 0;
-  },
+await runCommand(async (argv) => {
+  const command = createCommand('bench:etcd', DESCRIPTION)
+    .addOption(repeatable('--etcd <program>', 'an etcd binary; ratios are relative to the first', String, ['etcd']))
+    .option('--members <n>', 'members per cluster', integer({ min: 1 }), 3)
+    .addOption(new Option('--only <operation>', 'measure only this operation').choices(OPERATIONS))
+    .option('--floor', 'also measure gRPC with empty handlers, and the library with an empty apply')
+    .option('--warm-up <seconds>', 'warm-up of each contender, before puts and before gets', decimal({ min: 0 }), 20)
+    .option('--rounds <n>', 'number of rounds; the results are medians', integer({ min: 1 }), 5)
+    .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }), 2);
+  await run(command.parse(argv, { from: 'user' }).opts<Settings>());
+  return 0;
 });

@@ -1,26 +1,26 @@
 /** `npm run interop`: tests this package against newer etcd releases and their clients. Requires Go. */
+
 import { type ChildProcess, execFile, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { oneOf, readArguments, several, text } from '../../../tools/shared/arguments.ts';
-import { runCommand } from '../../../tools/shared/command.ts';
+import { Option } from 'commander';
+import { createCommand, repeatable, runCommand, UsageError } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
-import { UsageError } from '../../../tools/shared/usage-error.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
 
 const RELEASES = ['3.6.8', '3.7.3'];
 const PARTS = ['responses', 'client', 'benchmark'] as const;
 
-const HELP = `Builds etcd releases from their Go modules in .bench/ (minutes, the first time) and compares them with zlayer-etcd.
+const DESCRIPTION =
+  'Builds etcd releases from their Go modules in .bench/ (minutes, the first time) and compares them with zlayer-etcd.';
 
-  --release X.Y.Z   Default: ${RELEASES.join(' and ')}
-  --only PART       responses: the tests that compare responses, including the table in docs/guide/etcd.md
-                    client: Go's clientv3 and its concurrency package, on three members of each
-                    benchmark: etcd's own tool, on three members of each, alternately
-
-Both may be given several times.`;
+const EPILOG = `
+Parts:
+  responses  the tests that compare responses, including the table in docs/guide/etcd.md
+  client     Go's clientv3 and its concurrency package, on three members of each
+  benchmark  etcd's own tool, on three members of each, alternately`;
 
 const MODULES = ['v3', 'server/v3', 'etcdctl/v3', 'etcdutl/v3'];
 const PROGRAMS = { etcd: 'server/v3', etcdctl: 'etcdctl/v3', etcdutl: 'etcdutl/v3', benchmark: 'v3/tools/benchmark' };
@@ -138,22 +138,22 @@ async function exitsCleanly(child: ChildProcess): Promise<void> {
   }
 }
 
-await runCommand({
-  name: 'npm run interop',
-  help: HELP,
-  run: async (given) => {
-    const options = { release: several(text(''), RELEASES), only: several(oneOf(PARTS, 'responses'), PARTS) };
-    const { release: releases, only } = readArguments(given, options);
-    if (spawnSync('go', ['version']).status !== 0) {
-      throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
+await runCommand(async (argv) => {
+  const { release: releases, only } = createCommand('interop', DESCRIPTION)
+    .addOption(repeatable('--release <x.y.z>', 'an etcd release', String, RELEASES))
+    .addOption(new Option('--only <part...>', 'run only these parts').choices(PARTS).default(PARTS, 'all'))
+    .addHelpText('after', EPILOG)
+    .parse(argv, { from: 'user' })
+    .opts<{ release: string[]; only: typeof PARTS }>();
+  if (spawnSync('go', ['version']).status !== 0) {
+    throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
+  }
+  for (const release of releases) {
+    const folder = await install(release);
+    for (const part of only) {
+      console.log(`== etcd ${release}: ${part}`);
+      await { responses, client, benchmark }[part](folder);
     }
-    for (const release of releases) {
-      const folder = await install(release);
-      for (const part of only) {
-        console.log(`== etcd ${release}: ${part}`);
-        await { responses, client, benchmark }[part](folder);
-      }
-    }
-    return 0;
-  },
+  }
+  return 0;
 });

@@ -5,7 +5,7 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BusyError } from 'zlayer-consensus';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import { keyOf } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { offer } from '../support/offer.ts';
@@ -60,7 +60,7 @@ function caller({ keys, bytes }: { keys: number; bytes?: number }, timeout = '10
     });
 }
 
-answerCommands<MemberCommands>({
+serveRpc<MemberCommands>({
   async start({ nodeId, directory, addresses, clientAddress }) {
     const address = addresses[nodeId - 1] ?? '';
     clientUrl = `http://${clientAddress}`;

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { constants, openSync, write, writeFileSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import { runLoad } from '../support/load.ts';
 import type { MemberCommands } from './systems.ts';
 
@@ -108,7 +108,7 @@ function reader([socket]: readonly Socket[]): () => Promise<void> {
 let proposer: (() => Promise<void>) | null = null;
 let asker: (() => Promise<void>) | null = null;
 
-answerCommands<Omit<MemberCommands, 'offer' | 'propose-until-done'>>({
+serveRpc<Omit<MemberCommands, 'offer' | 'propose-until-done'>>({
   async start({ nodeId, directory, addresses }) {
     const path = join(directory, 'log');
     writeFileSync(path, Buffer.alloc(FILE_BYTES), { flush: true });

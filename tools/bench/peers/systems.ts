@@ -12,10 +12,10 @@ import { makeScratch } from '../support/scratch.ts';
 /** The commands that the members of every system take. */
 export type MemberCommands = Pick<NodeCommands, 'propose' | 'read' | 'offer' | 'propose-until-done'> & {
   readonly start: {
-    readonly given: { nodeId: number; directory: string; addresses: readonly string[]; clientAddress: string };
-    readonly answer: NodeCommands['start']['answer'];
+    readonly params: { nodeId: number; directory: string; addresses: readonly string[]; clientAddress: string };
+    readonly result: NodeCommands['start']['result'];
   };
-  readonly status: { readonly given: null; readonly answer: Pick<NodeStatus, 'isLeader' | 'term' | 'cpuUs'> };
+  readonly status: { readonly params: null; readonly result: Pick<NodeStatus, 'isLeader' | 'term' | 'cpuUs'> };
 };
 
 export interface System {

@@ -58,8 +58,8 @@ async function restarts(repeats: number, content: Content, setup: NodeSetup): Pr
   const memoryMb: number[] = [];
   const restartMs = await repeat(repeats, async () => {
     const node = await NodeHandle.start(1, again);
-    const readMs = await timeMs(() => node.ask('read', { keys: 1, load: { inFlight: 1, length: { operations: 1 } } }));
-    memoryMb.push((await node.ask('status', null)).ownMemoryBytes / 1e6);
+    const readMs = await timeMs(() => node.call('read', { keys: 1, load: { inFlight: 1, length: { operations: 1 } } }));
+    memoryMb.push((await node.call('status', null)).ownMemoryBytes / 1e6);
     await node.stop();
     return node.startMs + readMs;
   });
@@ -80,11 +80,14 @@ async function purge(repeats: number, entries: number): Promise<readonly Figure[
   const during: number[] = [];
   for (let run = 0; run < repeats; run += 1) {
     // Small groups: many of them have to be removed.
-    await leader.ask('propose', { ...requests, load: { inFlight: 16, length: { operations: entries } } });
-    before.push((await leader.ask('propose', requests)).p999Ms ?? Number.NaN);
-    const { appliedIndex } = await leader.ask('status', null);
-    await leader.ask('snapshot', null);
-    const [writes] = await Promise.all([leader.ask('propose', requests), leader.ask('purge', { index: appliedIndex })]);
+    await leader.call('propose', { ...requests, load: { inFlight: 16, length: { operations: entries } } });
+    before.push((await leader.call('propose', requests)).p999Ms ?? Number.NaN);
+    const { appliedIndex } = await leader.call('status', null);
+    await leader.call('snapshot', null);
+    const [writes] = await Promise.all([
+      leader.call('propose', requests),
+      leader.call('purge', { index: appliedIndex }),
+    ]);
     during.push(writes.p999Ms ?? Number.NaN);
   }
   await cluster.close();
@@ -111,7 +114,7 @@ async function memoryByLog(lengths: readonly number[]): Promise<readonly Figure[
       costsUs.push(cpuUs / entries);
       filled += entries;
     }
-    const { ownMemoryBytes } = await cluster.leader.ask('status', null);
+    const { ownMemoryBytes } = await cluster.leader.call('status', null);
     const name = `memory of its own with a log of ${length.toLocaleString('en-US')} entries`;
     figures.push(
       plainFigure(name, 'MB', [ownMemoryBytes / 1e6]),
@@ -125,7 +128,7 @@ async function memoryByLog(lengths: readonly number[]): Promise<readonly Figure[
 
 async function fill({ leader }: HttpCluster, { entries, keys, bytes }: Content): Promise<LoadResult> {
   const load = { inFlight: IN_FLIGHT, length: { operations: entries } };
-  return await leader.ask('propose', { bytes, keys, load });
+  return await leader.call('propose', { bytes, keys, load });
 }
 
 export const durableRecovery: Scenario = {

@@ -51,24 +51,24 @@ async function underAttack(attack: (typeof CASES)[number]['attack'], durationMs:
   const cluster = await HttpCluster.open(3);
   const { leader } = cluster;
   const write = (ms: number): Promise<OfferResult> =>
-    leader.ask('offer', { bytes: 256, keys: HOT_KEYS, load: { perSecond: WRITES_PER_SECOND, durationMs: ms } });
+    leader.call('offer', { bytes: 256, keys: HOT_KEYS, load: { perSecond: WRITES_PER_SECOND, durationMs: ms } });
   // What a node allocates when it begins to work is not the fault of others.
   await write(2000);
   const { loopDelayMaxMs: calmDelayMaxMs } = await write(durationMs / 2);
-  const { term, identity, ownMemoryBytes } = await leader.ask('status', null);
-  const liveBytes = await leader.ask('live-bytes', null);
+  const { term, identity, ownMemoryBytes } = await leader.call('status', null);
+  const liveBytes = await leader.call('live-bytes', null);
   const writing = write(durationMs);
   const streams = await openStreams(leader.address, identity);
   const signal = AbortSignal.timeout(durationMs);
   const attacks = Promise.all(streams.map((stream) => attack(stream, signal)));
   let memoryMaxBytes = 0;
   while (!signal.aborted) {
-    memoryMaxBytes = Math.max(memoryMaxBytes, (await leader.ask('status', null)).ownMemoryBytes);
+    memoryMaxBytes = Math.max(memoryMaxBytes, (await leader.call('status', null)).ownMemoryBytes);
     await sleep(SAMPLE_INTERVAL_MS);
   }
   await attacks;
   const felt = await writing;
-  const liveGrowthBytes = (await leader.ask('live-bytes', null)) - liveBytes;
+  const liveGrowthBytes = (await leader.call('live-bytes', null)) - liveBytes;
   const terms = (await cluster.statuses()).map((status) => status.term);
   for (const stream of streams) {
     stream.destroy();

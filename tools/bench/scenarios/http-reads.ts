@@ -11,7 +11,7 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const cluster = await HttpCluster.open(3);
   const { leader, follower } = cluster;
   const filling = { inFlight: 64, length: { operations: HOT_KEYS } };
-  await leader.ask('propose', { bytes: 256, keys: HOT_KEYS, load: filling });
+  await leader.call('propose', { bytes: 256, keys: HOT_KEYS, load: filling });
   const places = [
     { where: 'on the leader', on: leader },
     { where: 'on a follower', on: follower },

@@ -28,10 +28,10 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
 async function killLeader(config: Partial<ConsensusConfig>): Promise<number> {
   const { nodes, leader, follower } = await HttpCluster.open(3, { config });
   const request = { bytes: REQUEST_BYTES };
-  await follower.ask('propose-until-done', request);
+  await follower.call('propose-until-done', request);
   const elapsedMs = await timeMs(async () => {
     await leader.kill();
-    await follower.ask('propose-until-done', request);
+    await follower.call('propose-until-done', request);
   });
   await Promise.all(nodes.slice(1).map((node) => node.stop()));
   return elapsedMs;
@@ -48,7 +48,7 @@ async function joinByLog(entries: number): Promise<number> {
 /** In MB/s. */
 async function joinBySnapshot(keys: number): Promise<number> {
   const cluster = await filled({ snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 }, keys);
-  const { sizeBytes } = await cluster.leader.ask('snapshot', null);
+  const { sizeBytes } = await cluster.leader.call('snapshot', null);
   const elapsedMs = await timeJoin(cluster);
   await cluster.close();
   return sizeBytes / 1000 / elapsedMs;
@@ -58,7 +58,7 @@ async function joinBySnapshot(keys: number): Promise<number> {
 async function filled(config: Partial<ConsensusConfig>, keys: number): Promise<HttpCluster> {
   const cluster = await HttpCluster.open(1, { config });
   const load = { inFlight: 256, length: { operations: keys } };
-  await cluster.leader.ask('propose', { bytes: REQUEST_BYTES, keys, load });
+  await cluster.leader.call('propose', { bytes: REQUEST_BYTES, keys, load });
   return cluster;
 }
 
@@ -67,9 +67,9 @@ async function timeJoin({ leader }: HttpCluster): Promise<number> {
   const learner = await NodeHandle.start(2);
   const { nodeId, address } = learner;
   const elapsedMs = await timeMs(async () => {
-    await leader.ask('add-learner', { nodeId, address });
-    const { appliedIndex } = await leader.ask('status', null);
-    await learner.ask('wait-applied', { index: appliedIndex });
+    await leader.call('add-learner', { nodeId, address });
+    const { appliedIndex } = await leader.call('status', null);
+    await learner.call('wait-applied', { index: appliedIndex });
   });
   await learner.stop();
   return elapsedMs;

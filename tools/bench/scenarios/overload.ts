@@ -74,7 +74,7 @@ function withLearner(setup: NodeSetup): System['open'] {
   return async (directory) => {
     const { nodes, leader } = await HttpCluster.open(3, { ...setup, directory });
     const learner = await NodeHandle.start(4, { ...setup, directory: join(directory, 'node-4') });
-    await leader.ask('add-learner', { nodeId: learner.nodeId, address: learner.address });
+    await leader.call('add-learner', { nodeId: learner.nodeId, address: learner.address });
     return new HttpCluster([...nodes, learner]);
   };
 }
@@ -100,7 +100,7 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
   const excess = isLarge ? { callers: 1024 } : { perSecond: ((isFromLeader ? 2 : 10) * capacity) / callers.length };
   // Nodes without callers tell how their event loop fares.
   const offers = (isPeer ? callers : cluster.nodes).map((node) =>
-    node.ask('offer', { ...request, load: { ...(callers.includes(node) && excess), durationMs } }),
+    node.call('offer', { ...request, load: { ...(callers.includes(node) && excess), durationMs } }),
   );
   const [results, memoryNow] = await Promise.all([Promise.all(offers), memory(durationMs)]);
   for (const { failed, failure } of results.filter((result) => result.failure !== undefined)) {
@@ -134,8 +134,8 @@ async function capacityOf(
 ): Promise<number> {
   const rates = callers.map(async (node) => {
     const result = isPeer
-      ? await node.ask('propose', { ...request, load: { inFlight, length: { durationMs } } })
-      : await node.ask('offer', { ...request, load: { callers: inFlight, durationMs } });
+      ? await node.call('propose', { ...request, load: { inFlight, length: { durationMs } } })
+      : await node.call('offer', { ...request, load: { callers: inFlight, durationMs } });
     return ('done' in result ? result.done : result.operations) / result.seconds;
   });
   return (await Promise.all(rates)).reduce((total, rate) => total + rate);
@@ -144,7 +144,7 @@ async function capacityOf(
 /** The most that any node has in heap and buffers after a collection, looked at twice while a load of that length runs. */
 async function memoryDuring({ nodes }: HttpCluster, durationMs: number): Promise<number> {
   const looks = nodes.flatMap((node, at) =>
-    [0.5, 0.7].map((share) => sleep((share + at / 20) * durationMs).then(() => node.ask('live-bytes', null))),
+    [0.5, 0.7].map((share) => sleep((share + at / 20) * durationMs).then(() => node.call('live-bytes', null))),
   );
   return Math.max(...(await Promise.all(looks)));
 }

@@ -94,10 +94,10 @@ async function inTurns(
 function failover({ open }: System): Promise<number> {
   return onCluster(open, async ({ leader, nodes }) => {
     const request = { bytes: 256 };
-    await leader.ask('propose-until-done', request);
+    await leader.call('propose-until-done', request);
     return await timeMs(async () => {
       await leader.kill();
-      await Promise.any(nodes.slice(1).map((node) => node.ask('propose-until-done', request)));
+      await Promise.any(nodes.slice(1).map((node) => node.call('propose-until-done', request)));
     });
   });
 }

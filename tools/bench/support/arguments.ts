@@ -1,5 +1,6 @@
 /** The command line of the benchmark. */
-import { decimal, flag, integer, readArguments, several, text, words } from '../../shared/arguments.ts';
+import { createCommand, decimal, integer, repeatable } from '../../shared/command.ts';
+import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioSettings } from './scenario.ts';
 
 export interface BenchArguments extends ScenarioSettings {
@@ -10,43 +11,49 @@ export interface BenchArguments extends ScenarioSettings {
   readonly isProfiled: boolean;
 }
 
-export const HELP: string = `npm run bench -- [SCENARIO...] [options]
+interface Options {
+  readonly only: readonly string[];
+  readonly peers?: true;
+  readonly case: readonly string[];
+  readonly seconds?: number;
+  readonly repeats?: number;
+  readonly inFlight: readonly number[];
+  readonly quick?: true;
+  readonly json: string;
+  readonly profile?: true;
+}
 
-  SCENARIO        measure only these (also: --only NAME); default: all but overload, which takes an hour, and peers
-  --peers         beside etcd and, where Go is installed, hashicorp/raft
-  --case TEXT     only the cases of overload or peers with this in their name; may be given several times
-  --seconds N     how long each load lasts
-  --repeats N     measure each figure N times (default 5, with --quick 2)
-  --in-flight N   leave the other levels of load out; may be given several times
-  --quick         measure less of everything, to see that it runs
-  --json FILE     where the results go (default .bench/results.json)
-  --profile       write a CPU profile of each process to .bench/profiles and list what took longest
-  --help          this text and the scenarios`;
+const EPILOG = `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(18)}${title}`).join('\n')}`;
 
-/** @throws UsageError when an argument is unknown or makes no sense */
-export function parseArguments(given: readonly string[]): BenchArguments {
-  const { only, repeats, quick, json, profile, ...values } = readArguments(given, {
-    names: words,
-    only: several(text('')),
-    peers: flag,
-    case: several(text('')),
-    seconds: decimal({ min: 0.1 }, null),
-    repeats: integer({ min: 1 }, null),
-    'in-flight': several(integer({ min: 1 }, 1)),
-    quick: flag,
-    json: text('.bench/results.json'),
-    profile: flag,
-  });
-  const named = [...values.names, ...only];
+/** @throws UsageError */
+export function parseArguments(argv: readonly string[]): BenchArguments {
+  const command = createCommand(
+    'bench',
+    'Runs each benchmark scenario in its own process, and writes the results as JSON.',
+  )
+    .argument('[scenario...]', 'the scenarios to run (default: all except overload, which takes an hour, and peers)')
+    .addOption(repeatable('--only <scenario>', 'same as the positional argument', String))
+    .option('--peers', 'compare with etcd and, if Go is installed, with hashicorp/raft')
+    .addOption(repeatable('--case <text>', 'run only the cases of overload or peers whose name contains this', String))
+    .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }))
+    .option('--repeats <n>', 'samples per measurement (default: 5, or 2 with --quick)', integer({ min: 1 }))
+    .addOption(repeatable('--in-flight <n>', 'run only this concurrency level', integer({ min: 1 })))
+    .option('--quick', 'use small workloads, only to check that the benchmarks run')
+    .option('--json <file>', 'where to write the results', '.bench/results.json')
+    .option('--profile', 'write a CPU profile of each process to .bench/profiles, and list the hottest functions')
+    .addHelpText('after', EPILOG)
+    .parse(argv, { from: 'user' });
+  const { peers = false, quick = false, profile = false, ...values } = command.opts<Options>();
+  const named = [...command.args, ...values.only];
   return {
-    only: named.length === 0 && values.peers ? ['peers'] : named,
+    only: named.length === 0 && peers ? ['peers'] : named,
     cases: values.case,
-    seconds: values.seconds,
-    hasPeers: values.peers,
+    seconds: values.seconds ?? null,
+    hasPeers: peers,
     isQuick: quick,
-    repeats: repeats ?? (quick ? 2 : 5),
-    inFlight: values['in-flight'],
-    jsonPath: json,
+    repeats: values.repeats ?? (quick ? 2 : 5),
+    inFlight: values.inFlight,
+    jsonPath: values.json,
     isProfiled: profile,
   };
 }

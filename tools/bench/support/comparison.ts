@@ -1,5 +1,5 @@
 /** Two commits beside each other: ratios of what was measured in the same round. */
-import { tableLine } from '../../shared/table.ts';
+import { formatRow } from '../../shared/table.ts';
 import { summarise } from './statistics.ts';
 import { formatNumber } from './table.ts';
 
@@ -55,13 +55,13 @@ export function compareRounds(rounds: readonly Round[]): ComparedFigure[] {
 }
 
 export function comparisonHeading(): string {
-  return tableLine(['figure', 'before/s', 'after/s', 'ratio', '(min - max)', 'before to itself'], WIDTHS);
+  return formatRow(['figure', 'before/s', 'after/s', 'ratio', '(min - max)', 'before to itself'], WIDTHS);
 }
 
 export function comparisonRow({ name, beforePerSecond, afterPerSecond, ratios, spread }: ComparedFigure): string {
   const ratio = summarise(ratios);
   const self = summarise(spread);
-  return tableLine(
+  return formatRow(
     [
       name,
       formatNumber(beforePerSecond),

@@ -16,9 +16,9 @@ export class HttpCluster {
       nodes.push(await NodeHandle.start(nodeId, { ...setup, ...place }));
     }
     const cluster = new HttpCluster(nodes);
-    await cluster.leader.ask('bootstrap', null);
+    await cluster.leader.call('bootstrap', null);
     for (const { nodeId, address } of nodes.slice(1)) {
-      await cluster.leader.ask('add-voter', { nodeId, address });
+      await cluster.leader.call('add-voter', { nodeId, address });
     }
     return cluster;
   }
@@ -42,12 +42,12 @@ export class HttpCluster {
   async load<Name extends 'propose' | 'read'>(
     on: NodeHandle,
     command: Name,
-    given: NodeCommands[Name]['given'],
+    given: NodeCommands[Name]['params'],
   ): Promise<LoadResult> {
     const before = await this.#cpuUs();
-    const result = await on.ask(command, given);
+    const result = await on.call(command, given);
     const cpuUs = (await this.#cpuUs()) - before;
-    const { isLeader } = await this.leader.ask('status', null);
+    const { isLeader } = await this.leader.call('status', null);
     if (!isLeader) {
       throw new Error('the leader changed under load');
     }
@@ -63,7 +63,7 @@ export class HttpCluster {
   }
 
   statuses(): Promise<readonly NodeStatus[]> {
-    return Promise.all(this.nodes.map((node) => node.ask('status', null)));
+    return Promise.all(this.nodes.map((node) => node.call('status', null)));
   }
 
   async #cpuUs(): Promise<number> {

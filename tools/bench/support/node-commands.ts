@@ -32,8 +32,8 @@ export interface NodeStatus {
 
 /** A command without an answer. */
 interface Order<Given> {
-  readonly given: Given;
-  readonly answer: null;
+  readonly params: Given;
+  readonly result: null;
 }
 
 interface Member {
@@ -44,8 +44,8 @@ interface Member {
 export type NodeCommands = {
   /** `startMs`: how long the node took to start, without its process. */
   readonly start: {
-    readonly given: NodeSetup & { readonly nodeId: number };
-    readonly answer: { readonly address: string; readonly startMs: number };
+    readonly params: NodeSetup & { readonly nodeId: number };
+    readonly result: { readonly address: string; readonly startMs: number };
   };
   readonly bootstrap: Order<null>;
   readonly 'add-voter': Order<Member>;
@@ -53,24 +53,27 @@ export type NodeCommands = {
   readonly 'add-learner': Order<Member>;
   /** Proposes requests of that size, for `keys` keys in turn. */
   readonly propose: {
-    readonly given: { readonly bytes: number; readonly keys: number; readonly load: LoadOptions };
-    readonly answer: LoadResult;
+    readonly params: { readonly bytes: number; readonly keys: number; readonly load: LoadOptions };
+    readonly result: LoadResult;
   };
   /** As `propose`, at a pace of its own. */
   readonly offer: {
-    readonly given: { readonly bytes: number; readonly keys: number; readonly load: OfferOptions };
-    readonly answer: OfferResult;
+    readonly params: { readonly bytes: number; readonly keys: number; readonly load: OfferOptions };
+    readonly result: OfferResult;
   };
   /** Linearizable reads of the keys that were written. */
-  readonly read: { readonly given: { readonly keys: number; readonly load: LoadOptions }; readonly answer: LoadResult };
+  readonly read: {
+    readonly params: { readonly keys: number; readonly load: LoadOptions };
+    readonly result: LoadResult;
+  };
   /** Proposes once, again and again until it is acknowledged. */
   readonly 'propose-until-done': Order<{ readonly bytes: number }>;
-  readonly snapshot: { readonly given: null; readonly answer: { readonly sizeBytes: number } };
+  readonly snapshot: { readonly params: null; readonly result: { readonly sizeBytes: number } };
   /** Lets the log go up to there; answers as soon as that is on the disk. */
   readonly purge: Order<{ readonly index: number }>;
   readonly 'wait-applied': Order<{ readonly index: number }>;
-  readonly status: { readonly given: null; readonly answer: NodeStatus };
+  readonly status: { readonly params: null; readonly result: NodeStatus };
   /** Memory that is in use after a collection, which is done for it. */
-  readonly 'live-bytes': { readonly given: null; readonly answer: number };
+  readonly 'live-bytes': { readonly params: null; readonly result: number };
   readonly stop: Order<null>;
 };

@@ -1,6 +1,6 @@
 /** The process of a node, seen from the process that measures. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { NodeCommands, NodeSetup } from './node-commands.ts';
 
 const NODE_PROCESS = new URL('../node-process.ts', import.meta.url);
@@ -20,7 +20,7 @@ export class NodeHandle {
   /** How long the node took to start, without its process. */
   readonly startMs: number;
   readonly #child: ChildProcess;
-  readonly #asker: Asker<NodeCommands>;
+  readonly #rpc: RpcClient<NodeCommands>;
 
   /** Starts a process, and a node in it, which belongs to no cluster unless its data says so. */
   static async start(
@@ -28,25 +28,25 @@ export class NodeHandle {
     setup: NodeSetup = {},
     child: ChildProcess = fork(NODE_PROCESS),
   ): Promise<NodeHandle> {
-    const asker = new Asker<NodeCommands>(child);
-    const started = await asker.ask('start', { nodeId, ...setup }, ANSWER_MS);
+    const asker = new RpcClient<NodeCommands>(child);
+    const started = await asker.call('start', { nodeId, ...setup }, ANSWER_MS);
     return new NodeHandle(child, asker, { nodeId, ...started });
   }
 
-  private constructor(child: ChildProcess, asker: Asker<NodeCommands>, { nodeId, address, startMs }: StartedNode) {
+  private constructor(child: ChildProcess, asker: RpcClient<NodeCommands>, { nodeId, address, startMs }: StartedNode) {
     this.#child = child;
-    this.#asker = asker;
+    this.#rpc = asker;
     this.nodeId = nodeId;
     this.address = address;
     this.startMs = startMs;
   }
 
   /** @throws Error when the command failed or the process ended */
-  ask<Name extends keyof NodeCommands>(
+  call<Name extends keyof NodeCommands>(
     command: Name,
-    given: NodeCommands[Name]['given'],
-  ): Promise<NodeCommands[Name]['answer']> {
-    return this.#asker.ask(command, given, ANSWER_MS);
+    given: NodeCommands[Name]['params'],
+  ): Promise<NodeCommands[Name]['result']> {
+    return this.#rpc.call(command, given, ANSWER_MS);
   }
 
   /** Ends the process without a goodbye, as a crash does. */
@@ -57,7 +57,7 @@ export class NodeHandle {
   }
 
   async stop(): Promise<void> {
-    await this.ask('stop', null);
+    await this.call('stop', null);
     await this.#end(() => this.#child.disconnect());
   }
 

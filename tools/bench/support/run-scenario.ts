@@ -1,7 +1,7 @@
 /** Starts the process of a scenario and collects what it reports. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { Figure } from './figure.ts';
 import type { Scenario, ScenarioCommands, ScenarioSettings } from './scenario.ts';
 
@@ -33,14 +33,14 @@ export async function runScenario({ name }: Scenario, options: ScenarioOptions):
   const env = { ...process.env, NODE_ENV: 'production' };
   const child = fork(SCENARIO_PROCESS, { env, execArgv: [...process.execArgv, '--expose-gc', ...flags] });
   const ended = once(child, 'exit');
-  const asker = new Asker<ScenarioCommands>(child, (news) => {
+  const asker = new RpcClient<ScenarioCommands>(child, (news) => {
     // A scenario says nothing else unasked.
     const figure = news as Figure;
     figures.push(figure);
     onFigure(figure);
   });
   try {
-    await asker.ask('measure', { name, ...settings }, SCENARIO_MS);
+    await asker.call('measure', { name, ...settings }, SCENARIO_MS);
   } catch (failure) {
     error = failure instanceof Error ? failure.message : String(failure);
   }

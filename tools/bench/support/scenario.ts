@@ -27,5 +27,5 @@ export interface Scenario {
 
 /** What the process of a scenario does. It tells each `Figure` unasked. */
 export type ScenarioCommands = {
-  readonly measure: { readonly given: ScenarioSettings & { readonly name: string }; readonly answer: null };
+  readonly measure: { readonly params: ScenarioSettings & { readonly name: string }; readonly result: null };
 };

@@ -1,5 +1,5 @@
 /** The report as text. */
-import { tableLine } from '../../shared/table.ts';
+import { formatRow } from '../../shared/table.ts';
 import type { Figure, Floor } from './figure.ts';
 import { summarise } from './statistics.ts';
 
@@ -8,13 +8,13 @@ const WIDTHS = [46, 9, 6, 19, 9, 8, 8, 17];
 
 /** The heading of a scenario and of its columns. */
 export function tableHeading(name: string, title: string): string {
-  const headings = tableLine(COLUMNS, WIDTHS);
+  const headings = formatRow(COLUMNS, WIDTHS);
   return `\n${name}: ${title}\n${headings}\n${'-'.repeat(headings.length)}`;
 }
 
 export function tableRow(figure: Figure): string {
   const { median, min, max } = summarise(figure.values);
-  return tableLine(
+  return formatRow(
     [
       figure.name,
       formatNumber(median),

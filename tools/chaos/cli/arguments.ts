@@ -1,6 +1,6 @@
 /** The command line of the chaos run. */
-import { flag, integer, oneOf, readArguments, text } from '../../shared/arguments.ts';
-import { UsageError } from '../../shared/usage-error.ts';
+import { Option, type Command as Program } from 'commander';
+import { createCommand, integer, UsageError } from '../../shared/command.ts';
 import { DEFAULT_FAULTS, FAULTS, type FaultName } from '../nemesis/fault.ts';
 
 export type NetworkChoice = 'auto' | 'namespaces' | 'loopback';
@@ -30,63 +30,77 @@ export interface ChaosArguments {
 
 export type Command = { readonly type: 'clean' } | { readonly type: 'plan' | 'run'; readonly args: ChaosArguments };
 
+interface Options extends Pick<ChaosArguments, 'seconds' | 'nodes' | 'clients' | 'state' | 'workload' | 'network'> {
+  readonly nemesis: string;
+  readonly seed?: number;
+  readonly rate: number;
+  readonly healSeconds: number;
+  readonly report: string;
+  readonly json?: true;
+  readonly keepData?: true;
+  readonly plan?: true;
+  readonly clean?: true;
+}
+
 const WIDTH = Math.max(...Object.keys(FAULTS).map((name) => name.length)) + 2;
 
-export const HELP: string = `Runs nodes as processes, breaks them while clients work, and checks what the clients saw.
-
-  npm run chaos -- [options]
-
-  --seconds N        how long faults happen (default 60)
-  --nemesis LIST     what happens, comma-separated (default all): all, none, or of
+const EPILOG = `
+Nemeses:
 ${Object.entries(FAULTS)
-  .map(([name, { title }]) => `                       ${name.padEnd(WIDTH)}${title}`)
+  .map(([name, { title }]) => `  ${name.padEnd(WIDTH)}${title}`)
   .join('\n')}
-  --seed S           of the schedule and the operations (default: a new one, which is printed)
-  --nodes N          1 to 9 (default 5)
-  --clients N        clients that work at the same time, 1 to 100 (default 8)
-  --rate N           operations per second that they aim at, together (default 200)
-  --state KIND       memory (default): the state is rebuilt from snapshot and log; disk: it is in LMDB
-  --workload KIND    keys (default): clients read and write; locks: they want one lock, and write while they have it
-  --network KIND     namespaces: one for each node, as root on Linux; loopback: proxies on 127.0.0.1;
-                     auto (default): namespaces where they are possible
-  --heal-seconds N   how long the cluster may take to serve again at the end (default 60)
-  --report DIR       where reports go, each in a folder of its own (default .chaos)
-  --json             print the results as JSON on the standard output
-  --keep-data        keep the directories of the nodes also when all is well
-  --plan             print the schedule of the seed and do nothing
-  --clean            remove what killed runs left behind, and do nothing else
-  --help             print this
 
-Exit codes: 0 all is well, 1 wrong usage, 2 a safety violation, 3 the healed cluster did not serve in time, 4 a node or
-the harness broke, 5 the checker could not decide, 130 interrupted. Of several the lowest counts.
-`;
+Exit codes: 0 passed, 1 usage error, 2 safety violation, 3 the healed cluster did not serve in time, 4 a node or the
+harness crashed, 5 the checker could not decide, 130 interrupted. The lowest failure code is used.`;
+
+export function chaosCommand(): Program {
+  return createCommand(
+    'chaos',
+    'Injects faults into a cluster of real processes, and checks the history of its clients.',
+  )
+    .option('--seconds <n>', 'duration of the fault phase', integer({ min: 1, max: 86_400 }), 60)
+    .option('--nemesis <list>', 'all, none, or a comma-separated list of the nemeses below', 'all')
+    .option('--seed <n>', 'seed for faults and operations (default: random)', integer({ min: 0, max: 2 ** 32 - 1 }))
+    .option('--nodes <n>', 'number of nodes, 1 to 9', integer({ min: 1, max: 9 }), 5)
+    .option('--clients <n>', 'number of concurrent clients, 1 to 100', integer({ min: 1, max: 100 }), 8)
+    .option('--rate <n>', 'target operations per second, in total', integer({ min: 1, max: 100_000 }), 200)
+    .addOption(
+      new Option('--state <kind>', 'rebuild the state from snapshot and log, or store it in LMDB')
+        .choices(['memory', 'disk'])
+        .default('memory'),
+    )
+    .addOption(
+      new Option('--workload <kind>', 'read and write keys, or compete for one lock and write while holding it')
+        .choices(['keys', 'locks'])
+        .default('keys'),
+    )
+    .addOption(
+      new Option(
+        '--network <kind>',
+        'one namespace per node (Linux, root) or loopback proxies; auto prefers namespaces',
+      )
+        .choices(['auto', 'namespaces', 'loopback'])
+        .default('auto'),
+    )
+    .option('--heal-seconds <n>', 'time allowed for recovery after the last fault', integer({ min: 1, max: 3600 }), 60)
+    .option('--report <directory>', 'parent directory of the reports', '.chaos')
+    .option('--json', 'print the results as JSON on standard output')
+    .option('--keep-data', 'keep the data directories even if the run passes')
+    .option('--plan', 'print the fault schedule for the seed and exit')
+    .option('--clean', 'remove what killed runs left behind and exit')
+    .addHelpText('after', EPILOG);
+}
 
 /**
- * `newSeed` is taken when none is given.
- * @throws UsageError naming what is wrong and what is possible
+ * @param randomSeed the seed to use if `argv` has none
+ * @throws UsageError
  */
-export function parseArguments(given: readonly string[], newSeed: number): Command {
-  const values = readArguments(given, {
-    seconds: integer({ min: 1, max: 86_400 }, 60),
-    nemesis: text('all'),
-    seed: integer({ min: 0, max: 2 ** 32 - 1 }, newSeed),
-    nodes: integer({ min: 1, max: 9 }, 5),
-    clients: integer({ min: 1, max: 100 }, 8),
-    rate: integer({ min: 1, max: 100_000 }, 200),
-    state: oneOf(['memory', 'disk'], 'memory'),
-    workload: oneOf(['keys', 'locks'], 'keys'),
-    network: oneOf(['auto', 'namespaces', 'loopback'], 'auto'),
-    'heal-seconds': integer({ min: 1, max: 3600 }, 60),
-    report: text('.chaos'),
-    json: flag,
-    'keep-data': flag,
-    plan: flag,
-    clean: flag,
-  });
+export function parseArguments(argv: readonly string[], randomSeed: number): Command {
+  const values = chaosCommand().parse(argv, { from: 'user' }).opts<Options>();
   if (values.clean) {
     return { type: 'clean' };
   }
-  const { seconds, nemesis, seed, nodes, clients, rate, state, workload, network, report } = values;
+  const { seconds, nemesis, seed = randomSeed, nodes, clients, rate, state, workload, network, report } = values;
   const args: ChaosArguments = {
     seconds,
     nemeses: parseNemeses(nemesis, nodes),
@@ -98,10 +112,10 @@ export function parseArguments(given: readonly string[], newSeed: number): Comma
     state,
     workload,
     network,
-    healSeconds: values['heal-seconds'],
+    healSeconds: values.healSeconds,
     reportDirectory: report,
-    isJson: values.json,
-    isKeepingData: values['keep-data'],
+    isJson: values.json ?? false,
+    isKeepingData: values.keepData ?? false,
   };
   return { type: values.plan ? 'plan' : 'run', args };
 }

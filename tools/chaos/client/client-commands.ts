@@ -25,15 +25,15 @@ export interface OperationCounts {
 
 export type ClientCommands = {
   /** Starts the clients; answers with the time, ms, that counts as 0 in the history. */
-  readonly start: { readonly given: ClientSetup; readonly answer: { readonly originMs: number } };
+  readonly start: { readonly params: ClientSetup; readonly result: { readonly originMs: number } };
   /** Where a node is now. */
-  readonly target: { readonly given: ClientTarget; readonly answer: null };
-  readonly counts: { readonly given: null; readonly answer: OperationCounts };
+  readonly target: { readonly params: ClientTarget; readonly result: null };
+  readonly counts: { readonly params: null; readonly result: OperationCounts };
   /** Lets the clients finish what they do. */
-  readonly stop: { readonly given: null; readonly answer: OperationCounts };
+  readonly stop: { readonly params: null; readonly result: OperationCounts };
   /** Reads every key linearizably through this node, as part of the history. */
   readonly 'read-all': {
-    readonly given: { readonly place: number };
-    readonly answer: { readonly lists: number; readonly problem: string | null };
+    readonly params: { readonly place: number };
+    readonly result: { readonly lists: number; readonly problem: string | null };
   };
 };

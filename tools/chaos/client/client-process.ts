@@ -1,5 +1,5 @@
 /** All clients, in a process of their own. */
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import { monotonicMs } from '../support/monotonic.ts';
 import type { ClientCommands, ClientTarget } from './client-commands.ts';
 import { Clients } from './clients.ts';
@@ -16,7 +16,7 @@ function working(): Clients {
   return clients;
 }
 
-answerCommands<ClientCommands>({
+serveRpc<ClientCommands>({
   async start(setup) {
     const originMs = monotonicMs();
     history = new HistoryFile(setup.historyFile, () => monotonicMs() - originMs);

@@ -64,7 +64,7 @@ export class Cluster {
   async form(): Promise<void> {
     await Promise.all(this.members.map((member) => this.start(member)));
     const peers = this.members.map((member) => this.addressOf(member));
-    await Promise.all(this.members.map(({ handle }) => handle?.ask('form', { peers })));
+    await Promise.all(this.members.map(({ handle }) => handle?.call('form', { peers })));
   }
 
   directoryOf({ place, nodeId }: Member): string {
@@ -142,16 +142,16 @@ export class Cluster {
     member.isPaused = false;
   }
 
-  async ask<Name extends keyof NodeCommands>(
+  async call<Name extends keyof NodeCommands>(
     member: Member,
     command: Name,
-    given: NodeCommands[Name]['given'],
+    params: NodeCommands[Name]['params'],
     timeoutMs?: number,
-  ): Promise<NodeCommands[Name]['answer']> {
+  ): Promise<NodeCommands[Name]['result']> {
     if (member.handle === null) {
       throw new Error(`node ${member.nodeId} is down`);
     }
-    return await member.handle.ask(command, given, timeoutMs);
+    return await member.handle.call(command, params, timeoutMs);
   }
 
   /** What each node says of itself; those that don't answer soon are left out. */
@@ -159,7 +159,7 @@ export class Cluster {
     const answers = await Promise.allSettled(
       this.members
         .filter(({ isUp }) => isUp)
-        .map(async (member) => ({ ...(await this.ask(member, 'status', null, STATUS_MS)), member })),
+        .map(async (member) => ({ ...(await this.call(member, 'status', null, STATUS_MS)), member })),
     );
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
   }

@@ -34,26 +34,26 @@ export interface NodeStatus {
 
 export type NodeCommands = {
   readonly start: {
-    readonly given: NodeSetup;
-    readonly answer: { readonly peerPort: number; readonly clientPort: number };
+    readonly params: NodeSetup;
+    readonly result: { readonly peerPort: number; readonly clientPort: number };
   };
-  readonly form: { readonly given: { readonly peers: readonly string[] }; readonly answer: null };
+  readonly form: { readonly params: { readonly peers: readonly string[] }; readonly result: null };
   readonly 'add-voter': {
-    readonly given: { readonly nodeId: number; readonly address: string };
-    readonly answer: null;
+    readonly params: { readonly nodeId: number; readonly address: string };
+    readonly result: null;
   };
-  readonly 'change-voters': { readonly given: { readonly nodeIds: readonly number[] }; readonly answer: null };
-  readonly remove: { readonly given: { readonly nodeId: number }; readonly answer: null };
-  readonly transfer: { readonly given: { readonly nodeId: number | null }; readonly answer: null };
-  readonly status: { readonly given: null; readonly answer: NodeStatus };
+  readonly 'change-voters': { readonly params: { readonly nodeIds: readonly number[] }; readonly result: null };
+  readonly remove: { readonly params: { readonly nodeId: number }; readonly result: null };
+  readonly transfer: { readonly params: { readonly nodeId: number | null }; readonly result: null };
+  readonly status: { readonly params: null; readonly result: NodeStatus };
   /** Resolves when a linearizable read was served. */
-  readonly serve: { readonly given: { readonly timeoutMs: number }; readonly answer: { readonly readIndex: number } };
+  readonly serve: { readonly params: { readonly timeoutMs: number }; readonly result: { readonly readIndex: number } };
   readonly digest: {
-    readonly given: null;
-    readonly answer: { readonly appliedIndex: number; readonly digest: string; readonly keys: number };
+    readonly params: null;
+    readonly result: { readonly appliedIndex: number; readonly digest: string; readonly keys: number };
   };
-  readonly ledger: { readonly given: null; readonly answer: readonly (readonly [number, number])[] };
-  readonly stop: { readonly given: null; readonly answer: null };
+  readonly ledger: { readonly params: null; readonly result: readonly (readonly [number, number])[] };
+  readonly stop: { readonly params: null; readonly result: null };
 };
 
 /** Said unasked, when a node stopped by itself. */

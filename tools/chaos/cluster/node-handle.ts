@@ -1,6 +1,6 @@
 /** The process of a node, seen from the run. */
 import type { ChildProcess } from 'node:child_process';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { Launcher, LaunchOptions } from '../support/launch.ts';
 import type { NodeCommands, NodeSetup, NodeStopped } from './node-commands.ts';
 
@@ -25,14 +25,14 @@ export class NodeHandle {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly #child: ChildProcess;
-  readonly #asker: Asker<NodeCommands>;
+  readonly #rpc: RpcClient<NodeCommands>;
 
-  /** @throws CommandError when the node did not start: its process is gone then, too */
+  /** @throws RpcError when the node did not start: its process is gone then, too */
   static async start({ launcher, launch, setup, onStopped, onExit }: NodeHandleOptions): Promise<NodeHandle> {
     const child = launcher.launch({ ...launch, module: 'cluster/node-process.ts' });
-    const asker = new Asker<NodeCommands>(child, (news) => onStopped(news as NodeStopped));
+    const asker = new RpcClient<NodeCommands>(child, (news) => onStopped(news as NodeStopped));
     try {
-      const ports = await asker.ask('start', setup, START_MS);
+      const ports = await asker.call('start', setup, START_MS);
       child.once('exit', onExit);
       if (child.exitCode !== null || child.signalCode !== null) {
         onExit(child.exitCode, child.signalCode);
@@ -46,11 +46,11 @@ export class NodeHandle {
 
   private constructor(
     child: ChildProcess,
-    asker: Asker<NodeCommands>,
+    asker: RpcClient<NodeCommands>,
     { nodeId, peerAddress, peerPort, clientPort }: NodeSetup,
   ) {
     this.#child = child;
-    this.#asker = asker;
+    this.#rpc = asker;
     this.nodeId = nodeId;
     this.peerAddress = peerAddress;
     this.peerPort = peerPort;
@@ -61,12 +61,12 @@ export class NodeHandle {
     return this.#child.exitCode === null && this.#child.signalCode === null;
   }
 
-  async ask<Name extends keyof NodeCommands>(
+  async call<Name extends keyof NodeCommands>(
     command: Name,
-    given: NodeCommands[Name]['given'],
+    params: NodeCommands[Name]['params'],
     timeoutMs: number = ANSWER_MS,
-  ): Promise<NodeCommands[Name]['answer']> {
-    return await this.#asker.ask(command, given, timeoutMs);
+  ): Promise<NodeCommands[Name]['result']> {
+    return await this.#rpc.call(command, params, timeoutMs);
   }
 
   /** No goodbye, no flush; also when it is paused. */
@@ -85,7 +85,7 @@ export class NodeHandle {
   /** With a goodbye. @throws Error when it took too long, or failed: the process is killed then */
   async stop(): Promise<void> {
     try {
-      await this.ask('stop', null, STOP_MS);
+      await this.call('stop', null, STOP_MS);
     } finally {
       await this.kill();
     }

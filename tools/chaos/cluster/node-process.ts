@@ -3,7 +3,7 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
-import { answerCommands, sayNews } from '../../shared/channel.ts';
+import { notifyParent, serveRpc } from '../../shared/rpc.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
 import { type Replica, startReplica } from './replica.ts';
 
@@ -23,7 +23,7 @@ function running(): Started {
   return started;
 }
 
-async function start(setup: NodeSetup): Promise<NodeCommands['start']['answer']> {
+async function start(setup: NodeSetup): Promise<NodeCommands['start']['result']> {
   const storage = await openDurableStorage({ directory: setup.directory });
   const builder = new ConsensusNodeBuilder(setup.nodeId, setup.peerAddress)
     .withConfig(setup.config)
@@ -63,7 +63,7 @@ async function watch(node: Replica['node']): Promise<void> {
     }
     const code = ConsensusError.is(event.error) ? event.error.code : '';
     const news: NodeStopped = { type: 'stopped', code, message: explain(event.error) };
-    sayNews(news);
+    notifyParent(news);
   }
 }
 
@@ -118,7 +118,7 @@ async function stop(): Promise<null> {
   return null;
 }
 
-answerCommands<NodeCommands>({
+serveRpc<NodeCommands>({
   start,
   stop,
   async form({ peers }) {

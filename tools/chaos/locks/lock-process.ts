@@ -1,5 +1,5 @@
 /** All clients that want the lock, in a process of their own. */
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import type { ClientCommands } from '../client/client-commands.ts';
 import { HistoryFile } from '../client/history-file.ts';
 import { monotonicMs } from '../support/monotonic.ts';
@@ -16,7 +16,7 @@ function working(): LockClients {
   return clients;
 }
 
-answerCommands<ClientCommands>({
+serveRpc<ClientCommands>({
   async start(setup) {
     const originMs = monotonicMs();
     history = new HistoryFile(setup.historyFile, () => monotonicMs() - originMs);

@@ -1,6 +1,6 @@
 /** Members that are replaced, demoted and promoted; leadership that is handed over. */
 import { rm } from 'node:fs/promises';
-import { CommandError } from '../../shared/channel.ts';
+import { RpcError } from '../../shared/rpc.ts';
 import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
 import type { PlannedFault } from './fault.ts';
@@ -34,7 +34,7 @@ async function transfer(cluster: Cluster, fault: PlannedFault): Promise<OngoingF
   }
   const [target] = (await inOrder(cluster, fault, false)).filter((member) => member !== leader.member);
   const nodeId = fault.strength < 0.3 || target === undefined ? null : target.nodeId;
-  const outcome = await outcomeOf(() => cluster.ask(leader.member, 'transfer', { nodeId }));
+  const outcome = await outcomeOf(() => cluster.call(leader.member, 'transfer', { nodeId }));
   return {
     what: `transfer from node ${leader.member.nodeId} to ${nodeId ?? 'any'}: ${outcome}`,
     end: async () => undefined,
@@ -47,7 +47,7 @@ async function demote(cluster: Cluster, victim: Member): Promise<OngoingFault> {
   const outcome = await outcomeOf(async () => {
     const leader = await cluster.waitForLeader(LEADER_MS);
     const nodeIds = leader.voterIds.filter((id) => id !== nodeId);
-    await cluster.ask(leader.member, 'change-voters', { nodeIds });
+    await cluster.call(leader.member, 'change-voters', { nodeIds });
   });
   return {
     what: `demote ${names([victim])}: ${outcome}`,
@@ -65,7 +65,7 @@ async function demote(cluster: Cluster, victim: Member): Promise<OngoingFault> {
 async function replace(cluster: Cluster, victim: Member): Promise<OngoingFault> {
   const outcome = await outcomeOf(async () => {
     const leader = await cluster.waitForLeader(LEADER_MS);
-    await cluster.ask(leader.member, 'remove', { nodeId: victim.nodeId });
+    await cluster.call(leader.member, 'remove', { nodeId: victim.nodeId });
   });
   const what = `remove ${names([victim])}: ${outcome}`;
   const wasRemoved = outcome === 'done' || (await isRemoved(cluster, victim.nodeId));
@@ -94,7 +94,7 @@ async function replace(cluster: Cluster, victim: Member): Promise<OngoingFault> 
 
 export async function addVoter(cluster: Cluster, member: Member): Promise<void> {
   const leader = await cluster.waitForLeader(LEADER_MS);
-  await cluster.ask(leader.member, 'add-voter', { nodeId: member.nodeId, address: cluster.addressOf(member) });
+  await cluster.call(leader.member, 'add-voter', { nodeId: member.nodeId, address: cluster.addressOf(member) });
 }
 
 /** Whether a leader that reaches a quorum says so: its committed membership then lacks the node for good. */
@@ -104,8 +104,8 @@ async function isRemoved(cluster: Cluster, nodeId: number): Promise<boolean> {
     return false;
   }
   try {
-    await cluster.ask(leader.member, 'serve', { timeoutMs: LEADER_MS });
-    const status: Omit<MemberStatus, 'member'> = await cluster.ask(leader.member, 'status', null);
+    await cluster.call(leader.member, 'serve', { timeoutMs: LEADER_MS });
+    const status: Omit<MemberStatus, 'member'> = await cluster.call(leader.member, 'status', null);
     return status.role === 'leader' && !status.memberIds.includes(nodeId);
   } catch {
     return false;
@@ -118,7 +118,7 @@ async function outcomeOf(change: () => Promise<unknown>): Promise<string> {
     await change();
     return 'done';
   } catch (error) {
-    if (error instanceof CommandError) {
+    if (error instanceof RpcError) {
       return error.code === '' ? error.message.split('\n', 1).join() : error.code;
     }
     return error instanceof Error ? error.message : String(error);

@@ -61,7 +61,7 @@ async function restartOne(cluster: Cluster, member: Member): Promise<void> {
     await cluster.start(member);
   }
   // Under other faults it may not serve for long: the next one's turn comes then all the same.
-  await cluster.ask(member, 'serve', { timeoutMs: SERVES_MS }, SERVES_MS + 1000).catch(() => undefined);
+  await cluster.call(member, 'serve', { timeoutMs: SERVES_MS }, SERVES_MS + 1000).catch(() => undefined);
 }
 
 /** Ends all, also when some fail; gives the victims back. @throws the first failure */

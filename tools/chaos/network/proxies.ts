@@ -1,5 +1,5 @@
 /** Proxies before all nodes, in one process or in several, seen from the run. */
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { Launcher, LaunchOptions } from '../support/launch.ts';
 import type { LineCondition, LineTable } from './line.ts';
 import type { Endpoint, LinkProxyCounts } from './link-proxy.ts';
@@ -21,28 +21,28 @@ export interface ProxiesOptions {
 }
 
 interface ProxyAt {
-  readonly process: Asker<ProxyCommands>;
+  readonly process: RpcClient<ProxyCommands>;
   readonly port: number;
 }
 
 export class Proxies {
   readonly #proxies: ReadonlyMap<number, ProxyAt>;
-  readonly #processes: readonly Asker<ProxyCommands>[];
+  readonly #processes: readonly RpcClient<ProxyCommands>[];
 
   /** One process for each namespace. */
   static async open(setups: readonly ProxySetup[], { launcher, logFile, seed }: ProxiesOptions): Promise<Proxies> {
-    const processes = new Map<string | null, Asker<ProxyCommands>>();
+    const processes = new Map<string | null, RpcClient<ProxyCommands>>();
     const proxies = new Map<number, ProxyAt>();
     for (const { place, endpoint, namespace } of setups) {
       const options: LaunchOptions = { module: 'network/proxy-process.ts', namespace, logFile };
-      const asker = processes.get(namespace) ?? new Asker<ProxyCommands>(launcher.launch(options));
+      const asker = processes.get(namespace) ?? new RpcClient<ProxyCommands>(launcher.launch(options));
       processes.set(namespace, asker);
-      proxies.set(place, { process: asker, port: await asker.ask('open', { place, endpoint, seed }, ANSWER_MS) });
+      proxies.set(place, { process: asker, port: await asker.call('open', { place, endpoint, seed }, ANSWER_MS) });
     }
     return new Proxies(proxies, [...processes.values()]);
   }
 
-  private constructor(proxies: ReadonlyMap<number, ProxyAt>, processes: readonly Asker<ProxyCommands>[]) {
+  private constructor(proxies: ReadonlyMap<number, ProxyAt>, processes: readonly RpcClient<ProxyCommands>[]) {
     this.#proxies = proxies;
     this.#processes = processes;
   }
@@ -52,7 +52,7 @@ export class Proxies {
   }
 
   async setTarget(place: number, endpoint: Endpoint): Promise<void> {
-    await this.#at(place).process.ask('target', { place, endpoint }, ANSWER_MS);
+    await this.#at(place).process.call('target', { place, endpoint }, ANSWER_MS);
   }
 
   /** Brings all lines into the condition that the table has for them. */
@@ -65,13 +65,13 @@ export class Proxies {
           peers.map((peer) => [peer, of(peer)] as const);
         const inbound = conditions((peer) => table.of({ from: peer, to: place }));
         const outbound = conditions((peer) => table.of({ from: place, to: peer }));
-        await this.#at(place).process.ask('lines', { place, inbound, outbound }, ANSWER_MS);
+        await this.#at(place).process.call('lines', { place, inbound, outbound }, ANSWER_MS);
       }),
     );
   }
 
   async counts(): Promise<LinkProxyCounts> {
-    const all = await Promise.all(this.#processes.map((process) => process.ask('counts', null, ANSWER_MS)));
+    const all = await Promise.all(this.#processes.map((process) => process.call('counts', null, ANSWER_MS)));
     const zero: LinkProxyCounts = { connections: 0, stalls: 0, resets: 0 };
     return all.reduce(
       (sum, { connections, stalls, resets }) => ({

@@ -7,13 +7,13 @@ export type LineConditions = readonly (readonly [number, LineCondition])[];
 export type ProxyCommands = {
   /** Opens the proxy before the node of a place; answers with its port. */
   readonly open: {
-    readonly given: { readonly place: number; readonly endpoint: Endpoint; readonly seed: number };
-    readonly answer: number;
+    readonly params: { readonly place: number; readonly endpoint: Endpoint; readonly seed: number };
+    readonly result: number;
   };
-  readonly target: { readonly given: { readonly place: number; readonly endpoint: Endpoint }; readonly answer: null };
+  readonly target: { readonly params: { readonly place: number; readonly endpoint: Endpoint }; readonly result: null };
   readonly lines: {
-    readonly given: { readonly place: number; readonly inbound: LineConditions; readonly outbound: LineConditions };
-    readonly answer: null;
+    readonly params: { readonly place: number; readonly inbound: LineConditions; readonly outbound: LineConditions };
+    readonly result: null;
   };
-  readonly counts: { readonly given: null; readonly answer: LinkProxyCounts };
+  readonly counts: { readonly params: null; readonly result: LinkProxyCounts };
 };

@@ -1,7 +1,7 @@
 /** The proxies of a machine, or of a namespace, as a process of their own: the run's timing is not to depend on traffic. */
 
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import { LinkProxy } from './link-proxy.ts';
 import type { ProxyCommands } from './proxy-commands.ts';
 
@@ -15,7 +15,7 @@ function at(place: number): LinkProxy {
   return proxy;
 }
 
-answerCommands<ProxyCommands>({
+serveRpc<ProxyCommands>({
   async open({ place, endpoint, seed }) {
     const random = new SeededRandom(seed).fork(`proxy ${place}`);
     const proxy = new LinkProxy({ place, random: () => random.next() });

@@ -1,5 +1,5 @@
 /** The result in a terminal. */
-import { table } from '../../shared/table.ts';
+import { formatTable } from '../../shared/table.ts';
 import type { ChaosResult, NemesisRow } from './result.ts';
 
 const COLUMNS = ['nemesis', 'intervals', 'ok', 'failed', 'unknown', 'gap p50 ms', 'gap p99 ms', 'gap max ms'];
@@ -9,7 +9,7 @@ export function reportTable(result: ChaosResult): string {
   const verdict = check === null ? 'not checked' : `${check.verdict} in ${check.seconds.toFixed(1)} s`;
   return [
     '',
-    table([COLUMNS, ...rows.map(cellsOf)]),
+    formatTable([COLUMNS, ...rows.map(cellsOf)]),
     '',
     `operations: ${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown`,
     `history: ${verdict}; acknowledged writes found: ${acknowledgedWrites}; nodes compared: ${replicas.length}`,

@@ -1,7 +1,7 @@
 /** One run from beginning to end: form a cluster, break it while clients work, heal it, and look at what was promised. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { RunMark } from '../cleanup/run-mark.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { Cluster } from '../cluster/cluster.ts';
@@ -220,8 +220,8 @@ export class ChaosRun {
     const problems: string[] = [];
     for (const member of this.#cluster.members) {
       try {
-        await this.#cluster.ask(member, 'serve', { timeoutMs: SERVE_MS });
-        return await this.#cluster.ask(member, 'ledger', null);
+        await this.#cluster.call(member, 'serve', { timeoutMs: SERVE_MS });
+        return await this.#cluster.call(member, 'ledger', null);
       } catch (error) {
         problems.push(`node ${member.nodeId}: ${firstLineOf(error)}`);
       }
@@ -238,7 +238,7 @@ export class ChaosRun {
       const violationFile = join(reportDirectory, 'violation.html');
       const { workload } = this.#options.args;
       const given = { historyFile: this.historyFile, workload, violationFile, limitMs: CHECK_MS };
-      const check = await new Asker<CheckCommands>(child).ask('check', given, CHECK_MS * 2);
+      const check = await new RpcClient<CheckCommands>(child).call('check', given, CHECK_MS * 2);
       if (check.verdict === 'violation') {
         const where = check.violationFile === null ? '' : `: see ${check.violationFile}`;
         this.#find('violation', `the history is not ${GOOD[workload]} (${check.reason})${where}`);

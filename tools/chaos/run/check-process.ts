@@ -7,7 +7,7 @@ import {
   parseHistory,
   renderTimeline,
 } from 'zlayer-consensus-testing';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { ClientInput, ClientOutput } from '../client/operation.ts';
 import { checkLocks } from '../locks/check-locks.ts';
@@ -22,9 +22,9 @@ export interface CheckOrder {
   readonly limitMs: number;
 }
 
-export type CheckCommands = { readonly check: { readonly given: CheckOrder; readonly answer: CheckReport } };
+export type CheckCommands = { readonly check: { readonly params: CheckOrder; readonly result: CheckReport } };
 
-answerCommands<CheckCommands>({
+serveRpc<CheckCommands>({
   check: async (order) => (order.workload === 'locks' ? checkLockHistory(order) : checkKeys(order)),
 });
 

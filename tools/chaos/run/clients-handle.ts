@@ -1,6 +1,6 @@
 /** The process of the clients, seen from the run. */
 
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { ClientCommands, ClientSetup, ClientTarget, OperationCounts } from '../client/client-commands.ts';
 import type { Launcher, LaunchOptions } from '../support/launch.ts';
@@ -17,31 +17,31 @@ const MODULES: Readonly<Record<WorkloadChoice, string>> = {
 };
 
 export class ClientsHandle {
-  readonly #asker: Asker<ClientCommands>;
+  readonly #rpc: RpcClient<ClientCommands>;
 
   constructor(launcher: Launcher, workload: WorkloadChoice, launch: Omit<LaunchOptions, 'module'>) {
-    this.#asker = new Asker(launcher.launch({ ...launch, module: MODULES[workload] }));
+    this.#rpc = new RpcClient(launcher.launch({ ...launch, module: MODULES[workload] }));
   }
 
   /** Resolves with the time, of `monotonicMs`, that is 0 in the history. */
   async start(setup: ClientSetup): Promise<number> {
-    return (await this.#asker.ask('start', setup, ANSWER_MS)).originMs;
+    return (await this.#rpc.call('start', setup, ANSWER_MS)).originMs;
   }
 
   async setTarget(target: ClientTarget): Promise<void> {
-    await this.#asker.ask('target', target, ANSWER_MS);
+    await this.#rpc.call('target', target, ANSWER_MS);
   }
 
   async counts(): Promise<OperationCounts> {
-    return await this.#asker.ask('counts', null, ANSWER_MS);
+    return await this.#rpc.call('counts', null, ANSWER_MS);
   }
 
   async stop(): Promise<OperationCounts> {
-    return await this.#asker.ask('stop', null, STOP_MS);
+    return await this.#rpc.call('stop', null, STOP_MS);
   }
 
   /** What went wrong; null when every key was read through the node of that place. */
   async readAll(place: number): Promise<string | null> {
-    return (await this.#asker.ask('read-all', { place }, READ_ALL_MS)).problem;
+    return (await this.#rpc.call('read-all', { place }, READ_ALL_MS)).problem;
   }
 }

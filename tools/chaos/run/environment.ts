@@ -2,7 +2,7 @@
 import { globSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { UsageError } from '../../shared/usage-error.ts';
+import { UsageError } from '../../shared/command.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import type { FaultName } from '../nemesis/fault.ts';
 import { namespaceProblem } from '../network/namespace-network.ts';

@@ -64,7 +64,7 @@ async function repairMembership(cluster: Cluster, leader: MemberStatus): Promise
   const ids = cluster.members.map(({ nodeId }) => nodeId);
   const stranger = leader.memberIds.find((id) => !ids.includes(id));
   if (stranger !== undefined) {
-    await cluster.ask(leader.member, 'remove', { nodeId: stranger });
+    await cluster.call(leader.member, 'remove', { nodeId: stranger });
     return `node ${stranger} was still a member`;
   }
   const missing = cluster.members.find(({ nodeId }) => !leader.voterIds.includes(nodeId));
@@ -77,7 +77,7 @@ async function repairMembership(cluster: Cluster, leader: MemberStatus): Promise
 
 async function serves(cluster: Cluster, member: Member): Promise<void> {
   try {
-    await cluster.ask(member, 'serve', { timeoutMs: SERVE_MS }, SERVE_MS + 1000);
+    await cluster.call(member, 'serve', { timeoutMs: SERVE_MS }, SERVE_MS + 1000);
   } catch (error) {
     throw new Error(`node ${member.nodeId} does not serve: ${error instanceof Error ? error.message : String(error)}`);
   }

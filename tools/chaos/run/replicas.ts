@@ -14,7 +14,7 @@ export async function compareReplicas(cluster: Cluster, timeoutMs: number): Prom
   for (;;) {
     const replicas = await Promise.all(
       cluster.members.map(async (member) => {
-        const { appliedIndex, digest, keys } = await cluster.ask(member, 'digest', null);
+        const { appliedIndex, digest, keys } = await cluster.call(member, 'digest', null);
         return { nodeId: member.nodeId, appliedIndex, digest, keys };
       }),
     );

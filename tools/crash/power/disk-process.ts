@@ -2,7 +2,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import { CachedDisk } from './cached-disk.ts';
 import { mountAsFile } from './fuse-file.ts';
 import type { DiskCommands } from './volume.ts';
@@ -19,7 +19,7 @@ process.once('disconnect', () => {
   process.kill(process.pid, 'SIGKILL');
 });
 
-answerCommands<DiskCommands>({
+serveRpc<DiskCommands>({
   async format() {
     await mountAsFile(disk, file);
     await run('mkfs.ext4', ['-qF', '-b', '4096', '-E', 'nodiscard,lazy_itable_init,lazy_journal_init', file]);

@@ -2,11 +2,11 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 
-export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { given: null; answer: null }>> & {
-  readonly 'cut-power': { readonly given: null; readonly answer: number };
+export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { params: null; result: null }>> & {
+  readonly 'cut-power': { readonly params: null; readonly result: number };
 };
 
 const TIMEOUT_MS = 60_000;
@@ -15,7 +15,7 @@ export class Volume {
   /** Where it is mounted. */
   readonly directory: string;
   readonly #child: ChildProcess;
-  readonly #asker: Asker<DiskCommands>;
+  readonly #rpc: RpcClient<DiskCommands>;
   #cut: Promise<number> | null = null;
 
   /** `folder` is empty; `seed` chooses the sectors that are lost. */
@@ -24,16 +24,16 @@ export class Volume {
     mkdirSync(this.directory);
     const words = [join(folder, 'disk'), this.directory, String(seed)];
     this.#child = fork(new URL('disk-process.ts', import.meta.url), words, { execArgv: [...SOURCE_FLAGS] });
-    this.#asker = new Asker(this.#child);
+    this.#rpc = new RpcClient(this.#child);
   }
 
   async format(): Promise<void> {
-    await this.#asker.ask('format', null, TIMEOUT_MS);
+    await this.#rpc.call('format', null, TIMEOUT_MS);
   }
 
   /** Whoever writes must have been killed: later writes and syncs succeed, and are lost. */
   cutPower(): void {
-    this.#cut ??= this.#asker.ask('cut-power', null, TIMEOUT_MS);
+    this.#cut ??= this.#rpc.call('cut-power', null, TIMEOUT_MS);
   }
 
   /** Cuts the power, unless that was done, and mounts what is left. Resolves with how many sectors the disk lost. */
@@ -41,13 +41,13 @@ export class Volume {
     this.cutPower();
     const lostSectors = (await this.#cut) ?? 0;
     this.#cut = null;
-    await this.#asker.ask('restart', null, TIMEOUT_MS);
+    await this.#rpc.call('restart', null, TIMEOUT_MS);
     return lostSectors;
   }
 
   async close(): Promise<void> {
     // What is still in use is unmounted lazily, as the process ends.
-    await this.#asker.ask('close', null, TIMEOUT_MS).catch(() => undefined);
+    await this.#rpc.call('close', null, TIMEOUT_MS).catch(() => undefined);
     if (this.#child.connected) {
       this.#child.disconnect();
     }

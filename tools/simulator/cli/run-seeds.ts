@@ -17,7 +17,7 @@ export interface RunSeedsOptions {
 /** A seed normally takes less than a second, but a bug can make it run forever. */
 export const SEED_WORKERS: WorkerPoolOptions = {
   program: new URL('./worker.ts', import.meta.url),
-  answerMs: 900_000,
+  timeoutMs: 900_000,
 };
 
 /** Resolves when all seeds have run or `onSeed` has returned false. All workers are stopped by then. */
@@ -31,7 +31,7 @@ export async function runSeeds({ options, from, seeds, workers, onSeed }: RunSee
   const pool = new WorkerPool<SeedCommands>(SEED_WORKERS);
   try {
     await inParallel(wanted(), workers, async (seed) => {
-      const summary = await pool.ask('run', { ...options, seed });
+      const summary = await pool.call('run', { ...options, seed });
       if (!isOver) {
         isOver = !onSeed(summary);
       }

@@ -1,36 +1,22 @@
 /** The command line of the simulator. */
+
 import { readFileSync } from 'node:fs';
-import { decimal, flag, integer, readArguments, text } from '../../shared/arguments.ts';
-import { UsageError } from '../../shared/usage-error.ts';
+import { createCommand, decimal, integer, UsageError } from '../../shared/command.ts';
 import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
 import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 
-export const HELP: string = `Runs one simulated cluster per seed under random faults, and checks Raft's safety and liveness properties.
+const DESCRIPTION = "Runs one simulated cluster per seed under random faults, and checks Raft's safety and liveness.";
 
-  npm run sim -- [options]
-
-  --seeds N          number of seeds to run (default 100)
-  --from S           the first seed (default 1)
-  --nodes N          initial number of nodes, 1 to 9 (default: drawn from the seed)
-  --duration-ms MS   virtual time with faults (default ${DEFAULT_DURATION_MS})
-  --faults LIST      comma-separated kinds of faults (default: each seed draws a subset of all kinds):
-                     ${FAULT_KINDS.slice(0, 12).join(', ')},
-                     ${FAULT_KINDS.slice(12).join(', ')}
-  --intensity X      frequency of faults, 0 to 10 (default 1; 0: no faults)
-  --schedule FILE    run the faults, seed, node count and duration from a schedule file
-  --trace FILE       write the trace of the only seed, or of the first failed seed, to this file
-  --linearizability  also check the clients' history for linearizability (much slower)
-  --shrink           minimize the schedule of the first failure
-  --out DIRECTORY    where to write traces, schedules and timelines (default: the temporary directory)
-  --workers N        number of worker processes (default: one per CPU, at most 8)
-  --keep-going       continue after a failure
-  --json             print the results as JSON on standard output
-  --help             print this help
-
+const EPILOG = `
 Exit codes: 0 all seeds passed, 1 usage error, 2 a safety property was violated, 3 a healed cluster did not elect,
-converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. The lowest failure code is used.
-`;
+converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. The lowest failure code is used.`;
+
+type Options = Partial<
+  Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
+    Record<'faults' | 'schedule' | 'trace' | 'out', string> &
+    Record<'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+>;
 
 export interface SimArguments {
   /** The options shared by all runs. */
@@ -55,24 +41,34 @@ interface ScheduleFile {
 }
 
 /** @throws UsageError */
-export function parseArguments(given: readonly string[], processors: number): SimArguments {
-  const values = readArguments(given, {
-    seeds: integer({ min: 1, max: 1e9 }, null),
-    from: integer({ min: 0, max: Number.MAX_SAFE_INTEGER }, null),
-    nodes: integer({ min: 1, max: 9 }, undefined),
-    'duration-ms': integer({ min: 1, max: 1e9 }, undefined),
-    faults: text(null),
-    intensity: decimal({ min: 0, max: 10 }, undefined),
-    schedule: text(null),
-    trace: text(null),
-    out: text(null),
-    workers: integer({ min: 1, max: 64 }, Math.min(8, processors)),
-    linearizability: flag,
-    shrink: flag,
-    'keep-going': flag,
-    json: flag,
-  });
-  const file = values.schedule === null ? null : readSchedule(values.schedule);
+export function parseArguments(argv: readonly string[], processors: number): SimArguments {
+  const values = createCommand('sim', DESCRIPTION)
+    .option('--seeds <n>', 'number of seeds to run (default: 100)', integer({ min: 1, max: 1e9 }))
+    .option('--from <seed>', 'the first seed (default: 1)', integer({ min: 0 }))
+    .option(
+      '--nodes <n>',
+      'initial number of nodes, 1 to 9 (default: drawn from the seed)',
+      integer({ min: 1, max: 9 }),
+    )
+    .option(
+      '--duration-ms <ms>',
+      `virtual time with faults (default: ${DEFAULT_DURATION_MS})`,
+      integer({ min: 1, max: 1e9 }),
+    )
+    .option('--faults <list>', `comma-separated faults (default: drawn from the seed): ${FAULT_KINDS.join(', ')}`)
+    .option('--intensity <x>', 'frequency of faults, 0 (none) to 10 (default: 1)', decimal({ min: 0, max: 10 }))
+    .option('--schedule <file>', 'run the faults, seed, node count and duration from a schedule file')
+    .option('--trace <file>', 'write the trace of the only seed, or of the first failed seed, to this file')
+    .option('--linearizability', "also check the clients' history for linearizability (much slower)")
+    .option('--shrink', 'minimize the schedule of the first failure')
+    .option('--out <directory>', 'where to write traces, schedules and timelines (default: the temporary directory)')
+    .option('--workers <n>', 'worker processes (default: one per CPU, at most 8)', integer({ min: 1, max: 64 }))
+    .option('--keep-going', 'continue after a failure')
+    .option('--json', 'print the results as JSON on standard output')
+    .addHelpText('after', EPILOG)
+    .parse(argv, { from: 'user' })
+    .opts<Options>();
+  const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
   const schedule = file === null ? undefined : parseSchedule(file.items);
   if (schedule !== undefined && nodes !== undefined) {
@@ -81,21 +77,21 @@ export function parseArguments(given: readonly string[], processors: number): Si
   return {
     options: {
       nodes,
-      durationMs: values['duration-ms'] ?? file?.durationMs,
-      faults: values.faults === null ? undefined : faultsOf(values.faults, nodes),
+      durationMs: values.durationMs ?? file?.durationMs,
+      faults: values.faults === undefined ? undefined : faultsOf(values.faults, nodes),
       intensity: values.intensity,
       schedule,
-      checksLinearizability: values.linearizability,
+      checksLinearizability: values.linearizability ?? false,
     },
     from: values.from ?? file?.seed ?? 1,
     seeds: values.seeds ?? (file === null ? 100 : 1),
-    workers: values.workers,
-    traceFile: values.trace,
-    scheduleFile: values.schedule,
-    outDirectory: values.out,
-    isShrinking: values.shrink,
-    keepGoing: values['keep-going'],
-    isJson: values.json,
+    workers: values.workers ?? Math.min(8, processors),
+    traceFile: values.trace ?? null,
+    scheduleFile: values.schedule ?? null,
+    outDirectory: values.out ?? null,
+    isShrinking: values.shrink ?? false,
+    keepGoing: values.keepGoing ?? false,
+    isJson: values.json ?? false,
   };
 }
 

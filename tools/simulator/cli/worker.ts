@@ -1,15 +1,15 @@
 /** A worker process that runs seeds on request. */
 import process from 'node:process';
-import { answerCommands } from '../../shared/channel.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 import type { SimOptions } from '../run/sim-options.ts';
 import { runGuarded, type SeedSummary, summaryOf } from './run-guarded.ts';
 
 export type SeedCommands = {
   /** `cpuMs` is the CPU time that the run took. */
-  readonly run: { readonly given: SimOptions; readonly answer: SeedSummary & { readonly cpuMs: number } };
+  readonly run: { readonly params: SimOptions; readonly result: SeedSummary & { readonly cpuMs: number } };
 };
 
-answerCommands<SeedCommands>({
+serveRpc<SeedCommands>({
   async run(options) {
     const before = process.cpuUsage();
     const summary = summaryOf(await runGuarded(options));

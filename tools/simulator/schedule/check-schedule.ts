@@ -1,5 +1,5 @@
 /** Validates schedules that are given rather than drawn: their format, and that the cluster can survive them. */
-import { UsageError } from '../../shared/usage-error.ts';
+import { UsageError } from '../../shared/command.ts';
 import type { FaultAction, FaultItem } from './fault-item.ts';
 
 /** An invalid schedule. The message lists every problem. */

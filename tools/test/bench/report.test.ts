@@ -4,7 +4,7 @@ import { parseArguments } from '../../bench/support/arguments.ts';
 import { selfTimes } from '../../bench/support/cpu-profile.ts';
 import { loadFigure, plainFigure } from '../../bench/support/figure.ts';
 import { formatNumber, meetsFloor, tableHeading, tableRow } from '../../bench/support/table.ts';
-import { UsageError } from '../../shared/usage-error.ts';
+import { UsageError } from '../../shared/command.ts';
 
 describe('the report of the benchmark', () => {
   test('a row shows median, spread, cost, latency and floor below its headings', () => {

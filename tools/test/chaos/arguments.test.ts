@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type ChaosArguments, HELP, parseArguments } from '../../chaos/cli/arguments.ts';
+import { type ChaosArguments, chaosCommand, parseArguments } from '../../chaos/cli/arguments.ts';
 import { EXIT_CODES } from '../../chaos/cli/exit-codes.ts';
 import { DEFAULT_FAULTS } from '../../chaos/nemesis/fault.ts';
 import { commandOf, worstOf } from '../../chaos/run/summary.ts';
-import { UsageError } from '../../shared/usage-error.ts';
+import { UsageError } from '../../shared/command.ts';
 
 const NEW_SEED = 99;
 
@@ -57,13 +57,13 @@ describe('the command line of a chaos run', () => {
 
   test('says what is wrong, and what there is', () => {
     assert.match(refusal('--secnds', '5'), /--secnds/);
-    assert.match(refusal('--seconds', '0'), /--seconds must be an integer from 1 to 86400, not '0'/);
-    assert.match(refusal('--seconds', '1.5'), /not '1\.5'/);
+    assert.match(refusal('--seconds', '0'), /--seconds.* '0' is invalid. Expected an integer from 1 to 86400/);
+    assert.match(refusal('--seconds', '1.5'), /'1\.5' is invalid/);
     assert.match(refusal('--nodes', '10'), /from 1 to 9/);
     assert.match(refusal('--nemesis', 'kill,meteor'), /no such nemesis: 'meteor'; there are kill, pause, partition/);
-    assert.match(refusal('--state', 'tape'), /memory or disk/);
-    assert.match(refusal('--network', 'pigeons'), /auto or namespaces or loopback/);
-    assert.match(refusal('extra'), /extra/);
+    assert.match(refusal('--state', 'tape'), /memory, disk/);
+    assert.match(refusal('--network', 'pigeons'), /auto, namespaces, loopback/);
+    assert.match(refusal('extra'), /too many arguments/);
   });
 
   test('a fault that would leave no cluster is refused by name, and left out of all', () => {
@@ -79,14 +79,18 @@ describe('the command line of a chaos run', () => {
   });
 
   test('the help names every option, every fault and every exit code', () => {
+    let help = '';
+    chaosCommand()
+      .configureOutput({ writeOut: (text) => (help += text) })
+      .outputHelp();
     for (const name of ['seconds', 'nemesis', 'seed', 'nodes', 'clients', 'rate', 'state', 'network', 'report']) {
-      assert.ok(HELP.includes(`--${name} `), name);
+      assert.ok(help.includes(`--${name} `), name);
     }
     for (const fault of DEFAULT_FAULTS) {
-      assert.ok(HELP.includes(`  ${fault} `), fault);
+      assert.ok(help.includes(`  ${fault} `), fault);
     }
     for (const code of Object.values(EXIT_CODES)) {
-      assert.match(HELP, new RegExp(`\\b${code} `));
+      assert.match(help, new RegExp(`\\b${code} `));
     }
   });
 

@@ -98,7 +98,7 @@ describe('a chaos run', { timeout: 240_000 }, () => {
   test('says what is wrong with its options, and exits with 1', async () => {
     const command = new ChaosCommand(['--nemesis', 'meteor']);
     assert.equal(await command.ends(), 1);
-    assert.match(command.said, /no such nemesis: 'meteor'.*\nnpm run chaos -- --help lists all options/);
+    assert.match(command.said, /no such nemesis: 'meteor'.*\n\(--help lists all options/);
   });
 
   test('prints the same schedule for the same seed', async () => {

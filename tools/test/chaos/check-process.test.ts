@@ -10,7 +10,7 @@ import type { ClientInput, ClientOutput } from '../../chaos/client/operation.ts'
 import type { CheckReport } from '../../chaos/report/result.ts';
 import type { CheckCommands } from '../../chaos/run/check-process.ts';
 import { Launcher } from '../../chaos/support/launch.ts';
-import { Asker } from '../../shared/channel.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import { withReports } from './chaos-command.ts';
 
 type Event = HistoryEvent<ClientInput, ClientOutput>;
@@ -33,7 +33,7 @@ async function check(events: readonly Event[], directory: string): Promise<Check
   try {
     const violationFile = join(directory, 'violation.html');
     const given = { historyFile, workload: 'keys', violationFile, limitMs: 20_000 } as const;
-    return await new Asker<CheckCommands>(child).ask('check', given, 60_000);
+    return await new RpcClient<CheckCommands>(child).call('check', given, 60_000);
   } finally {
     child.kill('SIGKILL');
     await once(child, 'exit');

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test';
 import { parseMutantArguments } from '../../mutants/mutant-arguments.ts';
 import { readMutants } from '../../mutants/mutant-file.ts';
 import { seedsFor } from '../../mutants/run-mutants.ts';
-import { UsageError } from '../../shared/usage-error.ts';
+import { UsageError } from '../../shared/command.ts';
 
 function assertRefuses(run: () => unknown, message: RegExp): void {
   assert.throws(run, (error) => error instanceof UsageError && message.test(error.message), String(message));
@@ -45,12 +45,12 @@ describe('the command line of the mutants', () => {
   test('says what is wrong', () => {
     const refused: [string[], RegExp][] = [
       [['--bogus'], /--bogus/],
-      [['here'], /here/],
-      [['--seeds', '0'], /--seeds must be an integer from 1 on, not '0'/],
-      [['--from', 'x'], /--from must be an integer from 0 on/],
-      [['--workers', '1.5'], /--workers must be an integer from 1 on/],
+      [['here'], /too many arguments/],
+      [['--seeds', '0'], /--seeds.* '0' is invalid. Expected an integer of at least 1/],
+      [['--from', 'x'], /--from.* Expected an integer of at least 0/],
+      [['--workers', '1.5'], /--workers.* Expected an integer of at least 1/],
       [['--only', ','], /--only needs the name of a mutant/],
-      [['--reduced', '--seeds', '5'], /leave out --seeds and --from/],
+      [['--reduced', '--seeds', '5'], /'--reduced' cannot be used with option '--seeds/],
     ];
     for (const [given, message] of refused) {
       assertRefuses(() => parseMutantArguments(given, 2), message);

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { table, tableLine } from '../../shared/table.ts';
+import { formatRow, formatTable } from '../../shared/table.ts';
 
-test('columns are as wide as their widest cell: the first flush left, the others flush right', () => {
+test('sizes columns to their widest cell, and right-aligns all but the first', () => {
   assert.equal(
-    table([
+    formatTable([
       ['name', 'ms'],
       ['a', '1'],
       ['long name', '12345'],
@@ -13,6 +13,6 @@ test('columns are as wide as their widest cell: the first flush left, the others
   );
 });
 
-test('a line of given widths lets a cell be longer, and ends with its last cell', () => {
-  assert.equal(tableLine(['much too long', '1', ''], [4, 3, 5]), 'much too long    1');
+test('does not truncate a long cell in a fixed-width row, and trims trailing spaces', () => {
+  assert.equal(formatRow(['much too long', '1', ''], [4, 3, 5]), 'much too long    1');
 });

@@ -1,80 +1,79 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { CommandError } from '../../shared/channel.ts';
 import { inParallel } from '../../shared/in-parallel.ts';
+import { RpcError } from '../../shared/rpc.ts';
 import { WorkerPool } from '../../shared/worker-pool.ts';
-import type { AnsweringCommands } from './answering-process.ts';
+import type { TestMethods } from './rpc-process.ts';
 
-const program = new URL('./answering-process.ts', import.meta.url);
+const program = new URL('./rpc-process.ts', import.meta.url);
 
-/** Longer than any answer takes. */
-const PATIENCE_MS = 60_000;
+const LONG_TIMEOUT_MS = 60_000;
 
-describe('a pool of workers', () => {
-  test('has one for each question at a time, and asks them again', async (t) => {
-    const pool = new WorkerPool<AnsweringCommands>({ program, answerMs: PATIENCE_MS });
+describe('WorkerPool', () => {
+  test('starts one worker per concurrent call, and reuses idle workers', async (t) => {
+    const pool = new WorkerPool<TestMethods>({ program, timeoutMs: LONG_TIMEOUT_MS });
     t.after(() => pool.close());
-    const ask = (): Promise<number> => pool.ask('pid', null);
-    const both = await Promise.all([ask(), ask()]);
+    const getPid = (): Promise<number> => pool.call('pid', null);
+    const both = await Promise.all([getPid(), getPid()]);
     assert.equal(new Set(both).size, 2);
-    assert.ok(both.includes(await ask()));
+    assert.ok(both.includes(await getPid()));
   });
 
-  test('says why there is no answer: a failure, with its code, or the end of the worker', async (t) => {
-    const pool = new WorkerPool<AnsweringCommands>({ program, answerMs: PATIENCE_MS });
+  test('rejects with the error code of a handler, or the exit code of a worker', async (t) => {
+    const pool = new WorkerPool<TestMethods>({ program, timeoutMs: LONG_TIMEOUT_MS });
     t.after(() => pool.close());
-    await assert.rejects(pool.ask('fail', { code: 'BUSY' }), (error) => {
+    await assert.rejects(pool.call('fail', { code: 'BUSY' }), (error) => {
       return (
-        error instanceof CommandError && error.code === 'BUSY' && /'fail': Error: as it was told/.test(error.message)
+        error instanceof RpcError && error.code === 'BUSY' && /'fail': Error: requested failure/.test(error.message)
       );
     });
-    await assert.rejects(pool.ask('end', { code: 7 }), { message: `'end': the process ended with code 7` });
+    await assert.rejects(pool.call('exit', { code: 7 }), { message: `'exit': the process exited with code 7` });
   });
 
-  test('gives up a worker that does not answer in time', async (t) => {
-    const pool = new WorkerPool<AnsweringCommands>({ program, answerMs: 1 });
+  test('rejects a call that times out', async (t) => {
+    const pool = new WorkerPool<TestMethods>({ program, timeoutMs: 1 });
     t.after(() => pool.close());
-    await assert.rejects(pool.ask('be-silent', null), { message: `'be-silent': no answer within 1 ms` });
+    await assert.rejects(pool.call('hang', null), { message: `'hang': no response within 1 ms` });
   });
 
-  test('ends its workers when it is closed, also busy ones', async () => {
-    const pool = new WorkerPool<AnsweringCommands>({ program, answerMs: PATIENCE_MS });
-    const answer = pool.ask('be-silent', null);
+  test('kills busy workers on close', async () => {
+    const pool = new WorkerPool<TestMethods>({ program, timeoutMs: LONG_TIMEOUT_MS });
+    const call = pool.call('hang', null);
     pool.close();
-    await assert.rejects(answer, { message: `'be-silent': the process ended with SIGKILL` });
+    await assert.rejects(call, { message: `'hang': the process exited with SIGKILL` });
   });
 });
 
-describe('work in parallel', () => {
-  test('has its results in the order of the items, and no more under way than allowed', async () => {
-    let underWay = 0;
-    let most = 0;
-    const results = await inParallel([3, 1, 2, 0], 2, async (turns) => {
-      underWay += 1;
-      most = Math.max(most, underWay);
-      for (let turn = 0; turn < turns; turn += 1) {
+describe('inParallel', () => {
+  test('returns results in input order, and respects the concurrency limit', async () => {
+    let inFlight = 0;
+    let peak = 0;
+    const results = await inParallel([3, 1, 2, 0], 2, async (ticks) => {
+      inFlight += 1;
+      peak = Math.max(peak, inFlight);
+      for (let tick = 0; tick < ticks; tick += 1) {
         await null;
       }
-      underWay -= 1;
-      return turns * 10;
+      inFlight -= 1;
+      return ticks * 10;
     });
     assert.deepEqual(results, [30, 10, 20, 0]);
-    assert.equal(most, 2);
+    assert.equal(peak, 2);
   });
 
-  test('begins nothing else after a failure', async () => {
-    const begun: number[] = [];
+  test('starts no further items after a failure', async () => {
+    const started: number[] = [];
     const { promise, resolve } = Promise.withResolvers<void>();
     const work = inParallel([1, 2, 3, 4], 2, async (item) => {
-      begun.push(item);
+      started.push(item);
       if (item === 1) {
-        throw new Error('the first one');
+        throw new Error('first item failed');
       }
       await promise;
     });
-    await assert.rejects(work, /the first one/);
+    await assert.rejects(work, /first item failed/);
     resolve();
     await new Promise(setImmediate);
-    assert.deepEqual(begun, [1, 2]);
+    assert.deepEqual(started, [1, 2]);
   });
 });

@@ -1,14 +1,14 @@
 /** Runs the simulation from the command line: `npm run simulate -w zlayer-coordination -- --seed 1 --runs 100`. */
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
+import { integer } from '../../../../tools/shared/command.ts';
 import { SimRun } from './sim-run.ts';
 
-const { values } = parseArgs({
-  options: { seed: { type: 'string', default: '1' }, runs: { type: 'string', default: '100' } },
-});
-const [first, runs] = [Number(values.seed), Number(values.runs)];
-if (!Number.isSafeInteger(first) || !Number.isSafeInteger(runs)) {
-  throw new RangeError('--seed and --runs must be integers');
-}
+const { seed: first, runs } = program
+  .description('Runs one simulated cluster with locks, leases and faults per seed.')
+  .option('--seed <n>', 'the first seed', integer({ min: 0 }), 1)
+  .option('--runs <n>', 'number of seeds', integer({ min: 1 }), 100)
+  .parse()
+  .opts<{ seed: number; runs: number }>();
 
 const FAULTY_MS = 60_000;
 

@@ -2,20 +2,25 @@
  * Inserts of 200 bytes into a table with an index, and linearizable reads by key, on three processes:
  * `npm run bench -w zlayer-sqlite -- --callers leader,follower,all --seconds 1`.
  */
+
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
+import { decimal } from '../../../../tools/shared/command.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Load } from './node-process.ts';
 
 const WARM_UP_MS = 300;
 
-const { values } = parseArgs({
-  options: { callers: { type: 'string', default: 'leader' }, seconds: { type: 'string', default: '1' } },
-});
+const values = program
+  .description('Benchmarks inserts and linearizable reads on three processes.')
+  .option('--callers <list>', 'comma-separated nodes that issue the calls: leader, follower, all', 'leader')
+  .option('--seconds <n>', 'duration of each load', decimal({ min: 0.01 }), 1)
+  .parse()
+  .opts<{ callers: string; seconds: number }>();
 const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-bench-'));
 const peers = await freeAddresses(3);
 const nodes = peers.map((address, index) => {
@@ -39,7 +44,7 @@ try {
     for (const inFlight of [1, 16, 64, 256]) {
       for (const [target, callers] of Object.entries(targets).filter(([name]) => values.callers.includes(name))) {
         await measure(callers, { kind, inFlight, durationMs: WARM_UP_MS });
-        const rates = await measure(callers, { kind, inFlight, durationMs: 1000 * Number(values.seconds) });
+        const rates = await measure(callers, { kind, inFlight, durationMs: 1000 * values.seconds });
         console.log(`${kind} on ${target}, ${inFlight} in flight: ${rates.join(' + ')} /s`);
       }
     }

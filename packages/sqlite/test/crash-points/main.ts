@@ -1,9 +1,13 @@
 /** From the command line: `npm run crash -w zlayer-sqlite -- --seed 1 --points 10000`. */
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
+import { integer } from '../../../../tools/shared/command.ts';
 import { runCrashPoints } from './run-crash-points.ts';
 
-const { values } = parseArgs({
-  options: { seed: { type: 'string', default: '1' }, points: { type: 'string', default: '10000' } },
-});
-await runCrashPoints(Number(values.seed), Number(values.points));
-console.log(`${values.points} crash points from seed ${values.seed}: every node recovered to the expected file`);
+const { seed, points } = program
+  .description('Crashes nodes at seeded points, and checks the database file after recovery.')
+  .option('--seed <n>', 'the first seed', integer({ min: 0 }), 1)
+  .option('--points <n>', 'number of crash points', integer({ min: 1 }), 10_000)
+  .parse()
+  .opts<{ seed: number; points: number }>();
+await runCrashPoints(seed, points);
+console.log(`${points} crash points from seed ${seed}: every node recovered to the expected file`);

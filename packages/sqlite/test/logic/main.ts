@@ -3,6 +3,7 @@
  * Statements run on the leader and queries on a follower. The files were recorded with a much older SQLite, so a result
  * that differs from the file is compared with that of plain SQLite.
  */
+
 import { hash } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,6 +11,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { program } from 'commander';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { type Database, openDatabase, type SqlValue, type View } from '../../src/index.ts';
 import { Connection } from '../../src/sql/connection.ts';
@@ -96,7 +98,8 @@ async function runFile(path: string, leader: Database, follower: Database): Prom
   plain.database.close();
 }
 
-for (const path of process.argv.slice(2)) {
+program.description('Runs sqllogictest files on three nodes.').argument('<file...>', 'the test files').parse();
+for (const path of program.args) {
   const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-logic-'));
   const peers = await freeAddresses(3);
   const open = (id: number): Promise<Database> =>

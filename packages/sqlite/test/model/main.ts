@@ -1,14 +1,14 @@
 /** The model test from the command line: `npm run model -w zlayer-sqlite -- --seed 1 --steps 1000000`. */
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
+import { integer } from '../../../../tools/shared/command.ts';
 import { runModels } from './run-models.ts';
 
-const { values } = parseArgs({
-  options: { seed: { type: 'string', default: '1' }, steps: { type: 'string', default: '1000000' } },
-});
-const [seed, steps] = [Number(values.seed), Number(values.steps)];
-if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(steps)) {
-  throw new RangeError('--seed and --steps are numbers');
-}
+const { seed, steps } = program
+  .description('Runs the model-based test of the replicated database.')
+  .option('--seed <n>', 'the first seed', integer({ min: 0 }), 1)
+  .option('--steps <n>', 'total number of steps', integer({ min: 1 }), 1_000_000)
+  .parse()
+  .opts<{ seed: number; steps: number }>();
 
 let reportedMs = 0;
 const tally = await runModels({

@@ -5,8 +5,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { UsageError } from '../../../shared/command.ts';
 import { SOURCE_FLAGS } from '../../../shared/source-flags.ts';
-import { UsageError } from '../../../shared/usage-error.ts';
 import { parseArguments } from '../../../simulator/cli/sim-arguments.ts';
 
 const SCRIPT = join(import.meta.dirname, '../../../simulator/main.ts');
@@ -26,10 +26,10 @@ describe('arguments', () => {
   test('are validated with specific messages', () => {
     const refused: [string[], RegExp][] = [
       [['--bogus'], /bogus/],
-      [['--seeds', '0'], /--seeds must be an integer from 1/],
-      [['--seeds', 'many'], /--seeds must be an integer/],
-      [['--nodes', '12'], /--nodes must be an integer from 1 to 9/],
-      [['--intensity=-1'], /--intensity must be a number from 0 to 10/],
+      [['--seeds', '0'], /--seeds.* Expected an integer from 1/],
+      [['--seeds', 'many'], /--seeds.* Expected an integer/],
+      [['--nodes', '12'], /--nodes.* Expected an integer from 1 to 9/],
+      [['--intensity=-1'], /--intensity.* Expected a number from 0 to 10/],
       [['--faults', 'crash,fire'], /unknown fault: fire; valid faults are loss/],
       [['--faults', 'disk-loss', '--nodes', '2'], /with 2 nodes no quorum is left/],
       [['--schedule', '/no/such/file'], /cannot read/],
@@ -87,6 +87,6 @@ describe('the command', () => {
   test('prints its help', () => {
     const { status, stdout } = run('--help');
     assert.equal(status, 0);
-    assert.match(stdout, /Exit codes: 0 all seeds passed, 1 wrong usage, 2 a safety property/);
+    assert.match(stdout, /Exit codes: 0 all seeds passed, 1 usage error, 2 a safety property/);
   });
 });
