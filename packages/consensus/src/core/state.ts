@@ -104,8 +104,10 @@ export interface CoreState {
   tickEnabled: boolean;
   heartbeatEnabled: boolean;
   electEnabled: boolean;
-  /** Adds `electionTimeoutMaxMs` to the election timeout. */
+  /** Adds `electionTimeoutMaxMs` to the election timeout, counted from `deferralStartMs`. */
   isElectionDeferred: boolean;
+  /** Like `electionResetMs`, but not changed by granting a vote. */
+  deferralStartMs: number;
 }
 
 /** A leadership transfer in progress (thesis §3.10). */
@@ -173,6 +175,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     heartbeatEnabled: options.enableHeartbeat,
     electEnabled: options.enableElect,
     isElectionDeferred: false,
+    deferralStartMs: nowMs,
   };
 }
 

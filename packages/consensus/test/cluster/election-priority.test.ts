@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConsensusConfig } from '../../src/config.ts';
+import { withLossMark } from '../../src/core/hard-state.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
@@ -56,6 +57,24 @@ for (const preVote of [true, false]) {
     await cluster.close();
   });
 }
+
+test('elects a draining voter although it keeps voting for a candidate that a loss mark stops from winning', async () => {
+  const cluster = await form({}, { preVote: false });
+  const { time, leader } = cluster;
+  await drive(time, leader.propose('a'));
+  await time.advance(ELECTION_TIMEOUT_MS);
+  const hardState = { term: leader.runtime.status.term, votedFor: 1, promiseMs: 0, lostUpTo: null };
+  await cluster.node(3).shutdown();
+  await drive(time, cluster.node(2).logStore.saveHardState(withLossMark(hardState, { isConfirmed: true })));
+  await cluster.node(2).shutdown();
+  await time.until(() => !leader.isLeader);
+  leader.runtime.reporter.requestDrain();
+  // Only node 1, which led the term of the mark, can win without node 3.
+  await cluster.restart(2);
+  await time.advance(20 * ELECTION_TIMEOUT_MS);
+  await drive(time, cluster.leader.propose('b'));
+  await cluster.close();
+});
 
 test('does not elect a voter with priority 0 if another one can win', async () => {
   for (let seed = 1; seed <= 8; seed += 1) {

@@ -44,8 +44,10 @@ function electionDeadlineMs(core: Core): number {
   }
   const { configs } = state.membership.effective.membership;
   const isSoleVoter = state.role.name === 'follower' && isQuorum(configs, (id) => id === state.nodeId);
-  const timeoutMs = state.electionTimeoutMs + (state.isElectionDeferred ? core.options.electionTimeoutMaxMs : 0);
-  return Math.max(state.electionResetMs + (isSoleVoter ? 0 : timeoutMs), state.promisedUntilMs);
+  const startMs = state.isElectionDeferred
+    ? Math.max(state.electionResetMs, state.deferralStartMs + core.options.electionTimeoutMaxMs)
+    : state.electionResetMs;
+  return Math.max(isSoleVoter ? state.electionResetMs : startMs + state.electionTimeoutMs, state.promisedUntilMs);
 }
 
 export function handleTick(core: Core): void {
@@ -65,6 +67,7 @@ export function handleSwitch({ state, time }: Core, input: Extract<Input, { type
   // The time during which ticks were disabled does not count towards the election timeout.
   if (input.tick && !state.tickEnabled) {
     state.electionResetMs = time.nowMs;
+    state.deferralStartMs = time.nowMs;
   }
   state.tickEnabled = input.tick;
   state.heartbeatEnabled = input.heartbeat;

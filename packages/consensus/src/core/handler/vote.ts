@@ -6,7 +6,7 @@ import type { PreVoteRequest, PreVoteResponse, VoteRequest, VoteResponse } from 
 import { countVote } from '../role/candidate.ts';
 import { bumpTerm } from '../role/follower.ts';
 import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
-import { isLeaderLive, resetElectionTimer, saveHardState } from '../role/transition.ts';
+import { isLeaderLive, resetElectionTimerAfterVote, saveHardState } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
 /**
@@ -43,7 +43,7 @@ export function handleVoteRequest(core: Core, from: NodeId, request: VoteRequest
   if (votedFor === null) {
     saveHardState(core, { term, votedFor: from });
   }
-  resetElectionTimer(core);
+  resetElectionTimerAfterVote(core);
   out.sendWhenDurable(from, response, replyId);
 }
 

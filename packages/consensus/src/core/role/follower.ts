@@ -56,6 +56,7 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   }
   state.promisedUntilMs = Math.max(state.promisedUntilMs, core.time.nowMs + promiseMs);
   state.electionResetMs = core.time.nowMs;
+  state.deferralStartMs = core.time.nowMs;
   settleTransfer(core, leaderId);
 }
 

@@ -71,6 +71,15 @@ export function isLeaderLive({ state, time }: Core): boolean {
 
 /** Restarts the election timer with a new random timeout, which keeps split votes from repeating (§5.2). */
 export function resetElectionTimer(core: Core): void {
+  resetElectionTimerAfterVote(core);
+  core.state.deferralStartMs = core.time.nowMs;
+}
+
+/**
+ * Restarts the election timer, but not the deferral. A candidate that gets this node's vote and still cannot win (see
+ * `isSafeMajority`) retries sooner than a deferral ends, so it would keep this node from ever campaigning.
+ */
+export function resetElectionTimerAfterVote(core: Core): void {
   const { electionTimeoutMinMs, electionTimeoutMaxMs, random } = core.options;
   const span = electionTimeoutMaxMs - electionTimeoutMinMs;
   core.state.electionTimeoutMs = electionTimeoutMinMs + Math.floor(random() * span);
