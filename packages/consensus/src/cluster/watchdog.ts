@@ -72,7 +72,10 @@ export class Watchdog {
       onSlow('apply', applyMs);
     }
     onTick();
-    this.start();
+    // A callback may have stopped the node.
+    if (this.#timer !== null) {
+      this.start();
+    }
   }
 
   #checkWriteTimeout(oldestWriteMs: number | null): void {

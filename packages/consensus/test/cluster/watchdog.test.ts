@@ -15,6 +15,7 @@ function makeKit() {
     slow: [] as string[],
     hangs: [] as number[],
     lost: [] as number[],
+    afterLost: (): void => undefined,
   };
   const watchdog = new Watchdog({
     clock: time,
@@ -28,7 +29,10 @@ function makeKit() {
     onTick: () => undefined,
     onSlow: (what, ms) => kit.slow.push(`${what} ${ms}`),
     onDiskHang: () => kit.hangs.push(time.nowMs()),
-    onDiskLost: (ms) => kit.lost.push(ms),
+    onDiskLost: (ms) => {
+      kit.lost.push(ms);
+      kit.afterLost();
+    },
   });
   watchdog.start();
   return Object.assign(kit, { watchdog });
@@ -91,4 +95,12 @@ test('runs no checks after stop', async () => {
   kit.writeMs = 0;
   await kit.time.advance(5000);
   assert.deepEqual([kit.slow, kit.time.timerCount], [[], 0]);
+});
+
+test('does not tick again after a callback has stopped it', async () => {
+  const kit = makeKit();
+  kit.writeMs = 0;
+  kit.afterLost = () => kit.watchdog.stop();
+  await kit.time.advance(3000);
+  assert.deepEqual(kit.lost, [2000]);
 });
