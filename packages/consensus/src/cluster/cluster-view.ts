@@ -103,7 +103,8 @@ export class ViewTracker {
     this.#enterTerm();
     const instanceId = membership.membership.nodes.get(from)?.instanceId;
     this.#reports.set(from, { report, instanceId, expiresMs: this.#expiryMs() });
-    if (report.drain === 'granted') {
+    // A member that repeats a granted request may receive the permission at any moment.
+    if (report.drain === 'granted' || (report.drain === 'requested' && this.#isDrained(from))) {
       this.markDrained(from);
     }
     return true;

@@ -139,19 +139,22 @@ export class Reporter {
   }
 
   async #send(connection: PeerConnection, report: NodeReport): Promise<void> {
-    const { config, timers, stopSignal } = this.#deps;
+    const { config, clock, timers, stopSignal } = this.#deps;
     const timeoutMs = config.rpcTimeoutMs;
+    const sentMs = clock.nowMs();
     const response = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
       callPeer(connection, 'report', report, { signal, timeoutMs }),
     );
-    this.#onResponse(report, response);
+    this.#onResponse(report, response, clock.nowMs() - sentMs);
   }
 
-  #onResponse({ term }: NodeReport, { isDrainGranted, majority }: ReportResponse): void {
-    const { group, stateCheck } = this.#deps;
+  #onResponse({ term }: NodeReport, { isDrainGranted, majority }: ReportResponse, latencyMs: number): void {
+    const { config, group, stateCheck } = this.#deps;
     this.#clearUnreachable();
-    // A newer leader does not know about an earlier leader's permission, and may be counting on this node.
-    if (isDrainGranted && this.#drain === 'requested' && group.status.term === term) {
+    // A newer leader does not know about an earlier leader's permission, and the same leader forgets one that is not
+    // renewed. Either may be counting on this node.
+    const isCurrent = group.status.term === term && latencyMs < config.electionTimeoutMaxMs;
+    if (isDrainGranted && this.#drain === 'requested' && isCurrent) {
       this.#drain = 'granted';
     }
     stateCheck.compareWith(majority);

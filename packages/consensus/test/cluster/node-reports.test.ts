@@ -83,6 +83,53 @@ test('keeps counting a drained member as stopped when one of its earlier reports
   await cluster.close();
 });
 
+/** Holds back the leader's responses to the reports of one member. Returns a function that delivers them. */
+function delayResponses({ leader }: FakeCluster, to: NodeId): () => void {
+  const { coordinator } = leader.runtime;
+  const handleReport = coordinator.handleReport.bind(coordinator);
+  const { promise, resolve } = Promise.withResolvers<void>();
+  coordinator.handleReport = async (from, report) => {
+    const response = await handleReport(from, report);
+    if (from === to) {
+      await promise;
+    }
+    return response;
+  };
+  return resolve;
+}
+
+test('keeps counting a member as stopped while it repeats a request that was granted', async () => {
+  const cluster = await new FakeCluster().form();
+  const { time, hub, leader } = cluster;
+  await time.advance(1000);
+  const deliver = delayResponses(cluster, 2);
+  cluster.node(2).runtime.reporter.requestDrain();
+  await time.until(() => leader.runtime.metrics().draining.includes(2));
+  hub.hang('n3:1');
+  await time.advance(1500);
+  assert.deepEqual(leader.runtime.metrics().draining, [2]);
+  deliver();
+  await cluster.close();
+});
+
+test('ignores a permission to stop that arrives after the leader has forgotten it', async () => {
+  const cluster = await new FakeCluster({ config: { rpcTimeoutMs: 5000 } }).form();
+  const { time, leader } = cluster;
+  const { reporter } = cluster.node(2).runtime;
+  await time.advance(1000);
+  const deliver = delayResponses(cluster, 2);
+  reporter.requestDrain();
+  await time.until(() => leader.runtime.metrics().draining.includes(2));
+  reporter.cancelDrain();
+  const other = watch(publicNode(cluster, 3).drain());
+  await time.until(() => other.status() === 'fulfilled');
+  reporter.requestDrain();
+  deliver();
+  await time.advance(1000);
+  assert.equal(reporter.drain, 'requested');
+  await cluster.close();
+});
+
 test('ignores a report from an earlier term', async () => {
   const cluster = await new FakeCluster().form();
   const report = cluster.node(2).runtime.reporter.report();
