@@ -157,6 +157,11 @@ export function encodeRegistration(ttlMs: number): Uint8Array {
   return bytes;
 }
 
+/** True for a registration and for a request in a session, valid or not. */
+export function needsSessions(payload: Uint8Array): boolean {
+  return isWrapped(payload) && (payload[TYPE_OFFSET] === REGISTRATION || payload[TYPE_OFFSET] === IN_SESSION);
+}
+
 export function encodeActivation(version: number): Uint8Array {
   const bytes = wrapped(new Uint8Array(ACTIVATION_BYTES), ACTIVATION, new Uint8Array(0));
   new DataView(bytes.buffer).setUint32(PLAIN_BYTES, version, true);

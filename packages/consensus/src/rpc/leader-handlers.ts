@@ -3,14 +3,13 @@
 import type { ResultCodec } from '../apply/result-codec.ts';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError, UnreachableError } from '../base/errors.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
-import { isActivation, isWrapped } from '../codec/session-bytes.ts';
+import { isActivation, needsSessions } from '../codec/session-bytes.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { extendedTailEntries } from '../core/handler/install-snapshot.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { CoreView, Group } from '../engine/group.ts';
 import type { AppendResult } from '../engine/proposals.ts';
 import type { Clock } from '../ports/clock.ts';
-import { isClientId } from '../ports/network.ts';
 import type { Tracing } from '../ports/telemetry.ts';
 import type { ForwardResult, RequestOf, ResponseOf } from './methods.ts';
 import type { CallContext, Handlers } from './server.ts';
@@ -46,16 +45,12 @@ export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | '
 }
 
 function propose(
-  { config, group, responses, supportsSessions }: LeaderHandlersDeps,
+  deps: LeaderHandlersDeps,
   { payload }: RequestOf<'propose'>,
   context: CallContext,
 ): Promise<ResponseOf<'propose'>> {
-  if (!supportsSessions && isClientId(context.from) && isWrapped(payload)) {
-    throw new ProtocolError(
-      'clients need sessions, but the durable state machine of this cluster does not store `records`',
-    );
-  }
-  checkPayload(config, payload);
+  const { group, responses } = deps;
+  checkPayload(deps, payload);
   return group.proposals.add(payload, context, (logId, result) => ({
     logId,
     payload: responses.encode(logId, result),
@@ -63,17 +58,18 @@ function propose(
 }
 
 async function appendBatch(
-  { address, clock, config, group }: LeaderHandlersDeps,
+  deps: LeaderHandlersDeps,
   { payloads }: RequestOf<'forward'>,
   { from, timeoutMs }: CallContext,
 ): Promise<ResponseOf<'forward'>> {
+  const { address, clock, config, group } = deps;
   if (!willReceiveEntries(group.core, config, from)) {
     // The caller falls back to `propose`, whose response contains the result.
     const error = new UnreachableError(address, `node ${from} lags too far behind to forward writes in batches`);
     return { results: [{ count: payloads.length, error: toRemoteFailure(error) }] };
   }
   const options = { timeoutMs, deadlineMs: clock.nowMs() + timeoutMs };
-  const outcomes = await group.proposals.appendForPeer(payloads, options, (payload) => checkPayload(config, payload));
+  const outcomes = await group.proposals.appendForPeer(payloads, options, (payload) => checkPayload(deps, payload));
   const errors = outcomes.flatMap((each) => ('error' in each ? [each.error] : []));
   const [first] = errors;
   // These two errors apply to the whole batch. The caller throttles itself, or waits for the next leader.
@@ -110,8 +106,14 @@ function continues(previous: AppendResult, next: AppendResult): boolean {
   return 'index' in next && next.term === previous.term && next.index === previous.index + 1;
 }
 
-/** @throws ProtocolError, PayloadTooLargeError for a payload that no correct caller sends */
-function checkPayload({ maxRequestBytes }: ConsensusConfig, payload: Uint8Array): void {
+/** @throws ProtocolError, PayloadTooLargeError for a payload that must not be appended, whoever sends it */
+function checkPayload({ config, supportsSessions }: LeaderHandlersDeps, payload: Uint8Array): void {
+  const { maxRequestBytes } = config;
+  if (!supportsSessions && needsSessions(payload)) {
+    throw new ProtocolError(
+      'clients need sessions, but the durable state machine of this cluster does not store `records`',
+    );
+  }
   if (isActivation(payload)) {
     throw new ProtocolError('only the leader may propose the activation of a request version');
   }

@@ -1,7 +1,7 @@
 /** A cluster and a client in virtual time. */
 import type { TestContext } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
-import { addressOf, Cluster, type KvRequest, type KvResponse } from '../support/cluster.ts';
+import { addressOf, Cluster, type ClusterOptions, type KvRequest, type KvResponse } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -17,6 +17,7 @@ export interface VirtualCluster {
 export async function startVirtualCluster(
   t: TestContext,
   endpoints: readonly number[] = [1, 2, 3],
+  overrides: Pick<ClusterOptions, 'adapt'> = {},
 ): Promise<VirtualCluster> {
   const time = new FakeTime();
   const ports = { clock: time, timers: time };
@@ -25,7 +26,7 @@ export async function startVirtualCluster(
     await time.until(() => watched.result !== null);
     return await work;
   };
-  const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ports });
+  const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ports, ...overrides });
   const network = cluster.hub.network('client:1');
   const options = { endpoints: endpoints.map(addressOf), clusterName: 'test', network, ...ports };
   const client = new ConsensusClient<KvRequest, KvResponse>(options);

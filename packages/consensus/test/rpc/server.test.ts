@@ -13,6 +13,7 @@ import {
   type ResponseOf,
 } from '../../src/rpc/methods.ts';
 import { startVirtualCluster, type VirtualCluster } from '../client/virtual-cluster.ts';
+import { override } from '../support/override.ts';
 import { ENCODED_SAMPLES } from './samples.ts';
 
 const CLIENT = clientId(0.5);
@@ -144,6 +145,22 @@ describe('a call through a follower', () => {
     await run(client.removeMember(1));
   });
 });
+
+for (const [route, endpoint] of [['directly', 1] as const, ['through a follower', 2] as const]) {
+  test(`rejects a session that reaches the leader ${route} if the state machine cannot store sessions`, async (t) => {
+    const { cluster, client, run } = await startVirtualCluster(t, [endpoint], {
+      adapt: ({ logStore, snapshotStore, stateMachine, network }) => ({
+        logStore: override(logStore, { isDurable: true }),
+        snapshotStore: override(snapshotStore, { isDurable: true }),
+        stateMachine: override(stateMachine, { isDurable: true }),
+        network,
+      }),
+    });
+    const { lastLogIndex } = cluster.node(1).metrics();
+    await assert.rejects(run(client.propose({ key: 'a', value: 1 })), { code: 'PROTOCOL', message: /`records`/ });
+    assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex, 'the registration was not appended');
+  });
+}
 
 test('writes wait for the end of a leadership transfer, on every route', async (t) => {
   const { cluster, client, time, run } = await startVirtualCluster(t);
