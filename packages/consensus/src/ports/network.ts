@@ -125,9 +125,10 @@ export interface InboundHandler {
   request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
   /**
    * Returns the error to send instead of a `response` that exceeds a limit of the network. The handler has already run,
-   * so the network must not send `cause` itself, which would tell the caller that nothing happened.
+   * so the network must not send `cause` itself, which would tell the caller that nothing happened. This includes a
+   * `failed` response, since `APPLY_FAILED` reports a request that was applied.
    */
-  undeliverable(request: PeerRequest, response: Uint8Array, cause: ConsensusError): ConsensusError;
+  undeliverable(request: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError;
 }
 
 /** Identifies sender and receiver. It is sent with every message, or once per connection. */

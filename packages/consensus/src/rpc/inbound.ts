@@ -16,6 +16,7 @@ import {
   type LocalIdentity,
   type Peer,
   type PeerRequest,
+  type PeerResponse,
 } from '../ports/network.ts';
 import { type RpcServer, undeliverableError } from './server.ts';
 
@@ -120,7 +121,7 @@ export class Inbound implements InboundHandler {
     return await this.#deps.server.handle(from, request, signal);
   }
 
-  undeliverable({ method }: PeerRequest, response: Uint8Array, cause: ConsensusError): ConsensusError {
+  undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {
     return undeliverableError(method, response, cause);
   }
 

@@ -11,7 +11,7 @@ import {
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
-import { isClientId, type PeerRequest } from '../ports/network.ts';
+import { isClientId, type PeerRequest, type PeerResponse } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Forwarder } from './forwarder.ts';
 import {
@@ -182,10 +182,13 @@ export class RpcServer {
 }
 
 /** See `InboundHandler.undeliverable`. */
-export function undeliverableError(method: string, response: Uint8Array, cause: ConsensusError): ConsensusError {
+export function undeliverableError(method: string, response: PeerResponse, cause: ConsensusError): ConsensusError {
   if (isMethodName(method) && METHODS[method].idempotent) {
     return cause;
   }
-  const applied = method === 'propose' ? { logId: decodeReply(method, response).result.logId, isApplied: true } : {};
-  return new IndeterminateError(cause.message, applied);
+  if (method === 'propose' && response.type === 'ok') {
+    const { logId } = decodeReply(method, response.body).result;
+    return new IndeterminateError(cause.message, { logId, isApplied: true });
+  }
+  return new IndeterminateError(cause.message);
 }

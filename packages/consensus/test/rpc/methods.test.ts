@@ -20,8 +20,11 @@ for (const { method, request, reply } of ENCODED_SAMPLES) {
     });
 
     test('reports an undeliverable response as safe to retry only if it is idempotent', () => {
-      const { retry } = undeliverableError(method, reply, new BusyError('maxQueueBytes', 'queue full'));
-      assert.equal(retry, METHODS[method].idempotent ? 'safe' : 'unsafe');
+      const error = { code: 'APPLY_FAILED', message: 'failed', details: {} };
+      for (const response of [{ type: 'ok', body: reply } as const, { type: 'failed', error } as const]) {
+        const { retry } = undeliverableError(method, response, new BusyError('maxQueueBytes', 'queue full'));
+        assert.equal(retry, METHODS[method].idempotent ? 'safe' : 'unsafe');
+      }
     });
   });
 }
@@ -29,7 +32,8 @@ for (const { method, request, reply } of ENCODED_SAMPLES) {
 test('reports the log ID of an applied proposal whose response is undeliverable', () => {
   const sample = ENCODED_SAMPLES.find(({ method }) => method === 'propose');
   assert.ok(sample !== undefined);
-  const error = undeliverableError('propose', sample.reply, new BusyError('maxQueueBytes', 'queue full'));
+  const response = { type: 'ok', body: sample.reply } as const;
+  const error = undeliverableError('propose', response, new BusyError('maxQueueBytes', 'queue full'));
   assert.ok(error instanceof IndeterminateError);
   assert.deepEqual([error.logId, error.isApplied], [SAMPLES.propose[1].logId, true]);
 });

@@ -234,8 +234,7 @@ export class ServerStream implements PeerStream {
           'maxQueueBytes',
           `cannot buffer a response of ${bytes} bytes: send fewer large requests at a time`,
         );
-    const { inbound } = this.#options;
-    const error = response.type === 'ok' ? inbound.undeliverable(request, response.body, rejection) : rejection;
+    const error = this.#options.inbound.undeliverable(request, response, rejection);
     return encodePeerResponse({ type: 'failed', error: toRemoteFailure(error) });
   }
 

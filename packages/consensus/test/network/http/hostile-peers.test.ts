@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
+import { ApplyFailedError } from '../../../src/base/errors.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
@@ -190,6 +191,27 @@ test('rejects further large responses while other streams use the memory, and cl
   other.write(large.subarray(KIB));
   await handler.messages.reach(2);
   assert.deepEqual(await requestThree(), ['ok', 'ok', 'ok'], 'the memory is available again');
+});
+
+test('reports INDETERMINATE, not BUSY, if the error of an applied write is too large to send', async (t) => {
+  const { addr, handler } = await start(t, { maxQueueBytes: MIB });
+  const socket = await openStream(addr, 3);
+  const reader = new FrameReader({ maxFrameBytes: MIB });
+  const responses = new Journal<Frame>();
+  socket.on('data', (chunk: Buffer) => {
+    for (const frame of reader.push(chunk).filter(({ type }) => type === 'response')) {
+      responses.add(frame);
+    }
+  });
+  const thrown = { name: 'Error', message: 'failed', fields: { details: 'x'.repeat(MIB) } };
+  handler.onRequest = ({ fail }) => fail(new ApplyFailedError({ term: 1, index: 2 }, false, thrown));
+  const body = encodePeerRequest(bulkRequest(new Uint8Array()));
+  socket.write(Buffer.concat(encodeFrame({ type: 'request', id: 1, body })));
+  const received = (await responses.reach(1)).map((frame) => decodePeerResponse(frame.body));
+  assert.deepEqual(
+    received.map((each) => each.type === 'failed' && each.error.code),
+    ['INDETERMINATE'],
+  );
 });
 
 test('closes the oldest streams of a peer that keeps opening new ones, and still admits others', async (t) => {

@@ -8,6 +8,7 @@ import {
   type Message,
   type Peer,
   type PeerRequest,
+  type PeerResponse,
   PROTOCOL_MAX,
   PROTOCOL_MIN,
 } from 'zlayer-consensus/ports';
@@ -133,7 +134,7 @@ export class RecordingHandler implements InboundHandler {
     });
   }
 
-  undeliverable({ method }: PeerRequest, _response: Uint8Array, cause: ConsensusError): ConsensusError {
+  undeliverable({ method }: PeerRequest, _response: PeerResponse, cause: ConsensusError): ConsensusError {
     return method === 'read' ? cause : new IndeterminateError(cause.message);
   }
 
