@@ -39,10 +39,15 @@ const layers = [
   // The packages know one another by name, and of this one what it shows them.
   { name: 'lmdb', from: '^packages/lmdb/src/', mayImport: [entryPoints, internal, '^packages/lmdb/src/'] },
   { name: 'testing', from: '^packages/testing/src/', mayImport: [entryPoints, internal, '^packages/testing/src/'] },
+  {
+    name: 'coordination',
+    from: '^packages/coordination/src/',
+    mayImport: [entryPoints, internal, '^packages/coordination/'],
+  },
   { name: 'sqlite', from: '^packages/sqlite/src/', mayImport: [entryPoints, internal, '^packages/sqlite/'] },
   {
     name: 'packages',
-    from: '^packages/(?!consensus|lmdb|testing|sqlite/src/)([^/]+)/(src|bench|examples)/',
+    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination)/src/)([^/]+)/(src|bench|examples)/',
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },

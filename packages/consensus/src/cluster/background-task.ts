@@ -8,8 +8,7 @@ export class BackgroundTask {
   /** The earliest start of the next run; `Infinity` while a run is in flight. */
   #nextRunMs = Number.NEGATIVE_INFINITY;
 
-  /** By default errors are ignored, because the next check starts the work again if it is still needed. */
-  constructor(clock: Clock, onError: (error: unknown) => void = () => undefined) {
+  constructor(clock: Clock, onError: (error: unknown) => void) {
     this.#clock = clock;
     this.#onError = onError;
   }

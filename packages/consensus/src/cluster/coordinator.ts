@@ -65,9 +65,9 @@ export class Coordinator {
     const { config, clock, group, stopSignal, reporter } = deps;
     this.#deps = deps;
     this.#tracker = new ViewTracker({ config, clock, group, stopSignal, ownReport: () => reporter.report() });
-    this.#transfer = new BackgroundTask(clock);
-    this.#urgentTransfer = new BackgroundTask(clock);
-    this.#activation = new BackgroundTask(clock);
+    this.#transfer = new BackgroundTask(clock, (error) => this.#logFailure('transfer leadership', error));
+    this.#urgentTransfer = new BackgroundTask(clock, (error) => this.#logFailure('transfer leadership', error));
+    this.#activation = new BackgroundTask(clock, (error) => this.#logFailure('activate the request version', error));
   }
 
   /** The members that have permission to stop; empty on a node that is not the leader. */
@@ -177,7 +177,8 @@ export class Coordinator {
       reporter.suspendPreference();
     }
     if (electionPriority(view.leaderReport) < 0) {
-      this.#urgentTransfer.run(transfer);
+      // A failed transfer pauses writes for up to an election timeout, so they get as long to run before the retry.
+      this.#urgentTransfer.run(transfer, config.electionTimeoutMaxMs);
     } else {
       this.#transfer.run(transfer, OPTIONAL_TRANSFER_TIMEOUTS * config.electionTimeoutMaxMs);
     }
@@ -199,6 +200,13 @@ export class Coordinator {
       this.#slowMs = 0;
       reporter.suspendPreference();
       this.#transfer.run(() => this.#transferTo(successor));
+    }
+  }
+
+  #logFailure(action: string, error: unknown): void {
+    const { nodeId, logger, stopSignal } = this.#deps;
+    if (!stopSignal.aborted) {
+      logger.warn({ nodeId, error }, `failed to ${action}; retrying later if it is still needed`);
     }
   }
 

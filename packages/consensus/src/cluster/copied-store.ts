@@ -47,7 +47,8 @@ export class CopiedStore {
 
   constructor(deps: CopiedStoreDeps) {
     this.#deps = deps;
-    this.#task = new BackgroundTask(deps.clock);
+    // Many nodes cannot reach their own advertised address, for example behind NAT, so a failed probe is normal.
+    this.#task = new BackgroundTask(deps.clock, () => undefined);
     deps.events.listen(({ type }) => {
       if (type === 'role-changed') {
         this.#startProbe();

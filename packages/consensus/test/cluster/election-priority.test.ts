@@ -132,3 +132,13 @@ test('does not return leadership at once to a preferred voter that fell behind a
   assert.equal(cluster.leader.id, 1);
   await cluster.close();
 });
+
+test('logs a transfer to the preferred voter that fails', async (t) => {
+  const cluster = await form({ 3: 2 });
+  const { changes } = cluster.node(1).runtime.group;
+  t.mock.method(changes, 'transfer', () => Promise.reject(new Error('no response')));
+  const isLogged = () => cluster.node(1).logger.lines.some(({ message }) => message.startsWith('failed to transfer'));
+  await cluster.time.until(isLogged);
+  assert.equal(cluster.leader.id, 1);
+  await cluster.close();
+});

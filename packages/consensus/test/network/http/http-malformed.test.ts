@@ -180,7 +180,7 @@ describe('malformed streams', () => {
       [
         'a frame beyond the limit',
         encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(LIMIT)] }),
-        /at most 65536/,
+        /exceeds the limit of 65536/,
       ],
       ['an invalid message', encodeFrame({ type: 'message', id: 0, body: [nothing] }), /invalid message/],
       ['a request with the id 0', requestFrame(0), /request id 0/],
