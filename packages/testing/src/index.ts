@@ -1,6 +1,6 @@
 /**
- * What proves code that uses the library, independent of the test runner: a cluster for tests of `apply`, and conformance
- * suites for every port.
+ * The test kit for zlayer-consensus: a simulated cluster for testing `apply`, conformance suites for custom adapters,
+ * and a linearizability checker. It works with any test runner.
  *
  * @module zlayer-consensus-testing
  */
