@@ -1,4 +1,4 @@
-/** Runs the unchanged library on the seeds that were used against mutants: none of them may fail. */
+/** Runs the unmodified library on every seed that was used against a mutant. All of them must pass. */
 import { inParallel } from '../shared/in-parallel.ts';
 import { WorkerPool } from '../shared/worker-pool.ts';
 import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
@@ -16,7 +16,7 @@ export interface BaselineFailure extends BaselineRun {
   readonly summary: SeedSummary;
 }
 
-/** Every run of the hunts, each once. */
+/** Returns the distinct runs that the searches used. */
 export function baselineRuns(results: readonly Pick<HuntResult, 'mutant' | 'seeds'>[]): readonly BaselineRun[] {
   const runs = new Map<string, BaselineRun>();
   for (const { mutant, seeds } of results) {
@@ -28,7 +28,11 @@ export function baselineRuns(results: readonly Pick<HuntResult, 'mutant' | 'seed
   return [...runs.values()];
 }
 
-/** Resolves with the runs that failed. @throws Error when a seed can't be run */
+/**
+ * Resolves with the runs that failed.
+ *
+ * @throws Error if a seed cannot be run.
+ */
 export async function runBaseline(
   runs: readonly BaselineRun[],
   workers: number,

@@ -1,4 +1,4 @@
-/** Runs one mutant, seed after seed, until a property of the simulator catches it. */
+/** Runs one mutant on successive seeds until the simulator catches it. */
 import { performance } from 'node:perf_hooks';
 import { WorkerPool } from '../shared/worker-pool.ts';
 import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
@@ -7,24 +7,24 @@ import type { SeedCommands } from '../simulator/cli/worker.ts';
 import { countsAsCaught, type Mutant } from './mutant.ts';
 
 export interface HuntOptions {
-  /** To run in this order. */
+  /** The seeds to run, in order. */
   readonly seeds: readonly number[];
-  /** Told after each seed. */
+  /** Called after each seed. */
   readonly onSeed: (mutant: Mutant, summary: SeedSummary) => void;
 }
 
 export interface HuntResult {
   readonly mutant: Mutant;
-  /** The run that caught it; `null` when none did. */
+  /** The run that caught the mutant, or `null`. */
   readonly caught: SeedSummary | null;
-  /** The seeds that were run, the one that caught it included. */
+  /** The seeds that were run, including the one that caught it. */
   readonly seeds: readonly number[];
   readonly seconds: number;
-  /** Of a processor, without the start of the process. */
+  /** CPU time, excluding process startup. */
   readonly cpuSeconds: number;
 }
 
-/** @throws Error when the patched sources can't be loaded, or a seed can't be run */
+/** @throws Error if the patched sources cannot be loaded, or a seed cannot be run. */
 export async function hunt(mutant: Mutant, { seeds, onSeed }: HuntOptions): Promise<HuntResult> {
   const startedMs = performance.now();
   const program = new URL('./worker.ts', import.meta.url);

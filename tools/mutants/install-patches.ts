@@ -1,13 +1,45 @@
-/** Makes this process load some sources with a bug in them. The files on the disk stay as they are. */
+/** Patches source files in memory while this process loads them. The files on disk are not modified. */
 import { registerHooks } from 'node:module';
 import { relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Patch } from './mutant.ts';
-import { patchSource } from './patch-source.ts';
+
+/** The source no longer matches the patch. */
+export class PatchError extends Error {
+  constructor(message: string) {
+    super(message);
+    this.name = 'PatchError';
+  }
+}
+
+/**
+ * Applies the patches that target this file.
+ *
+ * @throws PatchError if a search text does not occur exactly once.
+ */
+export function patchSource(file: string, source: string, patches: readonly Patch[]): string {
+  let patched = source;
+  for (const patch of patches) {
+    if (patch.file === file) {
+      patched = applyPatch(patched, patch);
+    }
+  }
+  return patched;
+}
+
+function applyPatch(source: string, { file, search, replace }: Patch): string {
+  const parts = source.split(search);
+  if (parts.length === 2) {
+    return parts.join(replace);
+  }
+  throw new PatchError(
+    `${file} must contain this text exactly once, but contains it ${parts.length - 1} times:\n${search}`,
+  );
+}
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
-/** From now on; what is loaded already stays as it is. A patch that does not fit makes the import fail. */
+/** Affects only modules that are loaded afterwards. A patch that does not match makes the import fail. */
 export function installPatches(patches: readonly Patch[]): void {
   const files = new Set(patches.map(({ file }) => file));
   registerHooks({
@@ -19,7 +51,7 @@ export function installPatches(patches: readonly Patch[]): void {
       }
       const { source } = loaded;
       if (source === undefined || source === null) {
-        throw new TypeError(`${url} was loaded without its text`);
+        throw new TypeError(`${url} was loaded without its source`);
       }
       const text = typeof source === 'string' ? source : new TextDecoder().decode(source);
       return { ...loaded, source: patchSource(file, text, patches) };

@@ -1,16 +1,16 @@
-/** `npm run mutants`: is every known bug caught, if somebody puts it back? See docs/internals/mutants.md. */
-
-import { availableParallelism } from 'node:os';
-import process from 'node:process';
-import { EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
+/** `npm run mutants`: checks that the simulator catches known bugs. See docs/internals/mutants.md. */
+import { EXIT_CODES, UsageError, runCommand } from '../shared/command.ts';
 import { MUTANTS } from './all-mutants.ts';
-import type { Mutant } from './mutant.ts';
+import { type Mutant } from './mutant.ts';
 import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
+import { availableParallelism } from 'node:os';
 import { readMutants } from './mutant-file.ts';
 import { reportJson, runMutants } from './run-mutants.ts';
 
+import process from 'node:process';
+
 async function run(mutants: readonly Mutant[], args: MutantArguments): Promise<number> {
-  const report = await runMutants({ ...args, mutants, say: console.error });
+  const report = await runMutants({ ...args, mutants, print: console.error });
   if (args.isJson) {
     console.log(JSON.stringify(reportJson(report), null, 2));
   }
@@ -32,13 +32,13 @@ function chooseMutants({ file, only }: MutantArguments): readonly Mutant[] {
   return only.map((name) => {
     const mutant = known.find((candidate) => candidate.name === name);
     if (mutant === undefined) {
-      throw new UsageError(`there is no mutant '${name}': --list shows them all`);
+      throw new UsageError(`unknown mutant '${name}'; use --list to see all names`);
     }
     return mutant;
   });
 }
 
-// Each worker is ended at the exit.
+// Every worker adds an exit listener.
 process.setMaxListeners(0);
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => process.exit(EXIT_CODES.interrupted));

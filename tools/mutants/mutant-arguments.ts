@@ -1,5 +1,5 @@
 import { Option } from 'commander';
-import { createCommand, integer, UsageError } from '../shared/command.ts';
+import { UsageError, createCommand, integer } from '../shared/command.ts';
 
 /** The command line of `npm run mutants`. */
 
@@ -18,7 +18,7 @@ type Options = Partial<
 >;
 
 export interface MutantArguments {
-  /** `null`: all of them. */
+  /** `null` selects all mutants. */
   readonly only: readonly string[] | null;
   readonly seeds: number;
   readonly from: number;

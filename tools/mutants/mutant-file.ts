@@ -1,10 +1,11 @@
-/** Mutants from a file, to find out whether a bug of your own would be noticed. */
+/** Reads mutants from a file, for trying out a bug without adding it to the table. */
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../shared/command.ts';
 import type { Mutant, Patch } from './mutant.ts';
 
 /**
- * Reads a JSON list of mutants; all but `name` and `patches` may be left out.
+ * Reads a JSON list of mutants. Only `name` and `patches` are required.
+ *
  * @throws UsageError
  */
 export function readMutants(path: string): readonly Mutant[] {
@@ -19,7 +20,7 @@ function readJson(path: string): unknown {
   try {
     return JSON.parse(readFileSync(path, 'utf8'));
   } catch (error) {
-    throw new UsageError(`${path} can't be read: ${error instanceof Error ? error.message : String(error)}`);
+    throw new UsageError(`cannot read ${path}: ${error instanceof Error ? error.message : String(error)}`);
   }
 }
 

@@ -1,33 +1,49 @@
-/** What a mutant is: a known bug, put back into the sources for one process only. */
+/** A mutant is a known bug that is patched into the sources of one process. */
 import type { SimOptions, SimOutcome } from '../simulator/run/sim-options.ts';
+import type { FaultAction, FaultItem } from '../simulator/schedule/fault-item.ts';
 
-/** One change of a source file. */
+/** A text replacement in a source file. */
 export interface Patch {
-  /** From the root of the repository. */
+  /** The path from the root of the repository. */
   readonly file: string;
-  /** Must be in the file exactly once, so that no refactoring disarms the mutant unnoticed. */
+  /** Must occur exactly once in the file, so that a refactoring cannot silently disable the mutant. */
   readonly search: string;
   readonly replace: string;
 }
 
-/** What all runs of a mutant have in common. */
+/** The options shared by all runs of a mutant. */
 export type SeedOptions = Omit<SimOptions, 'seed' | 'trace'>;
 
 export interface Mutant {
   readonly name: string;
-  /** What is wrong, in a sentence. */
+  /** A one-sentence description of the bug. */
   readonly bug: string;
-  /** Who had it, or which text warns of it. */
+  /** Where the bug occurred, or which text warns about it. */
   readonly origin: string;
   readonly patches: readonly Patch[];
-  /** Where the usual schedules would take long to show it. Default: those of `npm run sim`. */
+  /** Options for a bug that random schedules rarely expose. Default: those of `npm run sim`. */
   readonly options?: SeedOptions;
-  /** Failures that count as catching it. Default: safety only, since a node that merely stops proves little. */
+  /** The outcomes that count as catching it. Default: only `safety`, because a node that merely stops proves little. */
   readonly outcomes?: readonly SimOutcome[];
-  /** Seeds that catch it, the cheapest first: the reduced run begins with them. */
+  /** Seeds that catch it, cheapest first. The reduced run starts with them. */
   readonly pinned: readonly number[];
 }
 
 export function countsAsCaught({ outcomes = ['safety'] }: Mutant, outcome: SimOutcome): boolean {
   return outcomes.includes(outcome);
+}
+
+export interface Cycle {
+  readonly everyMs: number;
+  readonly times: number;
+  /** The faults, with their times within the cycle. */
+  readonly faults: readonly (readonly [atMs: number, action: FaultAction])[];
+}
+
+/** Builds a schedule that repeats a few faults, for bugs that appear only when those faults coincide. */
+export function repeatedFaults({ everyMs, times, faults }: Cycle): readonly FaultItem[] {
+  const starts = Array.from({ length: times }, (_, position) => position * everyMs);
+  return starts
+    .flatMap((startMs) => faults.map(([atMs, action]) => ({ atMs: startMs + atMs, action })))
+    .map((item, position) => ({ id: position + 1, ...item }));
 }

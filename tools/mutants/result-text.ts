@@ -1,9 +1,9 @@
-/** The results as text and as JSON. */
+/** Formats mutant results as text and as JSON. */
 import type { SeedSummary } from '../simulator/cli/run-guarded.ts';
 import type { BaselineFailure } from './baseline.ts';
 import type { HuntResult } from './hunt.ts';
 
-/** What did not hold: a property of the simulator, or the invariant of the core that stopped a node. */
+/** Returns the violated property of the simulator, or the core invariant that stopped a node. */
 function caughtBy({ property, message }: SeedSummary): string {
   const invariant = /invariant (I\d+) violated/.exec(message ?? '');
   return invariant?.[1] === undefined ? (property ?? 'unknown') : `invariant ${invariant[1]}`;
@@ -15,16 +15,16 @@ export function resultLine({ mutant, caught, seeds, seconds }: HuntResult): stri
   return `${mutant.name.padEnd(36)} ${cost}  ${verdict}`;
 }
 
-/** Runs depend on every call of the library: a change of it may let a pinned seed run another way. That is no failure. */
+/** Any change to the library can change the course of a seed, so a stale pin is reported but is not a failure. */
 export function stalePinLine({ mutant, caught }: HuntResult): string | null {
   if (caught === null || mutant.pinned.includes(caught.seed)) {
     return null;
   }
-  return `  the pinned seeds of ${mutant.name} catch it no more: pin ${caught.seed} instead of ${mutant.pinned.join(', ')}`;
+  return `  the pinned seeds of ${mutant.name} no longer catch it: pin ${caught.seed} instead of ${mutant.pinned.join(', ')}`;
 }
 
 export function baselineLine({ options, seed, summary }: BaselineFailure): string {
-  return `the unchanged library fails seed ${seed} with ${JSON.stringify(options)}: ${summary.outcome}: ${summary.message ?? ''}`;
+  return `the unmodified library fails seed ${seed} with ${JSON.stringify(options)}: ${summary.outcome}: ${summary.message ?? ''}`;
 }
 
 export function resultJson(result: HuntResult): object {

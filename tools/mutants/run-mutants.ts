@@ -1,4 +1,4 @@
-/** Hunts all mutants, then lets the unchanged library pass the same seeds. */
+/** Runs all mutants, and then runs the unmodified library on the same seeds. */
 import { inParallel } from '../shared/in-parallel.ts';
 import { type BaselineFailure, baselineRuns, runBaseline } from './baseline.ts';
 import { type HuntResult, hunt } from './hunt.ts';
@@ -6,19 +6,19 @@ import type { Mutant } from './mutant.ts';
 import type { MutantArguments } from './mutant-arguments.ts';
 import { baselineLine, resultJson, resultLine, stalePinLine } from './result-text.ts';
 
-/** What is least expected counts most. */
+/** A baseline failure takes precedence over a missed mutant. */
 const EXIT_CODES = { ok: 0, missed: 2, baseline: 3 } as const;
 
-/** A reduced run goes on so far where the pinned seeds do not catch a mutant any more. */
+/** Number of further seeds that a reduced run tries if the pinned seeds no longer catch a mutant. */
 const REDUCED_SEEDS = 300;
 
-/** A long hunt says now and then that it goes on. */
+/** Progress is printed after this many seeds. */
 const PROGRESS_SEEDS = 100;
 
 export interface RunMutantsOptions extends Pick<MutantArguments, 'seeds' | 'from' | 'isReduced' | 'workers'> {
   readonly mutants: readonly Mutant[];
-  /** For people. */
-  readonly say: (text: string) => void;
+  /** Prints a line of progress. */
+  readonly print: (text: string) => void;
 }
 
 export interface MutantsReport {
@@ -28,31 +28,31 @@ export interface MutantsReport {
   readonly baselineFailures: readonly BaselineFailure[];
 }
 
-/** @throws Error when a mutant can't be run */
+/** @throws Error if a mutant cannot be run. */
 export async function runMutants(options: RunMutantsOptions): Promise<MutantsReport> {
-  const { mutants, workers, say } = options;
+  const { mutants, workers, print } = options;
   const results = await inParallel(mutants, workers, async (mutant) => {
-    const result = await hunt(mutant, { seeds: seedsFor(mutant, options), onSeed: progressOf(say) });
-    say(resultLine(result));
+    const result = await hunt(mutant, { seeds: seedsFor(mutant, options), onSeed: progressOf(print) });
+    print(resultLine(result));
     const stale = stalePinLine(result);
     if (options.isReduced && stale !== null) {
-      say(stale);
+      print(stale);
     }
     return result;
   });
   const missed = results.filter(({ caught }) => caught === null);
-  say(`${results.length - missed.length} of ${results.length} mutants are caught`);
+  print(`${results.length - missed.length} of ${results.length} mutants are caught`);
   const runs = baselineRuns(results);
   const baselineFailures = await runBaseline(runs, workers, (done) => {
     if (done % PROGRESS_SEEDS === 0) {
-      say(`the unchanged library ran ${done} of ${runs.length} seeds`);
+      print(`the unmodified library ran ${done} of ${runs.length} seeds`);
     }
   });
   for (const failure of baselineFailures) {
-    say(baselineLine(failure));
+    print(baselineLine(failure));
   }
-  say(
-    `the unchanged library passes ${runs.length - baselineFailures.length} of the ${runs.length} seeds that were used`,
+  print(
+    `the unmodified library passes ${runs.length - baselineFailures.length} of the ${runs.length} seeds that were used`,
   );
   const exitCode = exitCodeOf(missed.length, baselineFailures.length);
   return { exitCode, results, baselineSeeds: runs.length, baselineFailures };
@@ -63,7 +63,7 @@ export function reportJson({ results, baselineSeeds, baselineFailures }: Mutants
   return { mutants: results.map(resultJson), baseline: { seeds: baselineSeeds, failures } };
 }
 
-/** Which seeds to try, in this order. */
+/** Returns the seeds to try, in order. */
 export function seedsFor(
   { pinned }: Pick<Mutant, 'pinned'>,
   { isReduced, from, seeds }: Pick<RunMutantsOptions, 'isReduced' | 'from' | 'seeds'>,
@@ -85,12 +85,12 @@ function exitCodeOf(missed: number, baselineFailures: number): number {
   return missed > 0 ? EXIT_CODES.missed : EXIT_CODES.ok;
 }
 
-function progressOf(say: (text: string) => void): (mutant: Mutant) => void {
+function progressOf(print: (text: string) => void): (mutant: Mutant) => void {
   let seeds = 0;
   return ({ name }) => {
     seeds += 1;
     if (seeds % PROGRESS_SEEDS === 0) {
-      say(`${name}: ${seeds} seeds so far`);
+      print(`${name}: ${seeds} seeds so far`);
     }
   };
 }

@@ -1,6 +1,6 @@
-/** A process that runs seeds on the library with a bug in it: `worker.ts PATCHES`, as JSON. */
+/** A worker process that runs seeds on the patched library. Its argument is the patches as JSON. */
 import { installPatches } from './install-patches.ts';
 
 installPatches(JSON.parse(process.argv[2] ?? '[]'));
-// Not before the patches are in place.
+// Imported dynamically, so that the patches are installed first.
 await import('../simulator/cli/worker.ts');

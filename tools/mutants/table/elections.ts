@@ -1,6 +1,6 @@
-/** Bugs of elections: votes, terms and what keeps them apart (§5.2, §5.4.1, thesis §9.6). */
+/** Election bugs: votes, terms and pre-votes (§5.2, §5.4.1, thesis §9.6). */
 import type { Mutant } from '../mutant.ts';
-import { repeatedFaults } from '../repeated-faults.ts';
+import { repeatedFaults } from '../mutant.ts';
 
 const VOTE = 'packages/consensus/src/core/handler/vote.ts';
 const BUMP_TERM = 'packages/consensus/src/core/role/follower.ts';
@@ -8,8 +8,8 @@ const BUMP_TERM = 'packages/consensus/src/core/role/follower.ts';
 export const ELECTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'majority-of-half',
-    bug: 'Half of the voters count as a majority: with an even number of them, two majorities need not meet.',
-    origin: '§5.2; openraft #1802 committed by counting what was no quorum',
+    bug: 'Half of the voters count as a majority, so two majorities of an even number need not intersect.',
+    origin: '§5.2; openraft #1802 committed without a real quorum',
     patches: [
       {
         file: 'packages/consensus/src/core/quorum.ts',
@@ -21,7 +21,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-without-log-check',
-    bug: 'A vote is granted whatever the log of the candidate holds.',
+    bug: 'A vote is granted without comparing the logs.',
     origin: '§5.4.1',
     patches: [
       {
@@ -34,8 +34,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-check-by-length',
-    bug: 'The longer log counts as the more up to date, whatever the term of its last entry.',
-    origin: '§5.4.1; hashicorp/raft pull 95 and liferaft pull 10 put such checks right',
+    bug: 'The longer log counts as more up to date, regardless of its last term.',
+    origin: '§5.4.1; hashicorp/raft pull 95 and liferaft pull 10 fixed such checks',
     patches: [
       {
         file: VOTE,
@@ -43,7 +43,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'return compareLogIds({ ...lastLogId, term: 0 }, { ...core.state.log.lastLogId(), term: 0 }) >= 0;',
       },
     ],
-    // A node that was cut off with a long tail of an old term comes back while the leader that followed is away.
+    // A partitioned node with a long tail from an old term returns while the next leader is unavailable.
     options: {
       nodes: 3,
       schedule: repeatedFaults({
@@ -59,7 +59,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-not-persisted',
-    bug: 'A vote is remembered but not written: after a restart the node votes again in the same term.',
+    bug: 'A vote is not persisted, so a restarted node votes again in the same term.',
     origin: 'figure 2; hashicorp/raft #661',
     patches: [
       {
@@ -72,8 +72,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-reply-before-persist',
-    bug: 'The answer to a vote request leaves while the vote is still being written.',
-    origin: 'figure 2: persistent state is updated before an answer',
+    bug: 'A vote response is sent before the vote is durable.',
+    origin: 'figure 2: persistent state is updated before responding',
     patches: [
       {
         file: VOTE,
@@ -85,7 +85,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'stale-vote-counted',
-    bug: 'A vote that was granted in an earlier term counts in the current one.',
+    bug: 'A vote from an earlier term is counted in the current term.',
     origin: '§5.1',
     patches: [
       {
@@ -98,8 +98,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'pre-vote-updates-term',
-    bug: 'A voter takes over the term that a pre-vote only asks about: a node that was removed unseats every leader.',
-    origin: 'thesis §9.6; what pre-vote is to prevent: hashicorp/raft #411, openraft #1770',
+    bug: 'A voter adopts the term of a pre-vote request, so a removed node can depose every leader.',
+    origin: 'thesis §9.6; hashicorp/raft #411 and openraft #1770 show the disruption',
     patches: [
       {
         file: 'packages/consensus/src/core/handler/vote.ts',
@@ -112,9 +112,9 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     pinned: [2],
   },
   {
-    name: 'term-adopted-at-once',
-    bug: 'A node adopts whatever term a message names, up to the last number there is: after it nobody can be elected.',
-    origin: '§5.1 as it is written; this library, until a heartbeat with such a term stopped all nodes for good',
+    name: 'unbounded-term-jump',
+    bug: 'A node adopts any term from a message, even the maximum, after which no leader can be elected.',
+    origin: '§5.1 taken literally; formerly in this library, where one such heartbeat stopped all nodes',
     patches: [
       {
         file: BUMP_TERM,
@@ -126,9 +126,9 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     pinned: [7],
   },
   {
-    name: 'claimant-takes-voter-for-fraud',
-    bug: 'A node that claims to lead a term makes the one stop that knows its leader, as if a voter had voted twice.',
-    origin: 'this library, until the heartbeat of a node that was no member stopped leaders and followers',
+    name: 'false-leader-claim-stops-node',
+    bug: 'A false claim to lead a term stops a node that knows the real leader, as if a voter had voted twice.',
+    origin: 'formerly in this library, where a heartbeat from a non-member stopped leaders and followers',
     patches: [
       {
         file: 'packages/consensus/src/core/role/follower.ts',
@@ -140,9 +140,9 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     pinned: [4],
   },
   {
-    name: 'take-over-by-anybody',
-    bug: 'A node takes over when anybody tells it to: the votes for it override promises on which the leader relies.',
-    origin: 'thesis §3.10 and §6.4.1 together; this library, for nodes that knew no leader',
+    name: 'timeout-now-from-any-node',
+    bug: 'A node obeys TimeoutNow from any sender, and its election overrides the lease of the leader.',
+    origin: 'thesis §3.10 with §6.4.1; formerly in this library, for nodes without a leader',
     patches: [
       {
         file: 'packages/consensus/src/core/handler/transfer.ts',
@@ -150,7 +150,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'leaderId === from || !membership.hasVoter(from)',
       },
     ],
-    // The leader is cut off, and still has its lease.
+    // The leader is partitioned while its lease is still valid.
     options: {
       nodes: 3,
       schedule: repeatedFaults({
@@ -165,9 +165,9 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     pinned: [8],
   },
   {
-    name: 'take-over-for-anybody',
-    bug: 'A voter forgets its promise to the leader when a vote request says that the leader asked for the election.',
-    origin: 'thesis §3.10 and §4.2.3; this library, whoever said so and for whatever term',
+    name: 'transfer-flag-always-trusted',
+    bug: 'A voter breaks its promise to the leader for any vote request that has the transfer flag.',
+    origin: 'thesis §3.10 and §4.2.3; formerly in this library',
     patches: [
       {
         file: VOTE,

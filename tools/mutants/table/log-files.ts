@@ -1,6 +1,6 @@
-/** Bugs of the log in files. */
+/** Bugs in the write-ahead log. */
 import type { Mutant } from '../mutant.ts';
-import { repeatedFaults } from '../repeated-faults.ts';
+import { repeatedFaults } from '../mutant.ts';
 
 const FOLDER = 'packages/consensus/src/storage/wal';
 const LOG_LOSS = 'packages/consensus/src/core/role/log-loss.ts';
@@ -8,8 +8,8 @@ const LOG_LOSS = 'packages/consensus/src/core/role/log-loss.ts';
 export const LOG_FILES_MUTANTS: readonly Mutant[] = [
   {
     name: 'log-write-not-awaited',
-    bug: 'The log in files acknowledges a write that is still on its way to the disk.',
-    origin: 'figure 2: persistent state is updated before an answer',
+    bug: 'The write-ahead log acknowledges a write before it is durable.',
+    origin: 'figure 2: persistent state is updated before responding',
     patches: [
       {
         file: `${FOLDER}/segment-writer.ts`,
@@ -21,8 +21,8 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-segment-without-vote',
-    bug: 'A new segment of the log does not say for whom the node has voted, and the one that does is given back.',
-    origin: '§5.2: one vote for each term',
+    bug: 'A new log segment omits the vote, and the segment that contains it is recycled.',
+    origin: '§5.2: one vote per term',
     patches: [
       {
         file: `${FOLDER}/log-image.ts`,
@@ -60,7 +60,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-after-rollback',
-    bug: 'A follower ignores that the leader names an acknowledged entry that it does not have.',
+    bug: 'A follower ignores a heartbeat that names an entry which it acknowledged but no longer has.',
     origin: 'etcd stops here: "tocommit is out of range. Was the raft log corrupted, truncated, or lost?"',
     patches: [
       {

@@ -1,7 +1,7 @@
 /** Bugs of membership changes (§6, thesis §4). */
 
 import type { Mutant } from '../mutant.ts';
-import { repeatedFaults } from '../repeated-faults.ts';
+import { repeatedFaults } from '../mutant.ts';
 
 const STATE = 'packages/consensus/src/core/membership/membership-state.ts';
 const PEERS = 'packages/consensus/src/engine/peers.ts';
@@ -10,7 +10,7 @@ const CHURN = { faults: ['membership', 'partition', 'crash', 'partial'], intensi
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'stale-append-response',
-    bug: 'An answer to an append counts for a member that was removed, lost its disk and was added again meanwhile.',
+    bug: 'A delayed append response counts for a member that has since been removed, wiped and added again.',
     origin: 'tikv/raft-rs #571, and others in the survey drmingdrmer/raft-rejoin-bug',
     patches: [
       {
@@ -18,7 +18,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         search: 'progress === undefined || progress.epoch !== response.epoch',
         replace: 'progress === undefined',
       },
-      // The runtime closes the line to a member that leaves, and with it what is under way on it.
+      // The engine closes the connection to a removed member, which also drops its in-flight messages.
       {
         file: PEERS,
         search: '      replicator.close();\n      this.#replicators.delete(peer);',
@@ -37,7 +37,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         everyMs: 10_000,
         times: 1,
         faults: [
-          // Answers of node 3 under way for seconds, during which it is wiped, replaced, and added as a new node.
+          // Responses from node 3 are delayed for seconds, during which it is wiped, removed and added as a new node.
           [
             1000,
             {
@@ -56,7 +56,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'joint-commit-with-one-majority',
-    bug: 'In a joint config an entry counts as committed when a majority of the new voters has it.',
+    bug: 'In a joint config, an entry is committed by a majority of the new voters alone.',
     origin: '§6',
     patches: [
       {
@@ -69,7 +69,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'membership-effective-on-commit',
-    bug: 'Votes and acknowledgements are counted by the committed membership, not by the latest one in the log.',
+    bug: 'Votes and acknowledgements are counted using the committed membership instead of the latest one.',
     origin: '§6: a server always uses the latest configuration in its log',
     patches: [
       {
@@ -91,8 +91,8 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'membership-rollback-forgotten',
-    bug: 'A membership stays effective although its entry was removed from the log again.',
-    origin: '§6: a server must fall back to the configuration before',
+    bug: 'A membership stays effective after its entry is truncated.',
+    origin: '§6: a server must fall back to the previous configuration',
     patches: [
       {
         file: STATE,
@@ -110,8 +110,8 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'removal-rollback-forgotten',
-    bug: 'A follower that cuts an uncommitted removal off its log does not count the removed node as a voter again.',
-    origin: '§6: a server must fall back to the configuration before',
+    bug: 'A follower that truncates an uncommitted removal does not restore the removed voter.',
+    origin: '§6: a server must fall back to the previous configuration',
     patches: [
       {
         file: STATE,
@@ -133,7 +133,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         everyMs: 4000,
         times: 5,
         faults: [
-          // A leader that nobody hears any more starts a removal.
+          // A partitioned leader starts a removal.
           [500, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 2500 }],
           [510, { type: 'remove', target: 'follower' }],
         ],
@@ -143,7 +143,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'promoted-before-caught-up',
-    bug: 'A learner gets its vote as soon as it is a member, with an empty log.',
+    bug: 'A learner is promoted as soon as it is added, with an empty log.',
     origin: 'thesis §4.2.1',
     patches: [
       {
@@ -156,8 +156,8 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'learner-counted-in-quorum',
-    bug: 'An acknowledgement of a learner counts as that of a voter.',
-    origin: 'thesis §4.2.1; kin of hashicorp/raft #524, a non-voter that takes part in elections',
+    bug: 'An acknowledgement from a learner counts towards the quorum.',
+    origin: 'thesis §4.2.1; similar to hashicorp/raft #524, where a non-voter took part in elections',
     patches: [
       {
         file: 'packages/consensus/src/core/role/commit.ts',
@@ -168,9 +168,9 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     pinned: [11, 22, 5],
   },
   {
-    name: 'earlier-store-votes',
-    bug: 'A node that joined anew takes itself for the voter that had its id before, by a membership of that time.',
-    origin: 'this library, until its simulator found it (seed 300090)',
+    name: 'wiped-node-uses-old-membership',
+    bug: 'A wiped node that rejoins reads an old membership, and acts as the voter that had its ID then.',
+    origin: 'formerly in this library, found by the simulator (seed 300090)',
     patches: [
       {
         file: 'packages/consensus/src/core/membership/membership.ts',
@@ -180,14 +180,14 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     ],
     options: {
       nodes: 3,
-      // The first entry has this node as the only voter, and the next one comes late.
+      // The first entry has this node as the only voter, and the second entry arrives late.
       settings: { isGrownOneByOne: true, config: { maxPayloadEntries: 1, maxInflightAppends: 1 } },
       durationMs: 10_000,
       schedule: repeatedFaults({
         everyMs: 10_000,
         times: 1,
         faults: [
-          // The first node is wiped, replaced under its id, and hears little while it catches up.
+          // The first node is wiped, re-added under its ID, and loses most messages while it catches up.
           [1500, { type: 'disk-loss', target: 1, downMs: 100 }],
           [2000, { type: 'link', links: { type: 'to', targets: [1] }, condition: { lossRate: 0.8 }, forMs: 8000 }],
         ],
@@ -196,9 +196,9 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     pinned: [510],
   },
   {
-    name: 'replaced-store-counts',
-    bug: 'A member is known by its id alone: with an empty disk in place of its own it votes, and what it lacks is lost.',
-    origin: 'this library, in clusters formed by `initialize`; the survey drmingdrmer/raft-rejoin-bug has others',
+    name: 'instance-id-ignored',
+    bug: 'A member is identified by its node ID alone, so it votes with a wiped disk and entries are lost.',
+    origin: 'formerly in this library, with `initialize`; others are in the survey drmingdrmer/raft-rejoin-bug',
     patches: [
       {
         file: 'packages/consensus/src/cluster/identity.ts',
@@ -218,7 +218,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         everyMs: 10_000,
         times: 1,
         faults: [
-          // One voter misses what is written; when it is back, the second has a new disk and the third is away.
+          // One voter misses some writes. When it returns, the second has a new disk and the third is unavailable.
           [1000, { type: 'crash', target: 3, afterCalls: 0, downMs: 2000 }],
           [2800, { type: 'disk-loss', target: 2, downMs: 100 }],
           [2900, { type: 'crash', target: 1, afterCalls: 0, downMs: 5000 }],
@@ -228,9 +228,9 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     pinned: [1],
   },
   {
-    name: 'absent-founders-ignored',
-    bug: 'A cluster is formed by those that answer: whoever is cut off meanwhile forms another one.',
-    origin: 'this library, while a first node formed its cluster without asking anybody',
+    name: 'bootstrap-without-all-peers',
+    bug: 'The reachable peers bootstrap a cluster, so partitioned peers bootstrap a second one.',
+    origin: 'formerly in this library, where the first node bootstrapped without contacting its peers',
     patches: [
       {
         file: 'packages/consensus/src/cluster/auto-bootstrap.ts',

@@ -1,4 +1,4 @@
-/** Bugs of what clients are told (§8). */
+/** Bugs in the results that clients receive (§8). */
 import type { Mutant } from '../mutant.ts';
 
 const PROPOSALS = 'packages/consensus/src/engine/proposals.ts';
@@ -6,8 +6,8 @@ const PROPOSALS = 'packages/consensus/src/engine/proposals.ts';
 export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   {
     name: 'proposals-resolved-twice',
-    bug: 'An applied entry resolves its own proposal, and on another node one that waits at the same index in vain.',
-    origin: '§8; kin of hashicorp/raft #145 and cockroach #1677, where a proposal had no answer or a wrong one',
+    bug: 'An applied entry also resolves an overwritten proposal that waits at the same index on another node.',
+    origin: '§8; similar to hashicorp/raft #145 and cockroach #1677, where a proposal got no result or a wrong one',
     patches: [
       {
         file: PROPOSALS,
@@ -19,8 +19,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'timed-out-as-not-applied',
-    bug: 'A proposal whose time is over counts as not applied, although it stands in the log.',
-    origin: '§8; etcd #17332, where a timeout reads like a refusal',
+    bug: 'A proposal that times out is reported as not applied, although it is in the log.',
+    origin: '§8; etcd #17332, where a timeout looks like a rejection',
     patches: [
       {
         file: 'packages/consensus/src/engine/calls.ts',
@@ -32,7 +32,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded-proposal-sent-again',
-    bug: 'A proposal for the leader is sent again when its answer is lost, and is applied twice.',
+    bug: 'A forwarded proposal is resent when its response is lost, and is applied twice.',
     origin: '§8; etcd #18424',
     patches: [
       {
@@ -46,16 +46,16 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     pinned: [2],
   },
   {
-    name: 'placed-request-given-up',
-    bug: 'What a leader has placed for another node counts as lost there as soon as another term begins, and is applied twice.',
-    origin: 'this library, had it forgotten whose term counts',
+    name: 'appended-request-resent',
+    bug: 'A node treats its forwarded and appended request as lost in any new term, so it is applied twice.',
+    origin: 'a hazard of the forwarding protocol of this library',
     patches: [{ file: PROPOSALS, search: ' && term < applied.term', replace: '' }],
     pinned: [2],
   },
   {
-    name: 'throwing-request-ends-the-cluster',
-    bug: 'What the application throws for one committed request stops every node that applies it, now and after each restart.',
-    origin: 'this library before its first release',
+    name: 'apply-error-stops-cluster',
+    bug: 'An exception from apply stops every node that applies the request, again after each restart.',
+    origin: 'formerly in this library',
     patches: [
       {
         file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
@@ -67,9 +67,9 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     pinned: [1, 4, 8],
   },
   {
-    name: 'nonsense-committed',
-    bug: 'What a member hands in for its clients is appended unread, and no node can apply it.',
-    origin: 'kin of etcd #13766, where one entry stopped all nodes that applied it',
+    name: 'undecodable-request-committed',
+    bug: 'A forwarded request is appended without being decoded, and no node can apply it.',
+    origin: 'similar to etcd #13766, where one entry stopped all nodes that applied it',
     patches: [
       {
         file: 'packages/consensus/src/engine/runtime.ts',
@@ -81,9 +81,9 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     pinned: [20],
   },
   {
-    name: 'writes-of-strangers',
-    bug: 'Requests are taken from whoever reaches the port, member or not.',
-    origin: 'this library, had it no check of its own behind that of the network',
+    name: 'writes-from-non-members',
+    bug: 'Requests are accepted from any sender that reaches the port, including non-members.',
+    origin: 'a hazard of relying on the network adapter alone to check senders',
     patches: [
       {
         file: 'packages/consensus/src/rpc/server.ts',
@@ -95,9 +95,9 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     pinned: [6],
   },
   {
-    name: 'excess-accepted',
-    bug: 'Requests are taken however long others wait already, and are answered when nobody waits for them any more.',
-    origin: 'this library, until requests counted from the call to the answer',
+    name: 'no-admission-control',
+    bug: 'Requests are admitted regardless of the queue delay, and complete after their callers timed out.',
+    origin: 'formerly in this library',
     patches: [
       {
         file: 'packages/consensus/src/engine/admission.ts',

@@ -2,9 +2,9 @@
 import type { FaultAction } from '../../simulator/schedule/fault-item.ts';
 import type { SimSettings } from '../../simulator/settings.ts';
 import type { Mutant } from '../mutant.ts';
-import { repeatedFaults } from '../repeated-faults.ts';
+import { repeatedFaults } from '../mutant.ts';
 
-/** What the leader hears is old. */
+/** Delays the messages to the leader. */
 const SLOW_TO_LEADER: FaultAction = {
   type: 'link',
   links: { type: 'to', targets: ['leader'] },
@@ -12,10 +12,10 @@ const SLOW_TO_LEADER: FaultAction = {
   forMs: 3200,
 };
 
-/** The others hear nothing of the leader and elect another one; the leader goes on hearing what they said before. */
+/** The leader's messages are dropped, so the others elect a new one while it still receives their delayed responses. */
 const LEADER_UNHEARD: FaultAction = { type: 'partition', side: ['leader'], isOneWay: true, forMs: 2200 };
 
-/** Many clients read and write one value, and every leader reads by its lease for as long as it may. */
+/** Many clients read and write one value, and every leader uses its lease for as long as possible. */
 const BUSY_LEASES: Partial<SimSettings> = {
   nodes: 3,
   clients: 6,
@@ -30,8 +30,8 @@ const BUSY_LEASES: Partial<SimSettings> = {
 export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'lease-read-after-stall',
-    bug: 'The lease starts when an answer is read, not when the round was sent: a leader that slept renews it by old mail.',
-    origin: 'thesis §6.4.1; tikv #10011: leases and pauses of the process',
+    bug: 'A lease starts when a response is read, not when the round was sent, so stale responses renew it.',
+    origin: 'thesis §6.4.1; tikv #10011, on leases and process pauses',
     patches: [
       {
         file: 'packages/consensus/src/core/leader/lease.ts',
@@ -55,7 +55,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'promise-shortened-by-restart',
-    bug: 'A voter that restarts with a shorter election timeout keeps still for that, not for what it promised before.',
+    bug: 'A voter that restarts with a shorter election timeout forgets its longer promise not to vote.',
     origin: 'thesis §6.4.1; a rolling change of the timeouts',
     patches: [
       {
@@ -79,9 +79,9 @@ export const READ_MUTANTS: readonly Mutant[] = [
     pinned: [12],
   },
   {
-    name: 'vote-beside-live-leader',
-    bug: 'A voter that hears its leader votes for a candidate that does not, while the leader reads by its lease.',
-    origin: 'thesis §4.2.3 and §6.4.1: a lease rests on voters that keep still',
+    name: 'vote-despite-live-leader',
+    bug: 'A voter with a live leader votes for another candidate while that leader serves lease reads.',
+    origin: 'thesis §4.2.3 and §6.4.1: a lease relies on voters withholding their votes',
     patches: [
       {
         file: 'packages/consensus/src/core/role/transition.ts',
@@ -90,7 +90,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: {
-      // So few writes that the candidate's log is often as long as that of the voter.
+      // With few writes, the candidate's log is often as up to date as the voter's.
       settings: { ...BUSY_LEASES, thinkMs: 100, readShare: 0.97, timeoutFactors: [1] },
       schedule: repeatedFaults({
         everyMs: 4000,
@@ -112,8 +112,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lease-without-drift-margin',
-    bug: 'A leader whose clock is slow reads by its lease for as long as the voters promised by their faster ones.',
-    origin: 'thesis §6.4.1: clocks that drift apart by a bound; TiKV leases end a tenth early',
+    bug: 'A leader with a slow clock uses its lease for the full duration that faster voters promised.',
+    origin: 'thesis §6.4.1 on bounded clock drift; TiKV leases end 10 % early',
     patches: [
       {
         file: 'packages/consensus/src/core/leader/lease.ts',
@@ -124,7 +124,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     options: {
       settings: {
         ...BUSY_LEASES,
-        // Long promises of equal length, which differ by clocks alone, and an election at once when they are over.
+        // Long, equal promises that differ only by clock drift, followed by an immediate election.
         config: { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 3010, heartbeatIntervalMs: 300, leaseReads: true },
         timeoutFactors: [1],
         latencyMaxMs: 1,
@@ -143,8 +143,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lease-kept-after-transfer',
-    bug: 'A leader goes on reading by its lease after it told another node to campaign at once.',
-    origin: 'thesis §3.10 and §6.4.1 together; TiKV suspects its lease during a transfer',
+    bug: 'A leader keeps serving lease reads after it has sent TimeoutNow.',
+    origin: 'thesis §3.10 with §6.4.1; TiKV suspends its lease during a transfer',
     patches: [
       {
         file: 'packages/consensus/src/core/handler/transfer.ts',
@@ -167,7 +167,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-index-without-own-commit',
-    bug: 'A new leader takes its commit index as read index before it committed an entry of its own term.',
+    bug: 'A new leader uses its commit index as the read index before committing an entry of its own term.',
     origin: 'thesis §6.4; etcd #7331',
     patches: [
       {
@@ -180,8 +180,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-index-by-earlier-round',
-    bug: 'Any answer to a heartbeat confirms the reads that wait, also to a round that was sent before they came.',
-    origin: 'thesis §6.4; kin of etcd #20418, where late answers confirmed newer reads',
+    bug: 'Any heartbeat response confirms pending reads, even one for a round sent before they arrived.',
+    origin: 'thesis §6.4; similar to etcd #20418, where late responses confirmed newer reads',
     patches: [
       {
         file: 'packages/consensus/src/core/leader/lease.ts',
@@ -203,9 +203,9 @@ export const READ_MUTANTS: readonly Mutant[] = [
     pinned: [104],
   },
   {
-    name: 'read-index-by-asker-alone',
-    bug: 'The follower that asks for a read index confirms the leader, also where the two are no quorum.',
-    origin: 'thesis §6.4; this library, had it thought of three voters only',
+    name: 'read-index-without-quorum',
+    bug: 'The follower that requests a read index confirms the leader, even if the two are not a quorum.',
+    origin: 'thesis §6.4; this shortcut is safe only with at most three voters',
     patches: [
       {
         file: 'packages/consensus/src/core/handler/read-index.ts',
@@ -226,8 +226,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-within-apply',
-    bug: 'A query runs while a state machine that works asynchronously is in the middle of a request.',
-    origin: '§8: a read sees the state between two entries; this library did not keep to it',
+    bug: 'A query runs while an asynchronous state machine is in the middle of a request.',
+    origin: '§8: a read sees the state between two entries; formerly in this library',
     patches: [
       {
         file: 'packages/consensus/src/apply/apply-queue.ts',

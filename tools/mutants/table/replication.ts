@@ -7,7 +7,7 @@ const COMMIT = 'packages/consensus/src/core/role/commit.ts';
 export const REPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'commit-of-earlier-term',
-    bug: 'A leader commits an entry of an earlier term because a majority has it.',
+    bug: 'A leader commits an entry of an earlier term by counting replicas.',
     origin: '§5.4.2, figure 8',
     patches: [
       {
@@ -20,8 +20,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'append-ack-before-persist',
-    bug: 'A follower acknowledges entries that are still being written.',
-    origin: 'figure 2: persistent state is updated before an answer',
+    bug: 'A follower acknowledges entries before they are durable.',
+    origin: 'figure 2: persistent state is updated before responding',
     patches: [
       {
         file: APPEND,
@@ -33,7 +33,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'leader-counts-itself-before-persist',
-    bug: 'A leader that writes while it replicates counts itself for entries that its own disk does not hold yet.',
+    bug: 'A leader that writes in parallel with replication counts itself before its own write is durable.',
     origin: 'thesis §10.2.1',
     patches: [
       {
@@ -46,7 +46,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'ack-beyond-verified',
-    bug: 'A follower acknowledges its whole log, also what the request said nothing about.',
+    bug: 'A follower acknowledges its whole log, including entries that the request did not verify.',
     origin: 'figure 2, rule 5 of AppendEntries: up to the last new entry',
     patches: [
       {
@@ -59,8 +59,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'truncation-without-conflict',
-    bug: 'A follower removes all that follows the position of a request, also what agrees with it.',
-    origin: "figure 2, rule 3 of AppendEntries; a mistake that the Students' Guide to Raft warns of",
+    bug: 'A follower truncates everything after the position of a request, even entries that do not conflict.',
+    origin: "figure 2, rule 3 of AppendEntries; the Students' Guide to Raft warns about it",
     patches: [
       {
         file: APPEND,
@@ -72,8 +72,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'commit-by-earlier-leader',
-    bug: 'A follower takes over the commit index of a leader whose term is over.',
-    origin: '§5.1: a request of an earlier term is refused',
+    bug: 'A follower adopts the commit index of a leader from an earlier term.',
+    origin: '§5.1: a request from an earlier term is rejected',
     patches: [
       {
         file: 'packages/consensus/src/core/handler/heartbeat.ts',
@@ -88,8 +88,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-time-by-one-clock',
-    bug: 'Time in the log is that of the leader: when its clock is a year ahead, everything that can expire does.',
-    origin: 'this library, until its time followed most clocks',
+    bug: 'Log time follows the clock of the leader alone, so a clock that is a year ahead expires everything.',
+    origin: 'formerly in this library',
     patches: [
       {
         file: 'packages/consensus/src/core/role/log-time.ts',
@@ -102,15 +102,15 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'heartbeat-commit-beyond-match',
-    bug: 'A heartbeat carries the commit index of the leader, and a follower commits whatever it has up to there.',
-    origin: '§5.3; etcd/raft has a guard against it where it sends heartbeats',
+    bug: 'A heartbeat carries the full commit index of the leader, so a follower commits unverified entries.',
+    origin: '§5.3; etcd/raft guards against it when sending heartbeats',
     patches: [
       {
         file: 'packages/consensus/src/core/leader/heartbeat-round.ts',
         search: 'return Math.min(core.state.commitIndex, progress.matchIndex);',
         replace: 'return Math.max(core.state.commitIndex, progress.matchIndex);',
       },
-      // Leader and follower each prevent it alone.
+      // The leader and the follower each have a guard against this, so remove both.
       {
         file: 'packages/consensus/src/core/handler/heartbeat.ts',
         search: 'commitTo(core, Math.min(request.commitIndex, core.state.verifiedIndex));',
@@ -121,8 +121,8 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'failed-write-ignored',
-    bug: 'The log store takes a write that failed as done, and goes on behind the hole.',
-    origin: 'the errors of fsync that PostgreSQL dropped until 2018; hashicorp/raft-wal pull 32',
+    bug: 'The log store treats a failed write as successful, and continues after the gap.',
+    origin: 'the fsync errors that PostgreSQL ignored until 2018; hashicorp/raft-wal pull 32',
     patches: [
       {
         file: 'packages/consensus/src/storage/wal/segment-writer.ts',

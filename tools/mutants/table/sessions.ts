@@ -1,16 +1,16 @@
-/** Bugs of client sessions, which apply a request twice, never, or answer it wrongly (thesis §6.3). */
+/** Client session bugs that apply a request twice or never, or return the wrong response (thesis §6.3). */
 import type { Mutant } from '../mutant.ts';
 
 const STATE_MACHINE = 'packages/consensus/src/apply/session-state-machine.ts';
 const TABLE = 'packages/consensus/src/apply/session-table.ts';
 
-/** All clients have sessions, which last for most runs, and answers are lost often. */
+/** All clients have sessions, which last for most of a run. */
 const options = { settings: { sessionTtlMs: 20_000 } } as const;
 
 export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'sessions-not-in-snapshots',
-    bug: 'A snapshot has the state, but not the client sessions: whoever begins with it applies repeated requests again.',
+    bug: 'A snapshot omits the client sessions, so a node that restores it applies retried requests again.',
     origin: 'thesis §6.3',
     patches: [{ file: STATE_MACHINE, search: 'return isPlain ? snapshot', replace: 'return true ? snapshot' }],
     options: { settings: { ...options.settings, isStateDurable: false } },
@@ -18,7 +18,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'sessions-expire-by-local-clock',
-    bug: 'Each node looks at its own clock to see whether a client session has expired, so that they disagree.',
+    bug: 'Each node expires client sessions by its own clock, so the nodes diverge.',
     origin: 'thesis §6.3',
     patches: [
       {
@@ -41,8 +41,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     pinned: [1],
   },
   {
-    name: 'session-answers-of-others',
-    bug: 'Responses are found by the number of the request alone, and may be those of another client.',
+    name: 'session-response-of-other-client',
+    bug: 'Cached responses are looked up by sequence number alone, and may belong to another client.',
     origin: 'thesis §6.3',
     patches: [
       {
@@ -57,8 +57,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'session-gap-accepted',
-    bug: 'All requests below the newest one of a client session count as applied, also those that are still missing.',
-    origin: 'thesis §6.3, which has one request at a time',
+    bug: 'All sequence numbers below the highest of a session count as applied, including missing ones.',
+    origin: 'thesis §6.3, which assumes one request at a time',
     patches: [
       {
         file: STATE_MACHINE,
@@ -70,8 +70,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     pinned: [7],
   },
   {
-    name: 'session-answers-given-up-early',
-    bug: 'Only the newest response of a client session is kept, although older ones are still awaited.',
+    name: 'session-responses-evicted-early',
+    bug: 'Only the latest response of a session is cached, although earlier ones are still awaited.',
     origin: 'thesis §6.3',
     patches: [
       {

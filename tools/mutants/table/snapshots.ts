@@ -6,7 +6,7 @@ const SNAPSHOT = 'packages/consensus/src/core/handler/install-snapshot.ts';
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
     name: 'old-snapshot-installed',
-    bug: 'A snapshot is installed although more than it covers is committed already.',
+    bug: 'A snapshot is installed although it is older than the commit index.',
     origin: '§7; etcd pull 1763: snapshots may arrive late',
     patches: [
       {
@@ -32,8 +32,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'membership-of-snapshot-ignored',
-    bug: 'A node that installs a snapshot goes on with the membership that it knew before.',
-    origin: '§7: the latest configuration is a part of the snapshot',
+    bug: 'A node that installs a snapshot keeps its previous membership.',
+    origin: '§7: a snapshot includes the latest configuration',
     patches: [
       {
         file: SNAPSHOT,
@@ -45,8 +45,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'purge-beyond-snapshot',
-    bug: 'The log is cut up to what is applied, although the snapshot covers less.',
-    origin: '§7; kin of consul #9609, where a log was cut before others could do without it',
+    bug: 'The log is purged up to the applied index, although the snapshot covers less.',
+    origin: '§7; similar to consul #9609, where a log was truncated while it was still needed',
     patches: [
       {
         file: SNAPSHOT,
@@ -58,11 +58,11 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'applied-index-not-atomic',
-    bug: 'A state machine on disk writes its state first and the index of what it applied after that.',
+    bug: 'A durable state machine writes its state and its applied index separately.',
     origin: 'etcd #13766 and the post-mortem of etcd 3.5',
     patches: [
       {
-        // It stands for the state machines of applications.
+        // This represents an application's state machine.
         file: 'tools/simulator/kv/durable-kv.ts',
         search: '    await this.#disk.save({ state, applied });\n',
         replace:
@@ -73,12 +73,12 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     pinned: [7],
   },
   {
-    name: 'result-by-grouping',
-    bug: 'A request does not see what the requests before it changed, if they are applied in one call.',
-    origin: 'this library: changes in memory that a look at a range made invisible, until they were on the disk',
+    name: 'result-depends-on-batching',
+    bug: 'A request does not see the changes of earlier requests in the same batch.',
+    origin: 'formerly in this library, where range reads missed changes that were not yet on disk',
     patches: [
       {
-        // It stands for the state machines of applications.
+        // This represents an application's state machine.
         file: 'tools/simulator/kv/durable-kv.ts',
         search: '      const response = isRequest ? applyToCopy(state, ',
         replace:
@@ -90,8 +90,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-behind-its-state',
-    bug: 'A snapshot is marked with the applied index of a moment before its state was taken.',
-    origin: '§7: the last included index; kin of etcd #13766',
+    bug: 'A snapshot is labelled with an applied index from before its state was captured.',
+    origin: '§7 on the last included index; similar to etcd #13766',
     patches: [
       {
         file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
@@ -105,8 +105,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-ahead-of-log',
-    bug: 'A snapshot is published before the log of that node holds what it covers.',
-    origin: 'thesis §10.2.1 together with §7: a leader that writes while it replicates',
+    bug: 'A snapshot is published before the entries that it covers are durable in the local log.',
+    origin: 'thesis §10.2.1 with §7: a leader that writes in parallel with replication',
     patches: [
       {
         file: 'packages/consensus/src/engine/group.ts',
@@ -118,8 +118,8 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'state-ahead-of-log',
-    bug: 'A state machine on disk applies what its own log does not hold on disk yet.',
-    origin: 'thesis §10.2.1 together with a durable state machine (thesis §5.2)',
+    bug: 'A durable state machine applies entries before they are durable in the local log.',
+    origin: 'thesis §10.2.1 with a durable state machine (thesis §5.2)',
     patches: [
       {
         file: 'packages/consensus/src/apply/apply-queue.ts',

@@ -1,20 +1,20 @@
-/** What `npm run mutants` takes, and what it refuses. */
-import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** Tests of the options of `npm run mutants`. */
+import { UsageError } from '../../shared/command.ts';
 import { describe, test } from 'node:test';
+import { join } from 'node:path';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { parseMutantArguments } from '../../mutants/mutant-arguments.ts';
 import { readMutants } from '../../mutants/mutant-file.ts';
 import { seedsFor } from '../../mutants/run-mutants.ts';
-import { UsageError } from '../../shared/command.ts';
+import { tmpdir } from 'node:os';
+import assert from 'node:assert/strict';
 
-function assertRefuses(run: () => unknown, message: RegExp): void {
+function assertUsageError(run: () => unknown, message: RegExp): void {
   assert.throws(run, (error) => error instanceof UsageError && message.test(error.message), String(message));
 }
 
-describe('the command line of the mutants', () => {
-  test('without options: 2000 seeds for each, as many at a time as there are processors', () => {
+describe('the options of npm run mutants', () => {
+  test('default to 2000 seeds per mutant and one worker per CPU', () => {
     assert.deepEqual(parseMutantArguments([], 2), {
       only: null,
       seeds: 2000,
@@ -27,7 +27,7 @@ describe('the command line of the mutants', () => {
     });
   });
 
-  test('takes every option', () => {
+  test('are all parsed', () => {
     const given = '--only a,b --seeds 5 --from 7 --workers 3 --file f --list --json'.split(' ');
     assert.deepEqual(parseMutantArguments(given, 2), {
       only: ['a', 'b'],
@@ -42,7 +42,7 @@ describe('the command line of the mutants', () => {
     assert.equal(parseMutantArguments(['--reduced'], 2).isReduced, true);
   });
 
-  test('says what is wrong', () => {
+  test('are validated with specific messages', () => {
     const refused: [string[], RegExp][] = [
       [['--bogus'], /--bogus/],
       [['here'], /too many arguments/],
@@ -53,7 +53,7 @@ describe('the command line of the mutants', () => {
       [['--reduced', '--seeds', '5'], /'--reduced' cannot be used with option '--seeds/],
     ];
     for (const [given, message] of refused) {
-      assertRefuses(() => parseMutantArguments(given, 2), message);
+      assertUsageError(() => parseMutantArguments(given, 2), message);
     }
   });
 });
@@ -64,7 +64,7 @@ describe('the seeds of a mutant', () => {
     assert.deepEqual(seeds, [5, 6, 7]);
   });
 
-  test('a reduced run begins with the pinned ones, and goes on with a few hundred', () => {
+  test('a reduced run starts with the pinned seeds and continues with a few hundred others', () => {
     const seeds = seedsFor({ pinned: [2, 700] }, { isReduced: true, from: 1, seeds: 2000 });
     assert.deepEqual(seeds.slice(0, 4), [2, 700, 1, 3]);
     assert.equal(seeds.length, 301);
@@ -75,12 +75,12 @@ describe('the seeds of a mutant', () => {
 describe('a file of mutants', () => {
   const patches = [{ file: 'src/a.ts', search: 'a', replace: 'b' }];
 
-  test('may leave out all but name and patches', (t) => {
+  test('needs only names and patches', (t) => {
     const read = (value: unknown): unknown => readMutants(writeJson(t.after.bind(t), value));
     assert.deepEqual(read([{ name: 'm', patches }]), [{ name: 'm', patches, bug: '', origin: '', pinned: [] }]);
   });
 
-  test('is checked', (t) => {
+  test('is validated', (t) => {
     const refused: [unknown, RegExp][] = [
       [{}, /must hold a list of mutants/],
       [[{ patches }], /item 1 needs a name/],
@@ -90,9 +90,9 @@ describe('a file of mutants', () => {
     ];
     for (const [value, message] of refused) {
       const path = writeJson(t.after.bind(t), value);
-      assertRefuses(() => readMutants(path), message);
+      assertUsageError(() => readMutants(path), message);
     }
-    assertRefuses(() => readMutants('/no/such/file'), /can't be read/);
+    assertUsageError(() => readMutants('/no/such/file'), /cannot read/);
   });
 });
 

@@ -1,4 +1,4 @@
-/** The command itself: what its exit codes say, and that a bug is caught in a process of its own. */
+/** Runs `npm run mutants` as a process, and checks its exit codes. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -21,7 +21,7 @@ function run(...args: string[]): Ended {
   return spawnSync(process.execPath, [...SOURCE_FLAGS, COMMAND, ...args], { encoding: 'utf8' });
 }
 
-/** Runs made-up mutants for a few short seeds. */
+/** Runs ad hoc mutants on a few short seeds. */
 function runFile(t: TestContext, mutants: readonly object[], ...args: string[]): Ended {
   return run('--file', writeMutants(t, mutants), '--workers', '1', ...args);
 }
@@ -46,7 +46,7 @@ const HARMLESS = {
   options: { nodes: 3, durationMs: 500 },
 };
 
-/** Two of five voters leave, and then two of those that are left are gone for good: no library can go on. */
+/** Two of five voters are removed, and two of the remaining three crash permanently, so no progress is possible. */
 const UNSURVIVABLE = [
   { id: 1, atMs: 0, action: { type: 'remove', target: 4 } },
   { id: 2, atMs: 3000, action: { type: 'remove', target: 5 } },
@@ -61,7 +61,7 @@ describe('npm run mutants', () => {
     assert.match(stderr, /harmless +2 seeds .* NOT CAUGHT[\s\S]*0 of 1 mutants are caught/);
   });
 
-  test('exits with 0 when a mutant is caught by its pinned seed, which the unchanged library passes', () => {
+  test('exits with 0 when a mutant is caught by its pinned seed, which the unmodified library passes', () => {
     const [mutant] = MUTANTS;
     assert.ok(mutant !== undefined);
     const { status, stdout, stderr } = run('--reduced', '--only', mutant.name, '--json');
@@ -72,25 +72,25 @@ describe('npm run mutants', () => {
     assert.deepEqual(report.baseline.failures, []);
   });
 
-  test('exits with 3 when the unchanged library fails a seed', (t) => {
+  test('exits with 3 when the unmodified library fails a seed', (t) => {
     const options = { nodes: 5, durationMs: 9000, schedule: UNSURVIVABLE };
     const { status, stderr } = runFile(t, [{ ...HARMLESS, options, outcomes: ['liveness'] }], '--seeds', '1');
     assert.equal(status, 3, stderr);
-    assert.match(stderr, /the unchanged library fails seed 1 with .*: liveness: elects/);
+    assert.match(stderr, /the unmodified library fails seed 1 with .*: liveness: elects/);
   });
 
-  test('exits with 4 when a mutant does not fit', (t) => {
+  test('exits with 4 when a patch does not match', (t) => {
     const misfit = { ...HARMLESS, patches: [{ ...HARMLESS.patches[0], search: 'no such text' }] };
     const { status, stderr } = runFile(t, [misfit], '--seeds', '1');
     assert.equal(status, 4, stderr);
     assert.match(stderr, /majority\.ts must have this exactly once, but has it 0 times/);
   });
 
-  test('exits with 1 when it is used wrongly', () => {
+  test('exits with 1 on a usage error', () => {
     for (const [args, message] of [
       [['--bogus'], /--bogus[\s\S]*--help lists all options/],
-      [['--only', 'no-such'], /there is no mutant 'no-such': --list shows them all/],
-      [['--file', '/no/such/file'], /can't be read/],
+      [['--only', 'no-such'], /unknown mutant 'no-such'; use --list/],
+      [['--file', '/no/such/file'], /cannot read/],
     ] as const) {
       const { status, stderr } = run(...args);
       assert.equal(status, 1);
@@ -111,10 +111,10 @@ describe('npm run mutants', () => {
       '100000',
     ]);
     t.after(() => child.kill('SIGKILL'));
-    // Comes after a hundred seeds.
+    // This is printed after a hundred seeds.
     await once(child.stderr, 'data');
     child.kill('SIGTERM');
-    // The worker has the same standard output: it is gone when that is closed.
+    // The worker shares this standard output, so the stream closes only once the worker has exited.
     const [code] = await once(child, 'close');
     assert.equal(code, 130);
   });

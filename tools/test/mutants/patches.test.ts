@@ -1,11 +1,11 @@
-/** Mutants are changes of the sources in memory: each must fit, and the sources must know nothing of them. */
+/** Tests that every mutant's patches match the sources, and that the sources contain no hooks for mutants. */
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { MUTANTS } from '../../mutants/all-mutants.ts';
+import { PatchError, patchSource } from '../../mutants/install-patches.ts';
 import type { Mutant } from '../../mutants/mutant.ts';
-import { PatchError, patchSource } from '../../mutants/patch-source.ts';
 import { checkQuorumLeft, parseSchedule } from '../../simulator/schedule/check-schedule.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -17,17 +17,17 @@ function readSource(file: string): string {
 describe('a patch', () => {
   const patch = { file: 'a.ts', search: 'x + 1', replace: '$& + 2' };
 
-  test('replaces its text, as it is, in its file only', () => {
+  test('replaces its text literally, and only in its own file', () => {
     assert.equal(patchSource('a.ts', 'y = x + 1;', [patch]), 'y = $& + 2;');
     assert.equal(patchSource('b.ts', 'y = x + 1;', [patch]), 'y = x + 1;');
   });
 
-  test('must fit exactly once', () => {
+  test('must match exactly once', () => {
     assert.throws(() => patchSource('a.ts', 'y = x - 1;', [patch]), PatchError);
-    assert.throws(() => patchSource('a.ts', 'y = x + 1; z = x + 1;', [patch]), /exactly once, but has it 2 times/);
+    assert.throws(() => patchSource('a.ts', 'y = x + 1; z = x + 1;', [patch]), /exactly once, but contains it 2 times/);
   });
 
-  test('of several each sees what the ones before made', () => {
+  test('is applied to the result of earlier patches', () => {
     const next = { file: 'a.ts', search: '+ 2', replace: '+ 3' };
     assert.equal(patchSource('a.ts', 'y = x + 1;', [patch, next]), 'y = $& + 3;');
   });
@@ -35,7 +35,7 @@ describe('a patch', () => {
 
 describe('the mutants', () => {
   for (const { name, patches } of MUTANTS) {
-    test(`${name} fits the present sources`, () => {
+    test(`${name} matches the current sources`, () => {
       for (const file of new Set(patches.map((patch) => patch.file))) {
         const source = readSource(file);
         assert.notEqual(patchSource(file, source, patches), source);
@@ -43,7 +43,7 @@ describe('the mutants', () => {
     });
   }
 
-  test('have names of their own, a bug, its origin, and a seed that catches it', () => {
+  test('have a unique name, a description, an origin and a pinned seed', () => {
     assert.equal(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length);
     const isIncomplete = ({ bug, origin, pinned }: Mutant): boolean =>
       bug === '' || origin === '' || pinned.length === 0;
@@ -53,7 +53,7 @@ describe('the mutants', () => {
     );
   });
 
-  test('stand in their document, all of them and no others', () => {
+  test('are exactly those listed in the documentation', () => {
     const rows = readSource('docs/internals/mutants.md').match(/^\| `[\w-]+` \|/gm) ?? [];
     assert.deepEqual(
       rows.map((row) => row.slice(3, -3)),
@@ -70,7 +70,7 @@ describe('the mutants', () => {
     }
   });
 
-  test('are unknown to the sources, which carry no flag for them', () => {
+  test('are not mentioned in the library sources', () => {
     const knowing = globSync('packages/consensus/src/**/*', { cwd: ROOT, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => join(entry.parentPath, entry.name))

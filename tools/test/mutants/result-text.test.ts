@@ -1,4 +1,4 @@
-/** What people are told about a mutant. */
+/** Tests of the text that reports a mutant's result. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { HuntResult } from '../../mutants/hunt.ts';
@@ -18,7 +18,7 @@ function result(caught: SeedSummary | null): HuntResult {
   return { mutant: MUTANT, caught, seeds: [4, 5, 1], seconds: 1.25, cpuSeconds: 1 };
 }
 
-describe('the result of a hunt', () => {
+describe('the result of a mutant', () => {
   test('names the property that caught the mutant, or the invariant of the core', () => {
     assert.match(resultLine(result(summary(1))), /^m +3 seeds +1\.3 s {2}p \(seed 1\)$/);
     const stopped = summary(1, { property: 'invariants of the core', message: 'invariant I3 violated on node 2' });
@@ -26,13 +26,13 @@ describe('the result of a hunt', () => {
     assert.match(resultLine(result(null)), /NOT CAUGHT$/);
   });
 
-  test('tells which seed to pin when the pinned ones catch it no more', () => {
+  test('suggests a new seed when the pinned seeds no longer catch the mutant', () => {
     assert.equal(stalePinLine(result(summary(5))), null);
     assert.equal(stalePinLine(result(null)), null);
-    assert.match(stalePinLine(result(summary(1))) ?? '', /of m catch it no more: pin 1 instead of 4, 5$/);
+    assert.match(stalePinLine(result(summary(1))) ?? '', /of m no longer catch it: pin 1 instead of 4, 5$/);
   });
 
-  test('a violated safety property counts as caught, another failure only where the mutant says so', () => {
+  test('counts a safety violation as caught, and other failures only if the mutant lists them', () => {
     assert.deepEqual(
       (['safety', 'crash', 'liveness', 'ok'] as const).map((outcome) => countsAsCaught(MUTANT, outcome)),
       [true, false, false, false],
