@@ -2,7 +2,7 @@
  * Restarts a follower with an older copy of its disk, as when a virtual machine is reverted.
  *
  * Only the leader that received the node's acknowledgements can reveal a rollback, and no protocol can detect it
- * otherwise. So the node reaches only that leader until it has answered one heartbeat. If the leader loses its
+ * otherwise. So the node reaches only that leader until it has responded to a heartbeat. If the leader loses its
  * leadership first, the rollback is undone. The oracles stay strict throughout.
  */
 import { compareLogIds, type NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -40,8 +40,8 @@ export function rollBack(cluster: SimCluster, node: SimNode, copy: DiskCopy): ()
   const reconnect = cluster.network.add({ applies: isCut, condition: { isCut: true } });
   let isRevealed = false;
   const onSend = (from: NodeId, message: Message): void => {
-    const isAnswer = from === node.id && message.type === 'heartbeat-response' && message.term === term;
-    isRevealed ||= isAnswer && message.epoch === progress?.epoch && message.round > round;
+    const isResponse = from === node.id && message.type === 'heartbeat-response' && message.term === term;
+    isRevealed ||= isResponse && message.epoch === progress?.epoch && message.round > round;
   };
   const isRefilled = (): boolean => compareLogIds(node.disk.lastLogId, lastLogId) >= 0;
   const end = (): void => {

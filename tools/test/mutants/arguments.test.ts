@@ -43,7 +43,7 @@ describe('the options of npm run mutants', () => {
   });
 
   test('are validated with specific messages', () => {
-    const refused: [string[], RegExp][] = [
+    const rejected: [string[], RegExp][] = [
       [['--bogus'], /--bogus/],
       [['here'], /too many arguments/],
       [['--seeds', '0'], /--seeds.* '0' is invalid. Expected an integer of at least 1/],
@@ -52,7 +52,7 @@ describe('the options of npm run mutants', () => {
       [['--only', ','], /--only needs the name of a mutant/],
       [['--reduced', '--seeds', '5'], /'--reduced' cannot be used with option '--seeds/],
     ];
-    for (const [given, message] of refused) {
+    for (const [given, message] of rejected) {
       assertUsageError(() => parseMutantArguments(given, 2), message);
     }
   });
@@ -81,14 +81,14 @@ describe('a file of mutants', () => {
   });
 
   test('is validated', (t) => {
-    const refused: [unknown, RegExp][] = [
+    const rejected: [unknown, RegExp][] = [
       [{}, /must hold a list of mutants/],
       [[{ patches }], /item 1 needs a name/],
       [[{ name: 'm', patches: [] }], /item 1 needs patches/],
       [[{ name: 'm', patches: [{ file: 'src/a.ts' }] }], /item 1 needs patches, each with file, search and replace/],
       [[{ name: 'm', patches, pinned: ['x'] }], /pinned must be a list of seeds/],
     ];
-    for (const [value, message] of refused) {
+    for (const [value, message] of rejected) {
       const path = writeJson(t.after.bind(t), value);
       assertUsageError(() => readMutants(path), message);
     }

@@ -3,7 +3,7 @@ import { seededRandom } from '../../../../test/support/random.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { stores } from './objects.ts';
-import type { Answer } from './random-histories.ts';
+import type { Respond } from './random-histories.ts';
 
 export type StoreOperation = Operation<KeyValueInput, KeyValueOutput>;
 
@@ -25,7 +25,7 @@ export interface LargeHistoryOptions extends LargeHistorySize {
 export interface Workload<Input, Output> {
   /** Returns the `n`th request. */
   readonly call: (random: () => number, n: number) => Input;
-  readonly answer: Answer<Input, Output>;
+  readonly respond: Respond<Input, Output>;
 }
 
 interface Planned<Input> {
@@ -40,14 +40,14 @@ interface Planned<Input> {
 export function largeHistory(options: LargeHistoryOptions): readonly StoreOperation[] {
   return largeHistoryOf(options, {
     call: (random, n) => randomInput(random, n, options),
-    answer: stores.createObject(),
+    respond: stores.createObject(),
   });
 }
 
 /** Each client makes one call at a time. After an unknown outcome, it continues under a new name. */
 export function largeHistoryOf<Input, Output>(
   options: LargeHistorySize,
-  { call, answer }: Workload<Input, Output>,
+  { call, respond }: Workload<Input, Output>,
 ): readonly Operation<Input, Output>[] {
   const random = seededRandom(options.seed);
   const freeAt = Array.from({ length: options.clients }, () => random() * 10);
@@ -67,23 +67,23 @@ export function largeHistoryOf<Input, Output>(
       names[client] = (names[client] ?? 0) + options.clients;
     }
   }
-  return execute(planned, answer);
+  return execute(planned, respond);
 }
 
 function execute<Input, Output>(
   planned: readonly Planned<Input>[],
-  answer: Answer<Input, Output>,
+  respond: Respond<Input, Output>,
 ): readonly Operation<Input, Output>[] {
-  const answered = new Map<Planned<Input>, { readonly output: Output }>();
+  const results = new Map<Planned<Input>, { readonly output: Output }>();
   for (const operation of planned.toSorted((a, b) => a.pointAt - b.pointAt)) {
     if (operation.fate === 'lost') {
       continue;
     }
-    answered.set(operation, { output: answer(operation.input, Math.floor(operation.pointAt)) });
+    results.set(operation, { output: respond(operation.input, Math.floor(operation.pointAt)) });
   }
   return planned.map((operation): Operation<Input, Output> => {
     const { process, input, callAt, returnAt } = operation;
-    const known = answered.get(operation);
+    const known = results.get(operation);
     if (operation.fate !== 'ok' || known === undefined) {
       return { type: 'unknown', process, input, callAt };
     }

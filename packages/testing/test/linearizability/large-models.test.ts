@@ -16,7 +16,7 @@ import type { OkOperation, Operation } from '../../src/linearizability/operation
 import { isExplainedBy } from './brute-force.ts';
 import { largeHistoryOf, type Workload } from './large-histories.ts';
 import { casRegisters, counters, locks, registers } from './objects.ts';
-import type { Answer } from './random-histories.ts';
+import type { Respond } from './random-histories.ts';
 
 const SIZE = { seed: 1, operations: 10_000, keys: 5, clients: 15 };
 const KEYS = ['a', 'b', 'c', 'd', 'e'] as const;
@@ -34,11 +34,11 @@ interface Case<Input, Output, State> {
 }
 
 /** Creates an independent object for each key. */
-function perKeyAnswer<StepArgs, Input extends StepArgs, Output>(
-  create: () => Answer<StepArgs, Output>,
+function respondPerKey<StepArgs, Input extends StepArgs, Output>(
+  create: () => Respond<StepArgs, Output>,
   keyOf: (input: Input) => string,
-): Answer<Input, Output> {
-  const objects = new Map<string, Answer<StepArgs, Output>>();
+): Respond<Input, Output> {
+  const objects = new Map<string, Respond<StepArgs, Output>>();
   return (input, timeMs) => {
     const object = objects.get(keyOf(input)) ?? create();
     objects.set(keyOf(input), object);
@@ -60,7 +60,7 @@ const register: Case<Keyed<RegisterInput>, Scalar, Scalar> = {
       const key = pick(random, KEYS);
       return random() < 0.5 ? { type: 'read', key } : { type: 'write', value: n, key };
     },
-    answer: perKeyAnswer<RegisterInput, Keyed<RegisterInput>, Scalar>(registers.createObject, keyOf),
+    respond: respondPerKey<RegisterInput, Keyed<RegisterInput>, Scalar>(registers.createObject, keyOf),
   }),
   spoil: ({ input }) => (input.type === 'read' ? -1 : null),
 };
@@ -82,7 +82,7 @@ const casRegister: Case<Keyed<CasRegisterInput>, Scalar, Scalar> = {
         }
         return { type: 'cas', from: n - Math.ceil(random() * 40), to: n, key };
       },
-      answer: perKeyAnswer<CasRegisterInput, Keyed<CasRegisterInput>, Scalar>(casRegisters.createObject, keyOf),
+      respond: respondPerKey<CasRegisterInput, Keyed<CasRegisterInput>, Scalar>(casRegisters.createObject, keyOf),
     };
   },
   spoil: ({ input, output }) => (input.type === 'cas' && output === false ? true : null),
@@ -92,14 +92,14 @@ const counter: Case<Keyed<CounterInput>, number | null, number> = {
   unknown: 0.01,
   model: perKey(counterModel(), ({ key }: Keyed<CounterInput>) => key),
   workload: () => {
-    const object = perKeyAnswer<CounterInput, Keyed<CounterInput>, CounterOutput>(counters.createObject, keyOf);
+    const object = respondPerKey<CounterInput, Keyed<CounterInput>, CounterOutput>(counters.createObject, keyOf);
     return {
       call: (random) => {
         const key = pick(random, KEYS);
         return random() < 0.4 ? { type: 'get', key } : { type: 'add', amount: pick(random, [1, 1, 2, -1]), key };
       },
       // Half of the additions return the new value.
-      answer: (input, timeMs) => {
+      respond: (input, timeMs) => {
         const value = object(input, timeMs);
         return input.type === 'add' && input.key < 'c' ? null : value;
       },
@@ -113,7 +113,7 @@ const lock: Case<LockInput, LockOutput, unknown> = {
   // Minimizing a conflict is expensive here, because each of the many open operations may change the state.
   limits: { maxExplanationSteps: 200_000 },
   model: lockModel() as Model<LockInput, LockOutput, unknown>,
-  workload: () => ({ call: lockRequest, answer: perKeyAnswer(locks.createObject, (input) => input.lock) }),
+  workload: () => ({ call: lockRequest, respond: respondPerKey(locks.createObject, (input) => input.lock) }),
   spoil: ({ input, output }) =>
     input.type === 'acquire' && !output.isDone ? { ...output, isDone: true, token: 1 } : null,
 };

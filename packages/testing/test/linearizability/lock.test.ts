@@ -28,22 +28,22 @@ const numbers = (from: number, to: number): readonly number[] =>
 function apply(lock: Lock, input: LockInput, { timeMs, token }: { readonly timeMs: number; readonly token: number }) {
   const held = lock.holder !== null && lock.holder.endMs > timeMs ? lock.holder : null;
   const now = { ...lock, timeMs };
-  const refused = { lock: now, output: { isDone: false, token: null, owner: null, timeMs } };
+  const rejected = { lock: now, output: { isDone: false, token: null, owner: null, timeMs } };
   if (input.type === 'holder') {
     if (held === null) {
-      return refused;
+      return rejected;
     }
     return { lock: now, output: { isDone: true, token: held.token, owner: held.owner, timeMs } };
   }
   if (input.type === 'acquire') {
     if (held !== null) {
-      return refused;
+      return rejected;
     }
     const holder = { owner: input.owner, token, endMs: timeMs + (input.ttlMs ?? Number.POSITIVE_INFINITY) };
     return { lock: { holder, token, timeMs }, output: { isDone: true, token, owner: null, timeMs } };
   }
   if (held === null || held.owner !== input.owner || held.token !== input.token) {
-    return refused;
+    return rejected;
   }
   const holder = input.type === 'release' ? null : { ...held, endMs: timeMs + input.ttlMs };
   return { lock: { ...now, holder }, output: { isDone: true, token: null, owner: null, timeMs } };
@@ -66,14 +66,14 @@ const follow: Follow<LockInput, LockOutput, Lock> = (lock, { input }, output) =>
 };
 
 /** Compares only the output fields that the model uses. */
-function isSame(actual: LockOutput, told: LockOutput, input: LockInput): boolean {
-  if (actual.isDone !== told.isDone) {
+function isSame(actual: LockOutput, recorded: LockOutput, input: LockInput): boolean {
+  if (actual.isDone !== recorded.isDone) {
     return false;
   }
-  if (!told.isDone || input.type === 'renew' || input.type === 'release') {
+  if (!recorded.isDone || input.type === 'renew' || input.type === 'release') {
     return true;
   }
-  return actual.token === told.token && (input.type === 'acquire' || actual.owner === told.owner);
+  return actual.token === recorded.token && (input.type === 'acquire' || actual.owner === recorded.owner);
 }
 
 /** Detects a rejection while the token is unknown, which the model accepts without checking. */

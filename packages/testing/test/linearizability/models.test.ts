@@ -29,30 +29,30 @@ function follows<Input, Output, State>(
   { input, output, createObject }: HistoryShape<Input, Output>,
 ): void {
   test(name, () => {
-    let refused = 0;
+    let rejected = 0;
     fc.assert(
       fc.property(fc.array(fc.tuple(input, output), { maxLength: 20 }), (calls) => {
-        const answer = createObject();
+        const respond = createObject();
         let state = model.initial();
-        for (const [timeMs, [asked, other]] of calls.entries()) {
-          const right = answer(asked, timeMs);
-          const step = model.step(state, asked, right);
-          assert.ok(step.ok, `${JSON.stringify(asked)} → ${JSON.stringify(right)} in ${model.describeState(state)}`);
-          const wrong = model.step(state, asked, atTime(other, timeMs));
+        for (const [timeMs, [input, other]] of calls.entries()) {
+          const right = respond(input, timeMs);
+          const step = model.step(state, input, right);
+          assert.ok(step.ok, `${JSON.stringify(input)} → ${JSON.stringify(right)} in ${model.describeState(state)}`);
+          const wrong = model.step(state, input, atTime(other, timeMs));
           // Any other accepted output must be equivalent to the correct one.
           if (!wrong.ok) {
-            refused += 1;
-          } else if (model.isReadOnly(asked, undefined)) {
+            rejected += 1;
+          } else if (model.isReadOnly(input, undefined)) {
             assert.deepEqual(normal(other), normal(right));
           }
-          assert.equal(typeof model.describe(asked, right), 'string');
-          assert.match(model.describe(asked, undefined), /\?/);
+          assert.equal(typeof model.describe(input, right), 'string');
+          assert.match(model.describe(input, undefined), /\?/);
           state = step.state;
         }
       }),
       { numRuns: 500 },
     );
-    assert.ok(refused > 100, String(refused));
+    assert.ok(rejected > 100, String(rejected));
   });
 }
 

@@ -134,23 +134,23 @@ export const locks: HistoryShape<LockInput, LockOutput> = {
     let lastToken = 0;
     return (input, timeMs) => {
       const held = holder !== null && holder.endMs > timeMs ? holder : null;
-      const refused: LockOutput = { isDone: false, token: null, owner: null, timeMs };
+      const rejected: LockOutput = { isDone: false, token: null, owner: null, timeMs };
       if (input.type === 'holder') {
-        return held === null ? refused : { isDone: true, token: held.token, owner: held.owner, timeMs };
+        return held === null ? rejected : { isDone: true, token: held.token, owner: held.owner, timeMs };
       }
       if (input.type === 'acquire') {
         if (held !== null) {
-          return refused;
+          return rejected;
         }
         lastToken += 1;
         holder = { owner: input.owner, token: lastToken, endMs: timeMs + (input.ttlMs ?? Number.POSITIVE_INFINITY) };
-        return { ...refused, isDone: true, token: lastToken };
+        return { ...rejected, isDone: true, token: lastToken };
       }
       if (held === null || held.owner !== input.owner || held.token !== input.token) {
-        return refused;
+        return rejected;
       }
       holder = input.type === 'release' ? null : { ...held, endMs: timeMs + input.ttlMs };
-      return { ...refused, isDone: true };
+      return { ...rejected, isDone: true };
     };
   },
 };

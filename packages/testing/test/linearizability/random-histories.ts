@@ -3,13 +3,13 @@ import fc from 'fast-check';
 import type { Operation } from '../../src/linearizability/operation.ts';
 
 /** A straightforward mutable implementation to compare a model with. */
-export type Answer<Input, Output> = (input: Input, timeMs: number) => Output;
+export type Respond<Input, Output> = (input: Input, timeMs: number) => Output;
 
 export interface HistoryShape<Input, Output> {
   readonly input: fc.Arbitrary<Input>;
   /** Wrong outputs to substitute for correct ones. */
   readonly output: fc.Arbitrary<Output>;
-  readonly createObject: () => Answer<Input, Output>;
+  readonly createObject: () => Respond<Input, Output>;
   readonly maxOperations?: number;
 }
 
@@ -49,7 +49,7 @@ export function histories<Input, Output>(
 
 function execute<Input, Output>(
   plans: readonly Plan<Input, Output>[],
-  answer: Answer<Input, Output>,
+  respond: Respond<Input, Output>,
 ): readonly Operation<Input, Output>[] {
   const inOrder = plans.toSorted((a, b) => a.callAt + a.pointAfter - (b.callAt + b.pointAfter));
   return inOrder.map((plan, index): Operation<Input, Output> => {
@@ -62,7 +62,7 @@ function execute<Input, Output>(
     if (fate === 'failed') {
       return { ...call, type: 'failed', returnAt };
     }
-    const output = answer(input, callAt + pointAfter);
+    const output = respond(input, callAt + pointAfter);
     if (fate === 'unknown') {
       return { ...call, type: 'unknown' };
     }

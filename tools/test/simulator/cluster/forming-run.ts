@@ -50,9 +50,9 @@ export async function runForming({ seed, nodes: count, isWiped, sink }: FormingO
     const call = callNode(node, (kvNode) =>
       kvNode.bootstrapIfNeeded({ peers: isMistaken ? [...peers, addressOf(99)] : peers }),
     );
-    void call.then((answer) => {
+    void call.then((result) => {
       if (node.incarnation === incarnation) {
-        ends.set(node.id, answer.isOk ? 'served' : answer.code);
+        ends.set(node.id, result.isOk ? 'served' : result.code);
       }
     });
   };

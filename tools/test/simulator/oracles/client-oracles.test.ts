@@ -26,12 +26,12 @@ import {
 } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
-const answer = { outcome: 'ok', output: { type: 'written', response: null } } as const;
+const result = { outcome: 'ok', output: { type: 'written', response: null } } as const;
 
 describe('durable log', () => {
   test('reports an acknowledged write that is not committed', () => {
     const oracle = new DurableLog(new CommittedLog());
-    assertViolates('acknowledged writes are durable', () => oracle.returned(settled(writeCall(1), answer)));
+    assertViolates('acknowledged writes are durable', () => oracle.returned(settled(writeCall(1), result)));
   });
 
   test('reports a disk that lost durable data', () => {
@@ -284,7 +284,7 @@ describe('reads', () => {
     test(`reports a ${level} read that misses an earlier acknowledged write`, () => {
       const oracle = new ReadSafety(committedWrites());
       oracle.called(writeCall(2));
-      oracle.returned(settled(writeCall(2), answer));
+      oracle.returned(settled(writeCall(2), result));
       oracle.called(readCall(3, level));
       assertViolates('reads are linearizable', () => oracle.returned(settled(readCall(3, level), readAt(1, 1))));
     });
@@ -294,7 +294,7 @@ describe('reads', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(readCall(3));
     oracle.called(writeCall(2));
-    oracle.returned(settled(writeCall(2), answer));
+    oracle.returned(settled(writeCall(2), result));
     assert.doesNotThrow(() => oracle.returned(settled(readCall(3), readAt(1, 1))));
     oracle.called(readCall(4, 'stale'));
     assert.doesNotThrow(() => oracle.returned(settled(readCall(4, 'stale'), readAt(1, 1))));
@@ -317,9 +317,9 @@ describe('reads', () => {
   test('reports a write that is ordered before an earlier acknowledged write', () => {
     const oracle = new ReadSafety(committedWrites());
     oracle.called(writeCall(2));
-    oracle.returned(settled(writeCall(2), answer));
+    oracle.returned(settled(writeCall(2), result));
     oracle.called(writeCall(1));
-    assertViolates('reads are linearizable', () => oracle.returned(settled(writeCall(1), answer)));
+    assertViolates('reads are linearizable', () => oracle.returned(settled(writeCall(1), result)));
   });
 });
 

@@ -200,10 +200,10 @@ describe('durable promises', () => {
 
   test('reports a promise not to vote that a restart would shorten', () => {
     const oracle = new DurablePromises();
-    const answer = heartbeatResponse(3, { promiseMs: 500 });
-    oracle.sent(viewOf({ disk: diskOf({ term: 3, promiseMs: 500 }) }), 2, answer);
+    const result = heartbeatResponse(3, { promiseMs: 500 });
+    oracle.sent(viewOf({ disk: diskOf({ term: 3, promiseMs: 500 }) }), 2, result);
     const shorter = viewOf({ disk: diskOf({ term: 3, promiseMs: 499 }) });
-    assertViolates('durable promises', () => oracle.sent(shorter, 2, answer));
+    assertViolates('durable promises', () => oracle.sent(shorter, 2, result));
   });
 
   test('reports a candidate whose own vote is not durable', () => {
@@ -338,15 +338,15 @@ describe('state machine safety', () => {
   });
 
   test('checks a commit that a leader only sends before it dies', () => {
-    const told = { ...appendRequest(1), commitIndex: 2 };
+    const request = { ...appendRequest(1), commitIndex: 2 };
     const newer = membershipAt(1, 2, [1, 2]);
     const leader = viewOf({ role: 'leader', terms: [1, 1], commitIndex: 2, committed: config, effective: newer });
     const lonely = oracleOver(new Map([[1, diskOf({ entries })]])).oracle;
-    assertViolates('commits are durable', () => lonely.sent(leader, 3, told));
+    assertViolates('commits are durable', () => lonely.sent(leader, 3, request));
     // The leader uses its own config. The receiver may still have an older one.
     const older = membershipAt(0, 0, [1, 2, 3, 4, 5]);
     const { oracle, committed } = oracleOver(quorum);
-    oracle.sent(leader, 3, told);
+    oracle.sent(leader, 3, request);
     oracle.settled(viewOf({ id: 3, terms: [1, 1], commitIndex: 2, committed: older }));
     assert.equal(committed.lastIndex, 2);
   });

@@ -24,7 +24,7 @@ describe('arguments', () => {
   });
 
   test('are validated with specific messages', () => {
-    const refused: [string[], RegExp][] = [
+    const rejected: [string[], RegExp][] = [
       [['--bogus'], /bogus/],
       [['--seeds', '0'], /--seeds.* Expected an integer from 1/],
       [['--seeds', 'many'], /--seeds.* Expected an integer/],
@@ -34,7 +34,7 @@ describe('arguments', () => {
       [['--faults', 'disk-loss', '--nodes', '2'], /with 2 nodes no quorum is left/],
       [['--schedule', '/no/such/file'], /cannot read/],
     ];
-    for (const [args, message] of refused) {
+    for (const [args, message] of rejected) {
       assert.throws(
         () => parseArguments(args, 2),
         (error) => error instanceof UsageError && message.test(error.message),

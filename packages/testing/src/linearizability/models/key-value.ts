@@ -179,10 +179,10 @@ function keyOfState(state: KeyValueState): string {
 }
 
 function describeKeyValue(input: KeyValueInput, output: KeyValueOutput | undefined): string {
-  const answer = output === undefined ? '?' : null;
+  const unknownMark = output === undefined ? '?' : null;
   switch (input.type) {
     case 'get': {
-      const value = answer ?? describeScalar(output as Scalar, 'none');
+      const value = unknownMark ?? describeScalar(output as Scalar, 'none');
       return input.listed === undefined
         ? `get ${input.key} → ${value}`
         : `list ${input.listed}: ${input.key} → ${value}`;
@@ -190,13 +190,13 @@ function describeKeyValue(input: KeyValueInput, output: KeyValueOutput | undefin
     case 'put':
       return `put ${input.key} ${describeScalar(input.value)}${output === undefined ? ' → ?' : ''}`;
     case 'delete':
-      return `delete ${input.key}${output === null ? '' : ` → ${answer ?? (output === true ? 'done' : 'none')}`}`;
+      return `delete ${input.key}${output === null ? '' : ` → ${unknownMark ?? (output === true ? 'done' : 'none')}`}`;
     case 'cas': {
       const { key, from, to } = input;
       return `cas ${key} ${describeScalar(from, 'none')} to ${describeScalar(to, 'none')} → ${describeCasOutput(output)}`;
     }
     default:
-      return `list ${input.prefix}* → ${answer ?? describeListed(output)}`;
+      return `list ${input.prefix}* → ${unknownMark ?? describeListed(output)}`;
   }
 }
 
