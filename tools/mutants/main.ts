@@ -1,13 +1,13 @@
 /** `npm run mutants`: checks that the simulator catches known bugs. See docs/internals/mutants.md. */
-import { EXIT_CODES, UsageError, runCommand } from '../shared/command.ts';
-import { MUTANTS } from './all-mutants.ts';
-import { type Mutant } from './mutant.ts';
-import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
+
 import { availableParallelism } from 'node:os';
+import process from 'node:process';
+import { EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
+import { MUTANTS } from './all-mutants.ts';
+import type { Mutant } from './mutant.ts';
+import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
 import { reportJson, runMutants } from './run-mutants.ts';
-
-import process from 'node:process';
 
 async function run(mutants: readonly Mutant[], args: MutantArguments): Promise<number> {
   const report = await runMutants({ ...args, mutants, print: console.error });

@@ -1,5 +1,5 @@
 import { Option } from 'commander';
-import { UsageError, createCommand, integer } from '../shared/command.ts';
+import { createCommand, integer, UsageError } from '../shared/command.ts';
 
 /** The command line of `npm run mutants`. */
 

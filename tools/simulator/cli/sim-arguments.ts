@@ -1,10 +1,10 @@
 /** The command line of the simulator. */
-import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
-import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
-import { ScheduleError, checkQuorumLeft, parseSchedule } from '../schedule/check-schedule.ts';
-import { UsageError, createCommand, decimal, integer } from '../../shared/command.ts';
-import { readFileSync } from 'node:fs';
 
+import { readFileSync } from 'node:fs';
+import { createCommand, decimal, integer, UsageError } from '../../shared/command.ts';
+import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
+import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
+import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 
 const DESCRIPTION = "Runs one simulated cluster per seed under random faults, and checks Raft's safety and liveness.";
 

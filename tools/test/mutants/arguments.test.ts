@@ -1,13 +1,14 @@
 /** Tests of the options of `npm run mutants`. */
-import { UsageError } from '../../shared/command.ts';
-import { describe, test } from 'node:test';
-import { join } from 'node:path';
+
+import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
 import { parseMutantArguments } from '../../mutants/mutant-arguments.ts';
 import { readMutants } from '../../mutants/mutant-file.ts';
 import { seedsFor } from '../../mutants/run-mutants.ts';
-import { tmpdir } from 'node:os';
-import assert from 'node:assert/strict';
+import { UsageError } from '../../shared/command.ts';
 
 function assertUsageError(run: () => unknown, message: RegExp): void {
   assert.throws(run, (error) => error instanceof UsageError && message.test(error.message), String(message));
