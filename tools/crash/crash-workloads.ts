@@ -1,4 +1,4 @@
-/** Everything that is killed, by name. */
+/** All crash workloads. */
 import { logCrashes } from './log/log-crashes.ts';
 import { installCrashes } from './nodes/install-crashes.ts';
 import { nodeCrashes } from './nodes/node-crashes.ts';

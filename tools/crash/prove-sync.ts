@@ -1,7 +1,7 @@
 /**
- * Shows, by the system calls of real runs, that nothing is acknowledged before it is on the disk. Needs strace (Linux):
+ * Checks, from the system calls of real runs, that no write is acknowledged before it is durable. Requires strace:
  * `npx node --conditions=zlayer-source tools/crash/prove-sync.ts --cuts 300 --seed 1`.
- * Exit code 1 when something came too early or would be lost, 2 when there is no strace.
+ * Exits with 1 if a write was acknowledged too early or would be lost, and with 2 if strace is unavailable.
  */
 import { program } from 'commander';
 import { integer } from '../shared/command.ts';
@@ -19,7 +19,7 @@ const { cuts, seed } = program
 if (canTrace()) {
   await prove();
 } else {
-  console.log('strace is not here, or may not trace: the order of writes and syncs can not be shown');
+  console.log('cannot check the order of writes and syncs: strace is not installed, or tracing is not permitted');
   process.exitCode = 2;
 }
 
@@ -29,14 +29,14 @@ async function prove(): Promise<void> {
   show('Snapshots', checkPublishOrder(snapshots.calls, 'done publish'));
   const honest = await cutPower(log, { cuts, seed, isHonest: true });
   console.log(
-    `Power cuts at ${honest.cuts} moments: ${honest.acknowledged} acknowledged writes looked for, ${honest.problems.length} cuts lost or damaged something`,
+    `${honest.cuts} power cuts: ${honest.acknowledged} acknowledged writes checked, ${honest.problems.length} cuts lost or corrupted data`,
   );
   for (const problem of honest.problems.slice(0, 10)) {
     console.log(`  ${problem}`);
   }
   const lying = await cutPower(log, { cuts, seed, isHonest: false });
   console.log(
-    `For comparison, a disk that ignores every sync: ${lying.problems.length} of ${lying.cuts} cuts lost or damaged something`,
+    `Control, with a disk that ignores syncs: ${lying.problems.length} of ${lying.cuts} cuts lost or corrupted data`,
   );
   if (honest.problems.length > 0 || lying.problems.length === 0) {
     process.exitCode = 1;
@@ -45,7 +45,7 @@ async function prove(): Promise<void> {
 
 function show(what: string, { counts, violations }: SyncOrder): void {
   const counted = Object.entries(counts).map(([name, count]) => `${count} ${name}`);
-  console.log(`${what}: ${counted.join(', ')}; ${violations.length} came too early`);
+  console.log(`${what}: ${counted.join(', ')}; ${violations.length} ordering violations`);
   for (const violation of violations) {
     console.log(`  ${violation}`);
   }

@@ -5,7 +5,7 @@ import type { VictimTask } from './support/victim.ts';
 
 type Workload = (task: VictimTask, reporter: Reporter) => Promise<void>;
 
-/** Only the one that runs is loaded: loading all takes longer than most of these processes live. */
+/** Workloads are loaded lazily: loading all of them takes longer than most of these processes live. */
 const WORKLOADS: Readonly<Record<string, () => Promise<Workload>>> = {
   log: async () => (await import('./log/log-workload.ts')).runLogWorkload,
   snapshots: async () => (await import('./snapshots/snapshot-workload.ts')).runSnapshotWorkload,
@@ -27,16 +27,16 @@ async function installWorkload(state: LedgerKind): Promise<Workload> {
   return (task, reporter) => runInstallWorkload(task, reporter, state);
 }
 
-// A cast: only `runVictim` and `makeCompileCache` start this program.
+// Safe: only the crash tools start this program. `null` only fills the compile cache.
 const task = JSON.parse(process.argv[2] ?? '') as VictimTask | null;
 if (task === null) {
   await Promise.all(Object.values(WORKLOADS).map((load) => load()));
 } else {
   const load = WORKLOADS[task.workload];
   if (load === undefined) {
-    throw new RangeError(`there is no workload '${task.workload}'`);
+    throw new RangeError(`unknown workload '${task.workload}'`);
   }
-  // The process ends when it is killed, not when it has nothing to do.
+  // Keep the process alive until it is killed.
   setInterval(() => undefined, 2 ** 30);
   await (await load())(task, new Reporter(task.killPoint));
 }

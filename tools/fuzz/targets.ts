@@ -1,4 +1,4 @@
-/** What can be fuzzed: modules by name. */
+/** The module of each fuzz target. */
 
 export type TargetName = 'codec' | 'disk' | 'sockets';
 
@@ -8,5 +8,5 @@ export const TARGETS: Readonly<Record<TargetName, string>> = {
   sockets: new URL('sockets/sockets-target.ts', import.meta.url).href,
 };
 
-/** A cast: these are its keys. */
+/** Safe: the keys of `TARGETS` are the target names. */
 export const TARGET_NAMES: readonly TargetName[] = Object.keys(TARGETS) as TargetName[];

@@ -6,7 +6,7 @@ import type { RunMark } from './run-mark.ts';
 const SWEEP_PROCESS = fileURLToPath(new URL('./sweep-process.ts', import.meta.url));
 const FLAGS = ['--disable-warning=ExperimentalWarning', SWEEP_PROCESS];
 
-/** Starts the process that sweeps when this one was killed. It has a process group of its own, and no mark. */
+/** Starts a watcher that sweeps the run if this process is killed. It has its own process group, and no run ID. */
 export function watchOver(mark: RunMark): void {
   const watcher = spawn(process.execPath, [...FLAGS, mark, '--wait'], {
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
@@ -18,8 +18,8 @@ export function watchOver(mark: RunMark): void {
 }
 
 /**
- * Sweeps now. This process stands still meanwhile, so that nothing new comes to be.
- * @returns false when something could not be removed
+ * Sweeps the run synchronously, so that this process cannot create anything new in the meantime.
+ * @returns False if something could not be removed.
  */
 export function sweepNow(mark: RunMark): boolean {
   return spawnSync(process.execPath, [...FLAGS, mark], { stdio: 'ignore' }).status === 0;

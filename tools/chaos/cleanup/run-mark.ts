@@ -1,32 +1,32 @@
-/** How everything that a run makes is marked as its own, so that it can be found again and removed. */
+/** The run ID. It tags every resource of a run, so that the resource can be found and removed later. */
 import { readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** In the environment of each process that a run starts. */
+/** The environment variable that holds the run ID in every child process. */
 export const MARK_VARIABLE = 'ZLAYER_CHAOS_RUN';
 
-/** Namespaces and directories are called this, then the mark. */
+/** Names of namespaces and directories start with this prefix, followed by the run ID. */
 export const PREFIX = 'zlayer-chaos-';
 
-/** The process id of the run, and when that process started: ids are used again. */
+/** The PID of the run and the start time of that process. The PID alone is ambiguous, because PIDs are reused. */
 export type RunMark = string;
 
 export function ownMark(): RunMark {
   return markOf(process.pid);
 }
 
-/** Of a run whose process still runs. */
+/** Returns the run ID of a running process. */
 export function markOf(pid: number): RunMark {
   return `${pid}-${startTimeOf(pid)}`;
 }
 
-/** @returns null when the text holds no mark */
+/** Returns the run ID in a name or path, or `null` if there is none. */
 export function markIn(text: string): RunMark | null {
   return new RegExp(`${PREFIX}(\\d+-\\d+)`).exec(text)?.[1] ?? null;
 }
 
-/** Whether the process of that run still runs. */
+/** True if the main process of the run is still alive. */
 export function isOwnerAlive(mark: RunMark): boolean {
   const [pid = '', startTime = ''] = mark.split('-');
   try {
@@ -37,16 +37,16 @@ export function isOwnerAlive(mark: RunMark): boolean {
   return startTimeOf(Number(pid)) === startTime;
 }
 
-/** The directory of a run's disks, sockets and data. */
+/** Returns the directory for the run's disks, sockets and data. */
 export function workDirectory(mark: RunMark): string {
   return join(tmpdir(), `${PREFIX}${mark}`);
 }
 
-/** In ticks since the machine started; '0' where the system does not tell. */
+/** Returns the start time in clock ticks since boot, or '0' if it is unavailable. */
 function startTimeOf(pid: number): string {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The name of the program stands in brackets, and may hold blanks and brackets itself.
+    // The command name is in parentheses, and may itself contain spaces and parentheses.
     return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19] ?? '0';
   } catch {
     return '0';

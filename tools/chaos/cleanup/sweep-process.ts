@@ -1,13 +1,13 @@
 /**
- * Removes everything of one run: `sweep-process.ts MARK`. With `--wait` it does so when the process that started it is
- * gone, whatever ended that: so a run that was killed leaves nothing behind. It is not marked itself.
+ * `sweep-process.ts RUN_ID` removes all resources of a run. With `--wait`, it first waits for its parent to exit, so
+ * that even a killed run is cleaned up. This process is not tagged with the run ID.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { leftoversOf, sweepRun } from './sweep.ts';
 
 const [mark = '', wait] = process.argv.slice(2);
 
-/** Something may have been in the making: it is there a moment later. */
+/** The delay before checking again, since a resource may have been under construction during the sweep. */
 const AGAIN_MS = 100;
 const ROUNDS_MAX = 20;
 
@@ -22,7 +22,7 @@ async function sweepAll(): Promise<void> {
   process.exitCode = 1;
 }
 
-// Ctrl-C is for the run; it reaches all processes of a terminal.
+// Ctrl-C reaches every process of the terminal, but must not interrupt the sweep.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.on(signal, () => undefined);
 }

@@ -1,4 +1,4 @@
-/** Removes what a run made: processes, namespaces, mounts, directories. Finds them by the mark of the run. */
+/** Finds the processes, namespaces, mounts and directories of a run by its run ID, and removes them. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,18 +8,18 @@ import { isOwnerAlive, MARK_VARIABLE, markIn, ownMark, PREFIX, type RunMark, wor
 
 const NAMESPACE_FOLDER = '/run/netns';
 
-/** How long killed processes may take to be gone: what they hold can't be removed before. */
+/** How long to wait for killed processes to exit. Their resources cannot be removed until then. */
 const DEATH_MS = 5000;
 const POLL_MS = 10;
 
-/** What was removed, for people; empty when there was nothing. */
+/** Removes all resources of the run, and returns a description of each. */
 export async function sweepRun(mark: RunMark): Promise<readonly string[]> {
   const removed: string[] = [];
   for (const pid of await killProcesses(mark)) {
     removed.push(`process ${pid}`);
   }
   for (const name of namespacesOf(mark)) {
-    // Another sweep may be at it, too.
+    // Ignore failures: another sweep may be running concurrently.
     await canRun('ip', ['netns', 'delete', name]);
     removed.push(`namespace ${name}`);
   }
@@ -34,7 +34,7 @@ export async function sweepRun(mark: RunMark): Promise<readonly string[]> {
   return removed;
 }
 
-/** Sweeps all runs whose process is gone. */
+/** Sweeps all runs whose main process has exited. */
 export async function sweepDeadRuns(): Promise<readonly string[]> {
   const dead = [...findMarks()].filter((mark) => mark !== ownMark() && !isOwnerAlive(mark));
   const removed: string[] = [];
@@ -44,7 +44,7 @@ export async function sweepDeadRuns(): Promise<readonly string[]> {
   return removed;
 }
 
-/** What is left of a run at this moment: the same as `sweepRun` would remove. */
+/** Lists the resources that `sweepRun` would remove now. */
 export function leftoversOf(mark: RunMark): readonly string[] {
   return [
     ...processesOf(mark).map((pid) => `process ${pid}`),
@@ -54,7 +54,7 @@ export function leftoversOf(mark: RunMark): readonly string[] {
   ];
 }
 
-/** Process, by process: only those that carry the mark, each by its id. */
+/** Kills, by PID, only the processes that carry the run ID. */
 async function killProcesses(mark: RunMark): Promise<readonly number[]> {
   const pids = processesOf(mark);
   for (const pid of pids) {
@@ -71,7 +71,7 @@ function kill(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {
-    // It ended by itself meanwhile.
+    // The process has already exited.
   }
 }
 
@@ -85,7 +85,7 @@ function markOfProcess(pid: number): RunMark | null {
     const own = environment.find((line) => line.startsWith(`${MARK_VARIABLE}=`));
     return own === undefined ? null : own.slice(MARK_VARIABLE.length + 1);
   } catch {
-    // It ended meanwhile, or is somebody else's.
+    // The process has exited, or belongs to another user.
     return null;
   }
 }
@@ -100,7 +100,7 @@ function namespacesOf(mark: RunMark): readonly string[] {
   return entriesOf(NAMESPACE_FOLDER).filter((name) => name.startsWith(`${PREFIX}${mark}-`));
 }
 
-/** The deepest first. */
+/** Returns the mount points of the run, most recently mounted first. */
 function mountsOf(mark: RunMark): readonly string[] {
   return mountPoints().filter((path) => path.includes(`/${PREFIX}${mark}/`));
 }

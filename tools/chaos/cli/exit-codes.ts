@@ -1,19 +1,19 @@
-/** What the exit code of a run says; the same numbers as those of the simulator. */
+/** The outcomes of a run and their exit codes, which match those of the simulator. */
 import { EXIT_CODES as COMMON_CODES } from '../../shared/command.ts';
 
 export type Outcome =
   | 'ok'
-  /** The history is not linearizable, a write was lost or done twice, or nodes differ. */
+  /** The history is not linearizable, a write was lost or applied twice, or replicas diverged. */
   | 'violation'
-  /** The healed cluster did not serve in time. */
+  /** The cluster did not recover in time after the faults ended. */
   | 'liveness'
-  /** A node stopped by itself although nothing was done to it, or the harness broke. */
+  /** A node stopped unexpectedly, or the harness failed. */
   | 'crash'
-  /** The checker gave up before it knew. */
+  /** The checker reached its limits without a result. */
   | 'undecided'
   | 'interrupted';
 
-/** The more certain a failure is a mistake in the library, the lower. */
+/** A lower failure code is stronger evidence of a bug in the library. */
 export const EXIT_CODES: Readonly<Record<Outcome | 'usage', number>> = {
   ...COMMON_CODES,
   violation: 2,

@@ -1,21 +1,21 @@
-/** One operation over HTTP, and what its caller may conclude. */
+/** Sends one operation to a node over HTTP, and classifies the outcome. */
 import { type Agent, type IncomingMessage, request } from 'node:http';
 import type { ClientTarget } from './client-commands.ts';
 import type { ClientOutput, OperationAnswer, OperationRequest } from './operation.ts';
 
-/** Longer than a node takes to say that it does not know. */
+/** Longer than the node's own timeout, so that the node usually reports the outcome itself. */
 const CALL_MS = 3000;
 
 /**
- * - `ok`: it was done, with this answer.
- * - `failed`: it was certainly not done, and never will be.
- * - `unknown`: it may have been done, or may be done later.
+ * - `ok`: the operation took effect and returned this output.
+ * - `failed`: the operation did not take effect, and never will.
+ * - `unknown`: the operation may have taken effect, or may still do so.
  */
 export type CallOutcome =
   | { readonly type: 'ok'; readonly output: ClientOutput }
   | { readonly type: 'failed' | 'unknown'; readonly code: string };
 
-/** Besides those with `retry: 'safe'`: the library says of them that nothing was applied. See docs/reference/errors.md. */
+/** Codes that docs/reference/errors.md documents as not applied, in addition to errors with `retry: 'safe'`. */
 export const NOT_APPLIED: ReadonlySet<string> = new Set(['FATAL', 'STOPPED', 'PAYLOAD_TOO_LARGE', 'PEER_REFUSED']);
 
 export interface CallOptions {
@@ -46,7 +46,7 @@ export async function callNode(
       }
     });
     call.once('error', (error: NodeJS.ErrnoException) => {
-      // Nothing was sent over a connection that never came to be.
+      // If the connection was never established, the request was not sent.
       settle({ type: wasConnected ? 'unknown' : 'failed', code: error.code ?? error.message });
     });
     call.once('response', (response) => {
@@ -61,7 +61,7 @@ async function readAnswer(response: IncomingMessage): Promise<CallOutcome> {
   for await (const chunk of response as AsyncIterable<Buffer>) {
     chunks.push(chunk);
   }
-  // Another process has the port now: it did nothing.
+  // Another process has taken over the port, and ignored the request.
   if (response.statusCode === 404) {
     return { type: 'failed', code: 'ANOTHER_PROCESS' };
   }

@@ -13,7 +13,7 @@ export interface ClientSetup {
   readonly clients: number;
   readonly ratePerSecond: number;
   readonly historyFile: string;
-  /** Where the nodes serve each other. */
+  /** The peer addresses of the nodes. */
   readonly endpoints: readonly string[];
 }
 
@@ -24,14 +24,14 @@ export interface OperationCounts {
 }
 
 export type ClientCommands = {
-  /** Starts the clients; answers with the time, ms, that counts as 0 in the history. */
+  /** Starts the clients. Returns the `monotonicMs` value that is time 0 in the history. */
   readonly start: { readonly params: ClientSetup; readonly result: { readonly originMs: number } };
-  /** Where a node is now. */
+  /** Updates the address of a node. */
   readonly target: { readonly params: ClientTarget; readonly result: null };
   readonly counts: { readonly params: null; readonly result: OperationCounts };
-  /** Lets the clients finish what they do. */
+  /** Stops the clients after their operations in flight have ended. */
   readonly stop: { readonly params: null; readonly result: OperationCounts };
-  /** Reads every key linearizably through this node, as part of the history. */
+  /** Reads every key linearizably through this node, and records the reads in the history. */
   readonly 'read-all': {
     readonly params: { readonly place: number };
     readonly result: { readonly lists: number; readonly problem: string | null };

@@ -1,9 +1,9 @@
-/** All clients, in a process of their own. */
-import { serveRpc } from '../../shared/rpc.ts';
-import { monotonicMs } from '../support/monotonic.ts';
-import type { ClientCommands, ClientTarget } from './client-commands.ts';
+/** The process that runs all clients of the `keys` workload. */
+import { type ClientCommands, type ClientTarget } from './client-commands.ts';
 import { Clients } from './clients.ts';
 import { HistoryFile } from './history-file.ts';
+import { monotonicMs } from '../support/monotonic.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 
 const targets = new Map<number, ClientTarget>();
 let clients: Clients | null = null;

@@ -1,4 +1,4 @@
-/** Clients that work at the same time, each with one operation after the other. */
+/** Concurrent clients. Each has one operation in flight at a time. */
 import { Agent } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -8,13 +8,13 @@ import type { HistoryFile } from './history-file.ts';
 import { type ClientInput, type ClientOutput, isRead, type OperationRequest, type ReadLevel } from './operation.ts';
 import { Workload } from './workload.ts';
 
-/** Clients mostly stay with a node, and leave it when it fails them. */
+/** The probability of switching nodes after a success. After a failure, a client always switches. */
 const MOVE_CHANCE = 0.02;
 
-/** After a failure: an attempt that fails at once is not to be repeated thousands of times. */
+/** The pause after a failure, so that an operation that fails immediately is not repeated in a tight loop. */
 const FAILURE_PAUSE_MS = 50;
 
-/** For the reads at the end: the cluster is whole then, but perhaps still busy. */
+/** Attempts for each final read. The cluster is healed by then, but may still be busy. */
 const FINAL_ATTEMPTS = 10;
 const FINAL_PAUSE_MS = 500;
 
@@ -28,7 +28,7 @@ export class Clients {
   #counts = { ok: 0, failed: 0, unknown: 0 };
   #isStopping = false;
 
-  /** `targets`: by place; it is read again before each operation. */
+  /** @param targets The nodes by slot. The map is read again before each operation. */
   constructor(setup: ClientSetup, history: HistoryFile, targets: Map<number, ClientTarget>) {
     this.#setup = setup;
     this.#history = history;
@@ -46,7 +46,7 @@ export class Clients {
     await Promise.all(this.#working);
   }
 
-  /** Lists all that was ever written, through the node of that place. */
+  /** Lists every key that was ever written, through the node in this slot. */
   async readAll(place: number): Promise<{ readonly lists: number; readonly problem: string | null }> {
     const { prefixes } = this.#workload;
     for (const prefix of prefixes) {
@@ -58,9 +58,9 @@ export class Clients {
     return { lists: prefixes.length, problem: null };
   }
 
-  /** Every attempt is an operation of its own. */
+  /** Retries a list until it succeeds. Each attempt is a separate operation in the history. */
   async #readFinally(place: number, prefix: string): Promise<string | null> {
-    let problem = 'there is no such node';
+    let problem = 'unknown node';
     for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt += 1) {
       const target = this.#targets.get(place);
       if (target === undefined) {
@@ -84,7 +84,7 @@ export class Clients {
     let place = client;
     let nextMs = performance.now() + random.next() * meanMs;
     while (!this.#isStopping) {
-      // A client that was held up does not catch up: the pause after an outage is no reason for a flood.
+      // A delayed client does not catch up on missed operations, so an outage is not followed by a burst.
       nextMs = Math.max(nextMs, performance.now() - meanMs);
       await delay(Math.max(0, nextMs - performance.now()));
       nextMs += 2 * random.next() * meanMs;

@@ -1,25 +1,25 @@
-/** The history of the clients as a file: what the checker reads, with notes for people. */
+/** Writes the history of the clients to a file, for the checker. */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing';
 import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
 
-/** What is written besides; the checker does not look at it. */
+/** Diagnostic fields that are added to an event. The checker ignores them. */
 export interface EventNotes {
-  /** The node that was asked. */
+  /** The node that received the request. */
   readonly nodeId?: number;
-  /** Of a read: how fresh. */
+  /** The consistency level of a read. */
   readonly level?: ReadLevel;
-  /** Why it failed, or is unknown. */
+  /** The error code of a failed or unknown operation. */
   readonly code?: string;
 }
 
 export interface RecordedOperation<Output = ClientOutput> {
-  /** No other operation of the history has it. */
+  /** Unique within the history. */
   readonly id: number;
   readonly open: OpenOperation<Output>;
 }
 
-/** Lines wait in memory for at most so many bytes. */
+/** The buffer is flushed when it exceeds this size. */
 const BUFFER_BYTES = 64 * 1024;
 
 export class HistoryFile<Input = ClientInput, Output = ClientOutput> {
@@ -29,7 +29,7 @@ export class HistoryFile<Input = ClientInput, Output = ClientOutput> {
   #notes: EventNotes = {};
   #lastId = -1;
 
-  /** `now`: milliseconds of a clock that goes on when the wall clock jumps. */
+  /** @param now A monotonic clock, in milliseconds. */
   constructor(path: string, now: () => number) {
     this.#file = openSync(path, 'w');
     this.#recorder = new HistoryRecorder({ now, onEvent: (event) => this.#write(event) });
@@ -41,7 +41,7 @@ export class HistoryFile<Input = ClientInput, Output = ClientOutput> {
     return { id: this.#lastId, open };
   }
 
-  /** Ends an operation with a note. */
+  /** Calls `end`, and attaches the notes to the event that it records. */
   end(end: () => void, notes: EventNotes): void {
     this.#notes = notes;
     end();

@@ -1,4 +1,4 @@
-/** What clients ask for, as it travels and as it is checked. */
+/** The operations that clients send to nodes, and the commands that control the client process. */
 import type { Value } from '../cluster/chaos-state.ts';
 
 /** The input of the key-value model of the checker. */
@@ -15,14 +15,14 @@ export type ReadLevel = 'linearizable' | 'lease';
 
 /** The body of a request. */
 export interface OperationRequest {
-  /** No other call of the run has it. */
+  /** Unique within the run. */
   readonly id: number;
   readonly input: ClientInput;
-  /** For reads. */
+  /** Used by reads only. */
   readonly level: ReadLevel;
 }
 
-/** The body of an answer. */
+/** The body of a response. */
 export type OperationAnswer =
   | { readonly type: 'ok'; readonly output: ClientOutput }
   | { readonly type: 'error'; readonly code: string; readonly retry: string; readonly message: string };

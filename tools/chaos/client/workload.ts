@@ -1,14 +1,14 @@
-/** What the clients ask for: drawn from the seed. */
+/** Generates client operations from the seed. */
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
 
-/** Keys of one group are listed together, and so are checked together. */
+/** The keys of a group. They are listed together, so the checker must treat them as one partition. */
 const KEYS = ['a', 'b', 'c', 'd'];
 
-/** Then clients go on to a new group: what is checked together stays small, however long the run. */
+/** Clients then move to a new group, which keeps each partition of the history small however long the run is. */
 const OPERATIONS_PER_GROUP = 300;
 
-/** Now and then somebody looks at an older group, where a loss would show. */
+/** The probability of listing an older group, which would reveal a lost write. */
 const LOOK_BACK = 0.03;
 
 const LEASE_SHARE = 0.3;
@@ -20,7 +20,7 @@ export interface DrawnOperation {
 
 export class Workload {
   readonly #random: SeededRandom;
-  /** What the clients saw last, so that some compare-and-sets hit. */
+  /** The last value observed for each key, so that some compare-and-set operations succeed. */
   readonly #seen = new Map<string, ClientOutput>();
   #drawn = 0;
 
@@ -28,7 +28,7 @@ export class Workload {
     this.#random = new SeededRandom(seed).fork('operations');
   }
 
-  /** All that was ever written is in one of these. */
+  /** The prefixes of all groups used so far. */
   get prefixes(): readonly string[] {
     const groups = Math.floor(Math.max(0, this.#drawn - 1) / OPERATIONS_PER_GROUP) + 1;
     return Array.from({ length: groups }, (_, group) => prefixOf(group));
@@ -45,7 +45,7 @@ export class Workload {
     return { input: this.#draw(prefixOf(group)), level };
   }
 
-  /** Tells what a key was seen to hold. */
+  /** Records the observed value of a key. */
   see(key: string, value: ClientOutput): void {
     this.#seen.set(key, value);
   }
@@ -54,7 +54,7 @@ export class Workload {
     const random = this.#random;
     const key = `${prefix}${random.pick(KEYS)}`;
     const dice = random.next();
-    // Every write has a value of its own, so that a read tells which one it saw.
+    // Each write has a unique value, so a read identifies the write that it observed.
     if (dice < 0.35) {
       return { type: 'put', key, value: this.#drawn };
     }

@@ -1,4 +1,4 @@
-/** What the nodes replicate: keys with values, and a ledger of every write that was ever applied. */
+/** The replicated state: a key-value map, and a ledger of every applied write. */
 import { createHash } from 'node:crypto';
 import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
@@ -6,23 +6,23 @@ import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 
 export type Value = string | number | boolean | null;
 
-/** A write, and the number of the client's call, which no other write has. */
+/** A write, with the unique ID of the client operation. */
 export type ChaosRequest = { readonly id: number } & (
   | { readonly type: 'put'; readonly key: string; readonly value: Value }
   | { readonly type: 'delete'; readonly key: string }
   | { readonly type: 'cas'; readonly key: string; readonly from: Value; readonly to: Value }
 );
 
-/** What a linearizability check compares: null for a put, whether the key was there, whether it was replaced. */
+/** `null` for a put, whether the key existed for a delete, and whether the swap happened for a compare-and-set. */
 export type ChaosResponse = boolean | null;
 
-/** The same state, wherever it is kept. */
+/** The common interface of the in-memory and on-disk state. */
 export interface ChaosState {
   readonly stateMachine: StateMachine<ChaosRequest, ChaosResponse>;
-  /** Null: there is no such key. */
+  /** Returns `null` if the key does not exist. */
   get(key: string): Value;
   list(prefix: string): readonly (readonly [string, Value])[];
-  /** Of every write: how often it was applied, by the number of its call. */
+  /** Returns pairs of an operation ID and the number of times that write was applied. */
   ledger(): readonly (readonly [number, number])[];
 }
 
@@ -102,7 +102,7 @@ export function stateOnDisk(directory: string): ChaosState {
   };
 }
 
-/** Equal for equal states, and for practical purposes only for those. */
+/** Returns a hash of the state, for comparing replicas. */
 export function digestOf(state: ChaosState): string {
   const content = JSON.stringify([state.list('').toSorted(byKey), state.ledger()]);
   return createHash('sha256').update(content).digest('hex').slice(0, 16);

@@ -1,4 +1,4 @@
-/** The nodes: started, killed, paused and asked, one at each place. */
+/** Starts, kills, pauses and queries the node processes. Each node occupies a slot: an address and a disk. */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -10,18 +10,18 @@ import { Member } from './member.ts';
 import type { NodeCommands, NodeStatus, NodeStopped } from './node-commands.ts';
 import { NodeHandle } from './node-handle.ts';
 
-/** Short, so that much happens in a minute; long enough for a machine that is busy. */
+/** The timeouts are short enough for many elections per minute, and long enough for a busy machine. */
 const NODE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   clusterName: 'chaos',
   heartbeatIntervalMs: 100,
   electionTimeoutMinMs: 500,
   electionTimeoutMaxMs: 1000,
   rpcTimeoutMs: 2000,
-  // Snapshots are built, sent and installed all the time.
+  // Low thresholds, so that snapshots are built, sent and installed constantly.
   snapshotLogsSinceLast: 400,
   maxInSnapshotLogToKeep: 50,
   snapshotTimeoutMs: 10_000,
-  // Disks are small here, and to be filled.
+  // The disks are small, and the `disk-full` nemesis must be able to cause ENOSPC.
   minFreeDiskBytes: 0,
   leaseReads: true,
 });
@@ -34,16 +34,16 @@ export interface ClusterOptions {
   readonly run: string;
   readonly network: ClusterNetwork;
   readonly launcher: Launcher;
-  /** Each place has a directory of its own in it, and each node one in that. */
+  /** Contains one directory per slot, which contains one directory per node. */
   readonly dataDirectory: string;
   readonly logDirectory: string;
   readonly isStateOnDisk: boolean;
   readonly workload: WorkloadChoice;
-  /** Of the process of a place, for example to give it another clock. */
+  /** Returns extra environment variables for the process in a slot, for example to fake its clock. */
   readonly environmentOf: (place: number) => Readonly<Record<string, string>>;
-  /** A node is there, or is another one now. */
+  /** Called whenever a node process has started, since its port or node ID may have changed. */
   readonly onMoved: (member: Member) => void;
-  /** A node stopped by itself, although nothing was done to it. */
+  /** Called when a node stops unexpectedly. */
   readonly onBroken: (member: Member, message: string) => void;
 }
 
@@ -60,7 +60,7 @@ export class Cluster {
     this.members = Array.from({ length: options.nodes }, (_, place) => new Member(place));
   }
 
-  /** Starts all nodes, which form a cluster. */
+  /** Starts all nodes and bootstraps the cluster. */
   async form(): Promise<void> {
     await Promise.all(this.members.map((member) => this.start(member)));
     const peers = this.members.map((member) => this.addressOf(member));
@@ -79,7 +79,7 @@ export class Cluster {
     return this.#options.network.place(place).peerAddress;
   }
 
-  /** Starts the process of a member, with the data that it has. Resolves when it listens. */
+  /** Starts the process of a member on its existing data. Resolves when the node is listening. */
   async start(member: Member): Promise<void> {
     const { network, launcher, run, logDirectory, isStateOnDisk, workload, environmentOf } = this.#options;
     const { place, nodeId } = member;
@@ -121,7 +121,7 @@ export class Cluster {
     member.isPaused = false;
   }
 
-  /** @throws Error when it does not stop by itself; its process is gone all the same */
+  /** @throws Error if the graceful shutdown fails; the process is killed in any case */
   async stop(member: Member): Promise<void> {
     const { handle } = member;
     member.isStopExpected = true;
@@ -154,7 +154,7 @@ export class Cluster {
     return await member.handle.call(command, params, timeoutMs);
   }
 
-  /** What each node says of itself; those that don't answer soon are left out. */
+  /** Returns the status of each node that responds in time. */
   async statuses(): Promise<readonly MemberStatus[]> {
     const answers = await Promise.allSettled(
       this.members
@@ -164,13 +164,13 @@ export class Cluster {
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
   }
 
-  /** The node that says it leads, in the highest term; null when none does. */
+  /** Returns the node that claims leadership in the highest term, or `null` if none does. */
   async leader(): Promise<MemberStatus | null> {
     const leading = (await this.statuses()).filter(({ role }) => role === 'leader');
     return leading.toSorted((a, b) => b.term - a.term)[0] ?? null;
   }
 
-  /** @throws Error when none leads in time */
+  /** @throws Error if no leader is elected in time */
   async waitForLeader(timeoutMs: number): Promise<MemberStatus> {
     const deadlineMs = performance.now() + timeoutMs;
     while (performance.now() < deadlineMs) {
@@ -180,7 +180,7 @@ export class Cluster {
       }
       await delay(POLL_MS);
     }
-    throw new Error(`no node led within ${timeoutMs} ms`);
+    throw new Error(`no leader was elected within ${timeoutMs} ms`);
   }
 
   #onStopped(member: Member, { code, message }: NodeStopped): void {
@@ -194,7 +194,7 @@ export class Cluster {
     if (member.isStopExpected) {
       return;
     }
-    member.stopped = `the process ended with ${signal ?? `code ${String(code)}`}`;
+    member.stopped = `the process exited with ${signal ?? `code ${String(code)}`}`;
     this.#options.onBroken(member, member.stopped);
   }
 }

@@ -1,22 +1,22 @@
 /** One place of the cluster: the node that has it, its process and its directory, and what is being done to it. */
 import type { NodeHandle } from './node-handle.ts';
 
-/** Ids of nodes that follow each other at a place are so far apart: node 23 is the third at place 3. */
+/** The ID distance between successive nodes in a slot: node 23 is the third node in the third slot. */
 const GENERATION = 10;
 
 export class Member {
-  /** Counted from 0. */
+  /** Zero-based. */
   readonly place: number;
-  /** Replaced when the node is. */
+  /** Changes when the node is replaced. */
   nodeId: number;
-  /** Null while no process runs. */
+  /** `null` while no process is running. */
   handle: NodeHandle | null = null;
   isPaused = false;
-  /** The nemesis that has claimed it is the only one to start, stop or pause its process. */
+  /** True while a nemesis has the exclusive right to start, stop or pause the process. */
   isClaimed = false;
-  /** The node was told to stop, or given no choice: that it stops is no mistake. */
+  /** True if the harness stopped the node or filled its disk, so that a stop is not a finding. */
   isStopExpected = false;
-  /** Why it stopped by itself, since it was started. */
+  /** The reason why the node stopped on its own, or `null` if it has not since its last start. */
   stopped: string | null = null;
 
   constructor(place: number) {
@@ -24,12 +24,12 @@ export class Member {
     this.nodeId = place + 1;
   }
 
-  /** The id of a node that takes the place of this one. */
+  /** Returns the ID for a node that replaces this one. */
   nextNodeId(): number {
     return this.nodeId + GENERATION;
   }
 
-  /** Whether it can be asked anything just now. */
+  /** True if the node can respond to commands. */
   get isUp(): boolean {
     return this.handle?.isRunning === true && !this.isPaused && this.stopped === null;
   }

@@ -1,6 +1,6 @@
-/** What the process of a node can be told to do, and what it answers. */
-import type { ConsensusConfig } from 'zlayer-consensus';
-import type { WorkloadChoice } from '../cli/arguments.ts';
+/** The commands that a node process accepts, and their responses. */
+import { type ConsensusConfig } from 'zlayer-consensus';
+import { type WorkloadChoice } from '../cli/arguments.ts';
 
 export interface NodeSetup {
   readonly nodeId: number;
@@ -13,7 +13,7 @@ export interface NodeSetup {
   readonly clientHost: string;
   readonly clientPort: number;
   readonly config: Partial<ConsensusConfig>;
-  /** In the path of all that clients ask: another run's client is not served. */
+  /** The run ID. It is the auth token and part of every client URL, so that clients of other runs are rejected. */
   readonly run: string;
 }
 
@@ -26,9 +26,9 @@ export interface NodeStatus {
   readonly lastLogIndex: number;
   readonly appliedIndex: number;
   readonly snapshotIndex: number;
-  /** The most that its process took so far. */
+  /** The peak memory use of the process. */
   readonly memoryMib: number;
-  /** Why it stopped; null while it runs. */
+  /** The reason why the node stopped, or `null` while it is running. */
   readonly stopped: string | null;
 }
 
@@ -46,7 +46,7 @@ export type NodeCommands = {
   readonly remove: { readonly params: { readonly nodeId: number }; readonly result: null };
   readonly transfer: { readonly params: { readonly nodeId: number | null }; readonly result: null };
   readonly status: { readonly params: null; readonly result: NodeStatus };
-  /** Resolves when a linearizable read was served. */
+  /** Performs a linearizable read. */
   readonly serve: { readonly params: { readonly timeoutMs: number }; readonly result: { readonly readIndex: number } };
   readonly digest: {
     readonly params: null;
@@ -56,7 +56,7 @@ export type NodeCommands = {
   readonly stop: { readonly params: null; readonly result: null };
 };
 
-/** Said unasked, when a node stopped by itself. */
+/** The notification that a node sends when it stops with an error. */
 export interface NodeStopped {
   readonly type: 'stopped';
   readonly code: string;

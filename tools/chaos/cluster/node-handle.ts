@@ -1,10 +1,10 @@
-/** The process of a node, seen from the run. */
-import type { ChildProcess } from 'node:child_process';
+/** The harness's handle to a node process. */
+import { type ChildProcess } from 'node:child_process';
+import { type LaunchOptions, type Launcher } from '../support/launch.ts';
+import { type NodeCommands, type NodeSetup, type NodeStopped } from './node-commands.ts';
 import { RpcClient } from '../../shared/rpc.ts';
-import type { Launcher, LaunchOptions } from '../support/launch.ts';
-import type { NodeCommands, NodeSetup, NodeStopped } from './node-commands.ts';
 
-/** Storage is opened and checked meanwhile, on a machine that may be busy. */
+/** Includes opening and verifying the storage on a busy machine. */
 const START_MS = 30_000;
 const STOP_MS = 10_000;
 const ANSWER_MS = 12_000;
@@ -13,9 +13,9 @@ export interface NodeHandleOptions {
   readonly launcher: Launcher;
   readonly launch: Omit<LaunchOptions, 'module'>;
   readonly setup: NodeSetup;
-  /** It stopped by itself; the process still runs. */
+  /** Called when the node stops with an error. Its process keeps running. */
   readonly onStopped: (news: NodeStopped) => void;
-  /** The process ended, whatever the reason. */
+  /** Called when the process exits for any reason. */
   readonly onExit: (code: number | null, signal: string | null) => void;
 }
 
@@ -27,7 +27,7 @@ export class NodeHandle {
   readonly #child: ChildProcess;
   readonly #rpc: RpcClient<NodeCommands>;
 
-  /** @throws RpcError when the node did not start: its process is gone then, too */
+  /** @throws RpcError if the node fails to start; its process is then killed */
   static async start({ launcher, launch, setup, onStopped, onExit }: NodeHandleOptions): Promise<NodeHandle> {
     const child = launcher.launch({ ...launch, module: 'cluster/node-process.ts' });
     const asker = new RpcClient<NodeCommands>(child, (news) => onStopped(news as NodeStopped));
@@ -69,7 +69,7 @@ export class NodeHandle {
     return await this.#rpc.call(command, params, timeoutMs);
   }
 
-  /** No goodbye, no flush; also when it is paused. */
+  /** Sends SIGKILL and waits for the exit. This also works on a paused process. */
   async kill(): Promise<void> {
     await this.#ended(() => this.#child.kill('SIGKILL'));
   }
@@ -82,7 +82,10 @@ export class NodeHandle {
     this.#child.kill('SIGCONT');
   }
 
-  /** With a goodbye. @throws Error when it took too long, or failed: the process is killed then */
+  /**
+   * Shuts the node down gracefully, then kills the process.
+   * @throws Error if the shutdown fails or times out
+   */
   async stop(): Promise<void> {
     try {
       await this.call('stop', null, STOP_MS);

@@ -1,4 +1,4 @@
-/** One node as a process of its own: serves peers and clients, and does what the run tells it. */
+/** The process of one node. It serves peers and clients, and executes the commands of the harness. */
 import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
@@ -7,7 +7,7 @@ import { notifyParent, serveRpc } from '../../shared/rpc.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
 import { type Replica, startReplica } from './replica.ts';
 
-/** A change of the members waits for a learner to catch up. */
+/** The timeout of a membership change, which may have to wait for a learner to catch up. */
 const CHANGE_MS = 8000;
 
 interface Started extends Replica {
@@ -49,12 +49,12 @@ async function listen(handler: RequestListener, host: string, port: number): Pro
   return server;
 }
 
-/** Of a server that listens on a port. */
+/** Safe: the server listens on a TCP port. */
 function portOf(server: Server): number {
   return (server.address() as AddressInfo).port;
 }
 
-/** A node that stops by itself says so; it goes on answering, so that its clients are told. */
+/** Logs events and reports a fatal stop. The process keeps serving, so that clients receive the error. */
 async function watch(node: Replica['node']): Promise<void> {
   for await (const event of node.events()) {
     note('event', event);
@@ -67,7 +67,7 @@ async function watch(node: Replica['node']): Promise<void> {
   }
 }
 
-/** With what caused it. */
+/** Formats an error with its chain of causes. */
 function explain(error: unknown): string {
   if (!(error instanceof Error)) {
     return String(error);
@@ -75,7 +75,7 @@ function explain(error: unknown): string {
   return error.cause === undefined ? error.message : `${error.message} <- ${explain(error.cause)}`;
 }
 
-/** What happened, in the log of the process. */
+/** Writes a line to the log of the process. */
 function note(what: string, fields: object): void {
   const text = JSON.stringify(fields, (_, value: unknown) => (value instanceof Error ? explain(value) : value));
   process.stdout.write(

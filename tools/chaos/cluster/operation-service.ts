@@ -4,13 +4,13 @@ import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
 import type { ClientOutput, OperationAnswer, OperationRequest } from '../client/operation.ts';
 import type { ChaosRequest, ChaosResponse, ChaosState } from './chaos-state.ts';
 
-/** The client waits a little longer: most of the time the node says itself that it does not know. */
+/** Shorter than the client's timeout, so that the node usually reports the outcome itself. */
 const OPERATION_MS = 2000;
 
 export interface OperationServiceOptions {
   readonly node: ConsensusNode<ChaosRequest, ChaosResponse>;
   readonly state: ChaosState;
-  /** Anything else is another run's or another node's client: what has its port may change with the time. */
+  /** `/RUN/NODE`. Ports are reused, so a request for another path was meant for another run or node. */
   readonly path: string;
 }
 
@@ -58,7 +58,7 @@ async function perform(
   }
 }
 
-/** It comes from the run's own client. */
+/** The body is not validated, because it comes from the run's own client. */
 async function readBody(request: IncomingMessage): Promise<OperationRequest> {
   const chunks: Buffer[] = [];
   for await (const chunk of request as AsyncIterable<Buffer>) {

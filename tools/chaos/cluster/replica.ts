@@ -1,4 +1,4 @@
-/** What a node of the run replicates, started as the workload needs it, and looked into at the end. */
+/** Starts a node with the state machine of the workload, and serves client operations at `POST /RUN/NODE`. */
 import { createHash } from 'node:crypto';
 import type { RequestListener } from 'node:http';
 import type { ConsensusNode, ConsensusNodeBuilder, DurableStorage } from 'zlayer-consensus';
@@ -10,11 +10,11 @@ import { operationService } from './operation-service.ts';
 
 export interface Replica {
   readonly node: ConsensusNode<unknown, unknown>;
-  /** For clients that speak to the process, and not to the cluster. */
+  /** Handles HTTP requests from clients of the `keys` workload. */
   readonly service: RequestListener;
-  /** `digest` is equal for equal states, and for practical purposes only for those. */
+  /** Returns a hash of the state and the number of keys, for comparing replicas. */
   readonly look: () => { readonly digest: string; readonly keys: number };
-  /** Of every write: how often it was applied, by the number of its call. */
+  /** Returns pairs of an operation ID and the number of times that write was applied. */
   readonly ledger: () => readonly (readonly [number, number])[];
 }
 
@@ -40,7 +40,7 @@ async function startKeys({ setup, builder, storage, network }: ReplicaParts): Pr
   };
 }
 
-/** Clients reach the keys as those of an application do: through the port for peers. */
+/** Lock clients connect through the peer port, as an application's clients do. */
 async function startLocks({ setup, builder, storage, network }: ReplicaParts): Promise<Replica> {
   const state = setup.isStateOnDisk ? diskStateMachine({ directory: storage.stateDirectory }) : memoryStateMachine();
   const node = await builder.buildWith(storage, state, network);
@@ -56,7 +56,7 @@ async function startLocks({ setup, builder, storage, network }: ReplicaParts): P
       );
       return { digest: createHash('sha256').update(content).digest('hex').slice(0, 16), keys: keyValues.length };
     },
-    // What was written with the lock is seen by a watch, which lies in the history.
+    // For this workload, the watch events in the history serve as the ledger.
     ledger: () => [],
   };
 }

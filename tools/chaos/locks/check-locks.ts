@@ -5,7 +5,7 @@ import type { LockInput } from './lock-operation.ts';
 type LockOperation = Operation<LockInput, null>;
 type OfType<Type extends LockInput['type']> = LockOperation & { readonly input: { readonly type: Type } };
 
-/** For people, one thing each; empty when all is well. */
+/** Checks mutual exclusion, increasing fencing tokens and fenced writes. Returns one message per violation. */
 export function checkLocks(operations: readonly LockOperation[]): readonly string[] {
   const holds = ofType(operations, 'hold');
   return [...checkHolders(holds), ...checkFence(holds, ofType(operations, 'write')), ...checkOrder(operations)];
@@ -19,7 +19,7 @@ function ofType<Type extends LockInput['type']>(
   return operations.filter(isMeant).toSorted((a, b) => a.callAt - b.callAt);
 }
 
-/** In the time of the process that all clients share. */
+/** Checks that holds do not overlap. Their times are comparable because all clients share one process. */
 function checkHolders(holds: readonly OfType<'hold'>[]): readonly string[] {
   return holds.slice(1).flatMap((hold, index) => {
     const before = holds[index];
@@ -29,27 +29,27 @@ function checkHolders(holds: readonly OfType<'hold'>[]): readonly string[] {
     const [token, last] = [hold.input.token, before.input.token];
     const isOver = before.type === 'ok' && before.returnAt < hold.callAt;
     return [
-      ...(token > last ? [] : [`the lock was given with token ${token} after ${last}`]),
-      ...(isOver ? [] : [`${hold.process} got the lock with token ${token} while ${before.process} had it (${last})`]),
+      ...(token > last ? [] : [`the lock was granted with token ${token} after token ${last}`]),
+      ...(isOver ? [] : [`${hold.process} acquired the lock with token ${token} while ${before.process} held it (${last})`]),
     ];
   });
 }
 
-/** What is asked for after somebody else has the lock can't be done any more, whatever the earlier holder believes. */
+/** Checks that a write fails if it was issued after the lock passed to a later holder. */
 function checkFence(holds: readonly OfType<'hold'>[], writes: readonly OfType<'write'>[]): readonly string[] {
   return writes.flatMap(({ type, callAt, input: { token } }) => {
     const next = holds.find((hold) => hold.input.token > token);
     const isLate = type === 'ok' && next !== undefined && next.callAt < callAt;
-    return isLate ? [`a write with token ${token} was taken when the lock had token ${next.input.token}`] : [];
+    return isLate ? [`a write with token ${token} was accepted after token ${next.input.token} was granted`] : [];
   });
 }
 
-/** The watch shows the writes in the order of the log. */
+/** Checks that tokens never decrease in the watch, which delivers writes in log order. */
 function checkOrder(operations: readonly LockOperation[]): readonly string[] {
   const tokens = ofType(operations, 'seen').map(({ input }) => input.token);
   return tokens
     .slice(1)
     .flatMap((token, index) =>
-      token < (tokens[index] ?? 0) ? [`a write with token ${token} came after one with ${tokens[index]}`] : [],
+      token < (tokens[index] ?? 0) ? [`a write with token ${token} was applied after token ${tokens[index]}`] : [],
     );
 }

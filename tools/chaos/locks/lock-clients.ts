@@ -1,4 +1,4 @@
-/** Clients that want one lock, write while they have it, and now and then are gone with it. */
+/** Clients that compete for one lock, write while they hold it, and occasionally crash without releasing it. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type HeldLock, KeysClient } from 'zlayer-coordination';
@@ -12,10 +12,10 @@ const WRITES_MAX = 10;
 const PAUSE_MS_MAX = 50;
 const TTL_MS = [1500, 3000] as const;
 
-/** Gone without a word: the others wait until its lease is over. */
+/** The probability that a holder disconnects without releasing. The others must wait for its lease to expire. */
 const DEATH_CHANCE = 0.05;
 
-/** Writes once more although it has given the lock back, when somebody else may have it. */
+/** The probability that a client writes again after releasing the lock, when another client may hold it. */
 const LATE_CHANCE = 0.3;
 const LATE_MS_MAX = 500;
 
@@ -58,10 +58,10 @@ export class LockClients {
     await Promise.all(this.#working);
   }
 
-  /** Resolves when the watch has shown the newest write, or with why it did not. */
+  /** Waits until the watch has delivered the latest write. Resolves with `null`, or with the reason for a failure. */
   async catchUp(): Promise<string | null> {
     const deadlineMs = performance.now() + CATCH_UP_MS;
-    let problem = 'the watch did not show the newest write';
+    let problem = 'the watch did not deliver the latest write';
     while (performance.now() < deadlineMs && this.#watchFailure === null) {
       try {
         const newest = await this.#watcher.get(GUARDED);
@@ -109,7 +109,7 @@ export class LockClients {
           this.#release(held);
         });
       } catch {
-        // It was lost, or never had: whoever waits for a lock in a cluster that is broken on purpose sees all kinds of that.
+        // The lock was lost or never acquired. Under injected faults, any error is expected here.
         await delay(FAILURE_PAUSE_MS);
       }
       if (isDying) {
@@ -124,7 +124,7 @@ export class LockClients {
   }
 
   async #hold(name: string, keys: KeysClient, held: HeldLock, random: SeededRandom): Promise<void> {
-    // Whoever has lost it is told when it looks, and not by a timer alone.
+    // Reading `signal` re-checks the lease, so the previous holder detects a loss even if its timer has not fired.
     if (this.#holder?.held.signal.aborted === true) {
       this.#release(this.#holder.held);
     }
@@ -137,7 +137,7 @@ export class LockClients {
     }
   }
 
-  /** From now on it does not believe that it has the lock. */
+  /** Records that the client no longer considers itself the holder. */
   #release(held: HeldLock): void {
     if (this.#holder?.held === held) {
       this.#holder.end();

@@ -1,17 +1,17 @@
-/** The history of clients that want one lock: what they do with it, and what they see. */
+/** The history of the `locks` workload, and its checker. */
 
 export type LockInput =
-  /** From when a client was given the lock until it gave it back, or was told that it is lost. */
+  /** Lasts from acquiring the lock until the client releases it or learns that it is lost. */
   | { readonly type: 'hold'; readonly token: number }
-  /** To the key that only the holder may write. */
+  /** A write to the guarded key. */
   | { readonly type: 'write'; readonly token: number }
-  /** A watch has shown the write with this number. */
+  /** The watch delivered the write with this operation ID. */
   | { readonly type: 'seen'; readonly write: number; readonly token: number };
 
-/** The key, and the lock. */
+/** The name of both the guarded key and the lock. */
 export const GUARDED = 'guarded';
 
-/** Of a write: which one it is, and by whose right it was made. */
+/** Encodes the value of a write: its operation ID and fencing token. */
 export function textOf(write: number, token: number): string {
   return `${write} ${token}`;
 }
@@ -21,12 +21,12 @@ export function seenIn(value: string): Extract<LockInput, { readonly type: 'seen
   return { type: 'seen', write: write ?? Number.NaN, token: token ?? Number.NaN };
 }
 
-/** What clients notice, and nobody was asked for. */
+/** True for events that clients observe, as opposed to requests that they send. */
 export function isNotice({ type }: { readonly type: string }): boolean {
   return type === 'hold' || type === 'seen';
 }
 
-/** How often each write was seen, by its number. */
+/** Counts how often the watch delivered each write, by operation ID. */
 export function seenWrites(inputs: readonly ({ readonly type: string } | LockInput)[]): ReadonlyMap<number, number> {
   const times = new Map<number, number>();
   for (const input of inputs) {

@@ -1,10 +1,10 @@
-/** All clients that want the lock, in a process of their own. */
-import { serveRpc } from '../../shared/rpc.ts';
-import type { ClientCommands } from '../client/client-commands.ts';
+/** The process that runs all clients of the `locks` workload. */
+import { type ClientCommands } from '../client/client-commands.ts';
 import { HistoryFile } from '../client/history-file.ts';
-import { monotonicMs } from '../support/monotonic.ts';
 import { LockClients } from './lock-clients.ts';
-import type { LockInput } from './lock-operation.ts';
+import { type LockInput } from './lock-operation.ts';
+import { monotonicMs } from '../support/monotonic.ts';
+import { serveRpc } from '../../shared/rpc.ts';
 
 let clients: LockClients | null = null;
 let history: HistoryFile<LockInput, null> | null = null;
@@ -23,7 +23,7 @@ serveRpc<ClientCommands>({
     clients = new LockClients(setup, history);
     return { originMs };
   },
-  // They find the nodes by themselves.
+  // Lock clients discover the nodes themselves.
   target: async () => null,
   counts: async () => working().counts,
   async stop() {

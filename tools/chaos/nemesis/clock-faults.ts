@@ -1,13 +1,13 @@
-/** Wall clocks that jump, forward and back. Monotonic clocks go on as they are: those a node may rely on. */
+/** Makes wall clocks jump forwards and backwards. Monotonic clocks, on which nodes may rely, are unaffected. */
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { inOrder, victimChoice } from './victims.ts';
 import { type Clocks, type Nemesis, names } from './world.ts';
 
-/** Seconds. From a little to a day. */
+/** In seconds. */
 const OFFSETS = [-86_400, -3600, -60, -5, 5, 60, 3600, 86_400];
 
-/** Each victim gets another offset. Only wall clocks change, so a process that is down or paused does no harm. */
+/** Gives each victim a different offset. No claim is needed, since this also works on a stopped or paused process. */
 export const clock: Nemesis = async (fault, { cluster, clocks }) => {
   if (clocks === null) {
     return null;
@@ -20,14 +20,14 @@ export const clock: Nemesis = async (fault, { cluster, clocks }) => {
   });
   await Promise.all(offsets.map(({ place, seconds }) => clocks.setOffset(place, seconds)));
   return {
-    what: `clock of ${names(victims)} off by ${offsets.map(({ seconds }) => `${seconds} s`).join(', ')}`,
+    what: `shift the clock of ${names(victims)} by ${offsets.map(({ seconds }) => `${seconds} s`).join(', ')}`,
     async end() {
       await Promise.all(offsets.map(({ place }) => clocks.setOffset(place, 0)));
     },
   };
 };
 
-/** Offsets that libfaketime reads from a file, one for each place; it looks again after a second. */
+/** One offset file per slot. libfaketime re-reads it every second. */
 export class ClockFiles implements Clocks {
   readonly #library: string;
   readonly #directory: string;
@@ -37,7 +37,7 @@ export class ClockFiles implements Clocks {
     this.#directory = directory;
   }
 
-  /** For the process of a place. Its file must be there before the process is. */
+  /** Returns the environment for the process in a slot. Call `setOffset` before starting that process. */
   environmentOf(place: number): Readonly<Record<string, string>> {
     return {
       LD_PRELOAD: this.#library,
@@ -47,7 +47,7 @@ export class ClockFiles implements Clocks {
     };
   }
 
-  /** Whole or not at all: a reader must not find half a number. */
+  /** Replaces the file atomically, so that libfaketime never reads a partial number. */
   async setOffset(place: number, offsetSeconds: number): Promise<void> {
     const path = this.#fileOf(place);
     await writeFile(`${path}.new`, `${offsetSeconds < 0 ? '' : '+'}${offsetSeconds}\n`);

@@ -1,4 +1,4 @@
-/** Disks without room: the node must stop by itself, and come back with all it acknowledged when there is room again. */
+/** Fills disks. The node must stop, and must restart with all acknowledged data once space is freed. */
 import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,7 +11,7 @@ import { type Nemesis, names } from './world.ts';
 const FILLER = 'filler';
 const BLOCK_BYTES = [1024 * 1024, 4096, 1];
 
-/** A node writes when the cluster does; with no quorum it may find out late. */
+/** How long to wait for the node to stop. Without a quorum, it may not write for a while. */
 const NOTICE_MS = 8000;
 const POLL_MS = 20;
 
@@ -29,15 +29,15 @@ export const diskFull: Nemesis = async (fault, { cluster }) => {
   const others = victims.filter((victim) => victim.stopped === null);
   const outcome = [
     stopped.length === 0 ? '' : `${names(stopped)} stopped`,
-    others.length === 0 ? '' : `${names(others)} had nothing to write`,
+    others.length === 0 ? '' : `${names(others)} kept running`,
   ].filter((part) => part !== '');
   return {
-    what: `no room for ${names(victims)}: ${outcome.join(', ')}`,
+    what: `fill the disk of ${names(victims)}: ${outcome.join(', ')}`,
     end: () => endAll(victims, (victim) => makeRoomAndRestart(cluster, victim)),
   };
 };
 
-/** What an operator does. */
+/** Recovers the node as an operator would. */
 async function makeRoomAndRestart(cluster: Cluster, victim: Member): Promise<void> {
   await rm(fillerOf(cluster, victim), { force: true });
   await cluster.kill(victim);
@@ -48,7 +48,7 @@ function fillerOf(cluster: Cluster, { place }: Member): string {
   return join(cluster.placeDirectory(place), FILLER);
 }
 
-/** To the last byte. */
+/** Writes to the file until not even one more byte fits on the disk. */
 async function fill(path: string): Promise<void> {
   const file = await open(path, 'w');
   try {

@@ -1,11 +1,11 @@
-/** Carries out a schedule: each kind of fault in a lane of its own, all lanes at the same time. */
+/** Executes a schedule. Each nemesis runs its faults in sequence, and all nemeses run concurrently. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { monotonicMs } from '../support/monotonic.ts';
 import type { FaultName, PlannedFault } from './fault.ts';
 import { NEMESES } from './nemeses.ts';
 import type { World } from './world.ts';
 
-/** A fault that happened. Times are those of `monotonicMs`. */
+/** A fault that was injected. Times come from `monotonicMs`. */
 export interface InflictedFault {
   readonly fault: PlannedFault;
   readonly what: string;
@@ -15,24 +15,24 @@ export interface InflictedFault {
 
 export interface FaultRunnerOptions {
   readonly schedule: readonly PlannedFault[];
-  /** Its signal ends the run early: ongoing faults are ended, others not started. */
+  /** Aborting its signal ends the active faults and skips the remaining ones. */
   readonly world: World;
   readonly say: (line: string) => void;
 }
 
 export interface FaultsRun {
-  /** In order of their starts. */
+  /** Ordered by start time. */
   readonly faults: readonly InflictedFault[];
-  /** The first failure that no nemesis expects: the harness is broken then, or a node did not come back. */
+  /** An unexpected error, or `null`. It means that the harness failed or a node did not restart. */
   readonly failure: unknown;
 }
 
-/** On a machine that is slow faults take longer than planned; the cluster is to recover between two of a kind all the same. */
+/** The minimum pause between two faults of a nemesis. It lets the cluster recover even if the schedule runs late. */
 const CALM_MS = 2000;
 
 /**
- * Resolves when all lanes are at their end. A fault whose time has passed, because the one before it took long, starts
- * after a short pause. The first failure ends all lanes.
+ * Resolves when all nemeses have finished. An overdue fault starts after a short pause. The first unexpected error
+ * stops all nemeses.
  */
 export async function runFaults(options: FaultRunnerOptions): Promise<FaultsRun> {
   const startMs = monotonicMs();
@@ -78,7 +78,7 @@ async function inflict(fault: PlannedFault, { world, say, inflicted }: Lane): Pr
   const startMs = monotonicMs();
   const ongoing = await NEMESES[fault.nemesis](fault, world);
   if (ongoing === null) {
-    say(`${fault.nemesis}: nobody to hit just now`);
+    say(`${fault.nemesis}: skipped, no node is available`);
     return;
   }
   say(`${fault.nemesis}: ${ongoing.what}`);
@@ -88,7 +88,7 @@ async function inflict(fault: PlannedFault, { world, say, inflicted }: Lane): Pr
     await ongoing.end();
     inflicted.push({ fault, what: ongoing.what, startMs, endMs: monotonicMs() });
   }
-  say(`${fault.nemesis}: over`);
+  say(`${fault.nemesis}: ended`);
 }
 
 async function pauseFor(ms: number, signal: AbortSignal): Promise<void> {

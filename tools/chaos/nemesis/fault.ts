@@ -1,14 +1,14 @@
-/** What can be done to the cluster: the kinds of faults, and what a planned one looks like. */
+/** The kinds of faults, and the schedule, which is derived from the seed before the run starts. */
 
 export interface FaultKind {
-  /** For the help: a few words. */
+  /** A short description for the help text and the report. */
   readonly title: string;
-  /** With fewer nodes it would be no test but the end of the cluster. */
+  /** The smallest cluster in which the fault is meaningful. */
   readonly minNodes: number;
   readonly variants: readonly string[];
-  /** How long it lasts, from and to. */
+  /** The minimum and maximum duration. */
   readonly holdMs: readonly [number, number];
-  /** The pause until the next one of its kind, from and to. */
+  /** The minimum and maximum pause before the next fault of this kind. */
   readonly calmMs: readonly [number, number];
 }
 
@@ -40,56 +40,56 @@ export const FAULTS: Readonly<Record<FaultName, FaultKind>> = {
     calmMs: [3000, 5000],
   },
   partition: {
-    title: 'nodes that do not reach each other, also one way or in part',
+    title: 'network partitions, including one-way and partial ones',
     minNodes: 2,
     variants: ['leader', 'halves', 'deaf', 'mute', 'bridge', 'ring', 'unplugged'],
     holdMs: [2000, 7000],
     calmMs: [3000, 5000],
   },
   delay: {
-    title: 'slow lines between nodes',
+    title: 'added latency between nodes',
     minNodes: 2,
     variants: ['all', 'leader', 'some'],
     holdMs: [3000, 8000],
     calmMs: [2000, 4000],
   },
   loss: {
-    title: 'lines that stall, and connections that are reset',
+    title: 'stalled and reset connections',
     minNodes: 2,
     variants: ['all', 'leader', 'some'],
     holdMs: [3000, 8000],
     calmMs: [2000, 4000],
   },
   'disk-full': {
-    title: 'no room on the disk: the node stops, gets room and comes back',
+    title: 'full disk: the node stops, and restarts once space is freed',
     minNodes: 1,
     variants: ['one', 'leader', 'minority'],
     holdMs: [500, 3000],
     calmMs: [5000, 9000],
   },
   clock: {
-    title: 'wall clocks that jump, by libfaketime',
+    title: 'wall clock jumps, using libfaketime',
     minNodes: 1,
     variants: ['leader', 'one', 'minority', 'all'],
     holdMs: [2000, 6000],
     calmMs: [1000, 3000],
   },
   membership: {
-    title: 'nodes replaced, demoted and promoted, leadership handed over',
+    title: 'node replacement, demotion and promotion; leadership transfer',
     minNodes: 3,
     variants: ['replace', 'replace-leader', 'demote', 'transfer'],
     holdMs: [500, 3000],
     calmMs: [2000, 5000],
   },
   restart: {
-    title: 'graceful restarts, one node after the other',
+    title: 'graceful rolling restarts',
     minNodes: 1,
     variants: ['rolling'],
     holdMs: [0, 500],
     calmMs: [4000, 8000],
   },
   hostile: {
-    title: 'a stranger who sends changed messages, with checksums that are right, one by one and in floods',
+    title: 'mutated messages with valid checksums from a non-member, singly and in floods',
     minNodes: 1,
     variants: ['all', 'leader'],
     holdMs: [5000, 10_000],
@@ -97,18 +97,18 @@ export const FAULTS: Readonly<Record<FaultName, FaultKind>> = {
   },
 };
 
-/** What `all` means: the keys of the table, which are these names. */
+/** The faults that `all` selects. Safe: the keys of `FAULTS` are the fault names. */
 export const DEFAULT_FAULTS: readonly FaultName[] = Object.keys(FAULTS) as FaultName[];
 
-/** A fault as it was drawn from the seed. Its victim depends on who leads and what is up when its time has come. */
+/** A scheduled fault. Its victims also depend on which node is leader and which nodes are up when it starts. */
 export interface PlannedFault {
   readonly nemesis: FaultName;
-  /** When it starts, from the start of the faults. */
+  /** The start time, relative to the start of the fault phase. */
   readonly atMs: number;
   readonly holdMs: number;
   readonly variant: string;
-  /** The places of all nodes, in the order in which they are considered as victims. */
+  /** All slots, in the order in which they are considered as victims. */
   readonly order: readonly number[];
-  /** 0 to 1: how bad it is, for what comes in degrees. */
+  /** From 0 to 1. Sets the severity, and decides random choices such as whether to target the leader. */
   readonly strength: number;
 }

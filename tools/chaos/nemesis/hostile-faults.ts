@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { inOrder } from './victims.ts';
 import { type Nemesis, names } from './world.ts';
 
-/** Nothing happens to the processes: others may do to them what they like meanwhile. */
+/** Sends mutated peer messages from a non-member. It claims no nodes, so other nemeses can run against them. */
 export const hostile: Nemesis = async (fault, { cluster, network, launcher, logDirectory, run }) => {
   const members = await inOrder(cluster, fault, true);
   const victims = fault.variant === 'leader' ? members.slice(0, 1) : members;
@@ -15,12 +15,12 @@ export const hostile: Nemesis = async (fault, { cluster, network, launcher, logD
     logFile: join(logDirectory, 'hostile.log'),
   });
   const ended = once(child, 'exit').then(() => {
-    throw new Error('the stranger ended before it began: see hostile.log');
+    throw new Error('the attacker process exited during startup: see hostile.log');
   });
   await Promise.race([once(child, 'message'), ended]);
   ended.catch(() => undefined);
   return {
-    what: `hostile frames for ${names(victims)}`,
+    what: `send hostile frames to ${names(victims)}`,
     end: async () => {
       child.kill('SIGKILL');
     },

@@ -1,4 +1,4 @@
-/** A stranger who got in: sends changed messages to the nodes at the given addresses, for as long as it runs. */
+/** An attacker that has the auth token. It sends mutated messages to the given addresses until it is killed. */
 import process from 'node:process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -7,10 +7,10 @@ import { attack } from '../../fuzz/sockets/attack.ts';
 import { hostileFrames } from '../../fuzz/sockets/hostile-frames.ts';
 import { askIntroduction } from '../../fuzz/sockets/hostile-line.ts';
 
-/** Frames over one stream, now and then a flood. */
+/** The number of frames per stream. The largest value is a flood. */
 const COUNTS = [1, 10, 10, 2000];
 
-/** A node that is down, or has other things to do. */
+/** The pause after a failed attempt, for example if the node is down. */
 const RETRY_MS = 100;
 
 const [seed = '', authToken = '', ...addresses] = process.argv.slice(2);
@@ -19,7 +19,7 @@ const recording = await recordCluster(1);
 process.once('disconnect', () => process.exit());
 process.send?.('ready');
 
-// The run ends it.
+// The harness kills this process.
 for (;;) {
   const target = { addr: random.pick(addresses), authToken };
   const bytes = hostileFrames(recording, random, random.pick(COUNTS));

@@ -1,4 +1,4 @@
-/** Members that are replaced, demoted and promoted; leadership that is handed over. */
+/** Replaces, demotes and promotes members, and transfers leadership. */
 import { rm } from 'node:fs/promises';
 import { RpcError } from '../../shared/rpc.ts';
 import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
@@ -41,7 +41,7 @@ async function transfer(cluster: Cluster, fault: PlannedFault): Promise<OngoingF
   };
 }
 
-/** A learner for a while. If it can't be promoted at the end of the fault, the end of the run sees to it. */
+/** Demotes the victim to a learner for the duration of the fault. If promotion fails, the heal phase retries it. */
 async function demote(cluster: Cluster, victim: Member): Promise<OngoingFault> {
   const { nodeId } = victim;
   const outcome = await outcomeOf(async () => {
@@ -61,7 +61,7 @@ async function demote(cluster: Cluster, victim: Member): Promise<OngoingFault> {
   };
 }
 
-/** Removed; and then a node with another id and an empty directory at its place. */
+/** Removes the victim, and starts a node with a new ID and an empty directory in its slot. */
 async function replace(cluster: Cluster, victim: Member): Promise<OngoingFault> {
   const outcome = await outcomeOf(async () => {
     const leader = await cluster.waitForLeader(LEADER_MS);
@@ -69,7 +69,7 @@ async function replace(cluster: Cluster, victim: Member): Promise<OngoingFault> 
   });
   const what = `remove ${names([victim])}: ${outcome}`;
   const wasRemoved = outcome === 'done' || (await isRemoved(cluster, victim.nodeId));
-  // It may still be one, or become none later: its data must stay.
+  // The removal is in doubt, so the node may still be a member and must keep its data.
   if (!wasRemoved) {
     const end = async (): Promise<void> => {
       victim.isClaimed = false;
@@ -81,7 +81,7 @@ async function replace(cluster: Cluster, victim: Member): Promise<OngoingFault> 
   victim.nodeId = victim.nextNodeId();
   await cluster.start(victim);
   return {
-    what: `${what}, then node ${victim.nodeId} in its place`,
+    what: `${what}; replace it with node ${victim.nodeId}`,
     async end() {
       try {
         await outcomeOf(() => addVoter(cluster, victim));
@@ -97,7 +97,7 @@ export async function addVoter(cluster: Cluster, member: Member): Promise<void> 
   await cluster.call(leader.member, 'add-voter', { nodeId: member.nodeId, address: cluster.addressOf(member) });
 }
 
-/** Whether a leader that reaches a quorum says so: its committed membership then lacks the node for good. */
+/** True if a leader that has just served a linearizable read does not list the node as a member. */
 async function isRemoved(cluster: Cluster, nodeId: number): Promise<boolean> {
   const leader = await cluster.leader();
   if (leader === null) {
@@ -112,7 +112,7 @@ async function isRemoved(cluster: Cluster, nodeId: number): Promise<boolean> {
   }
 }
 
-/** Changes may fail while other things happen: that is for the log, and not the end of the run. */
+/** Returns 'done' or a description of the error. Other faults can make a change fail, which is not a finding. */
 async function outcomeOf(change: () => Promise<unknown>): Promise<string> {
   try {
     await change();

@@ -1,4 +1,4 @@
-/** Lines between nodes that are cut, slow or unreliable. */
+/** Network faults: partitions, delay, packet loss and hostile traffic. */
 import type { Member } from '../cluster/member.ts';
 import { type Line, type LineCondition, linesAmong, linesBetween, linesFrom } from '../network/line.ts';
 import type { PlannedFault } from './fault.ts';
@@ -25,18 +25,18 @@ export const partition: Nemesis = async (fault, { cluster, network }) => {
   return { what, end: await network.impair(lines, { isCut: true }) };
 };
 
-/** The first member is the one that a variant is about. */
+/** Returns the links to cut. Variants that single out one node use the first member. */
 export function cutOf(variant: string, members: readonly Member[]): Cut {
   const places = members.map(({ place }) => place);
   const [first = 0, ...others] = places;
   const names1 = names(members.slice(0, 1));
   switch (variant) {
     case 'leader':
-      return { what: `cut off ${names1}`, lines: linesBetween([first], others) };
+      return { what: `isolate ${names1}`, lines: linesBetween([first], others) };
     case 'deaf':
-      return { what: `${names1} hears no other node`, lines: linesFrom(others, [first]) };
+      return { what: `drop peer traffic to ${names1}`, lines: linesFrom(others, [first]) };
     case 'mute':
-      return { what: `${names1} is heard by no other node`, lines: linesFrom([first], others) };
+      return { what: `drop peer traffic from ${names1}`, lines: linesFrom([first], others) };
     case 'bridge':
       return bridge(members);
     case 'ring':
@@ -45,25 +45,25 @@ export function cutOf(variant: string, members: readonly Member[]): Cut {
       const size = Math.ceil(places.length / 2);
       const [some, rest] = [places.slice(0, size), places.slice(size)];
       return {
-        what: `cut between ${names(members.slice(0, size))} and ${names(members.slice(size))}`,
+        what: `partition ${names(members.slice(0, size))} from ${names(members.slice(size))}`,
         lines: linesBetween(some, rest),
       };
     }
   }
 }
 
-/** Two halves that don't reach each other, and one node that reaches both. */
+/** Two halves that cannot reach each other, and one node that reaches both. */
 function bridge(members: readonly Member[]): Cut {
   const places = members.map(({ place }) => place);
   const [, ...others] = places;
   const size = Math.ceil(others.length / 2);
   return {
-    what: `only ${names(members.slice(0, 1))} reaches all`,
+    what: `partition into halves, bridged by ${names(members.slice(0, 1))}`,
     lines: linesBetween(others.slice(0, size), others.slice(size)),
   };
 }
 
-/** Each node reaches its two neighbours only: with five, no two nodes see the same majority. */
+/** Each node reaches only its two neighbours. With five nodes, no two nodes see the same majority. */
 function ring(members: readonly Member[]): Cut {
   const places = members.map(({ place }) => place);
   const positionOf = new Map(places.map((place, position) => [place, position]));
@@ -72,7 +72,7 @@ function ring(members: readonly Member[]): Cut {
     return Math.min(distance, places.length - distance) <= 1;
   };
   return {
-    what: `each node reaches two others: ${names(members)} in a ring`,
+    what: `partition ${names(members)} into a ring`,
     lines: linesAmong(places).filter((line) => !isNear(line)),
   };
 }
@@ -88,7 +88,7 @@ export const delay: Nemesis = (fault, world) => {
 export const loss: Nemesis = (fault, world) => {
   const perMinute = Math.round(10 + 110 * fault.strength);
   return impairSome(fault, world, {
-    what: `${perMinute} stalls and ${Math.round(perMinute / 4)} resets a minute`,
+    what: `${perMinute} stalls and ${Math.round(perMinute / 4)} resets per minute`,
     condition: { stallsPerMinute: perMinute, resetsPerMinute: Math.round(perMinute / 4) },
   });
 };
@@ -109,7 +109,7 @@ async function impairSome(
   switch (fault.variant) {
     case 'leader':
       return {
-        what: `${what} around ${names(members.slice(0, 1))}`,
+        what: `${what} on the links of ${names(members.slice(0, 1))}`,
         end: await network.impair(linesBetween(places.slice(0, 1), places), condition),
       };
     case 'some': {

@@ -1,13 +1,13 @@
-/** Processes that are killed, paused and restarted. */
-import type { Cluster } from '../cluster/cluster.ts';
-import type { Member } from '../cluster/member.ts';
-import { claimVictims, inOrder, release } from './victims.ts';
+/** Kills, pauses and restarts node processes. */
+import { type Cluster } from '../cluster/cluster.ts';
+import { type Member } from '../cluster/member.ts';
 import { type Nemesis, names } from './world.ts';
+import { claimVictims, inOrder, release } from './victims.ts';
 
-/** Longer than an election; what takes longer is for the end of the run to complain about. */
+/** How long to wait for a restarted node to serve. A node that never recovers is reported by the heal phase. */
 const SERVES_MS = 10_000;
 
-/** kill -9, all victims at once; they come back at once, too. */
+/** Kills all victims at once, and restarts them at once. */
 export const kill: Nemesis = async (fault, { cluster }) => {
   const victims = await claimVictims(cluster, fault);
   if (victims.length === 0) {
@@ -20,7 +20,7 @@ export const kill: Nemesis = async (fault, { cluster }) => {
   };
 };
 
-/** SIGSTOP, and SIGCONT after longer than an election timeout: the node wakes up in a world that went on. */
+/** Sends SIGSTOP, then SIGCONT after more than an election timeout, so that the node resumes with stale state. */
 export const pause: Nemesis = async (fault, { cluster }) => {
   const victims = await claimVictims(cluster, fault);
   if (victims.length === 0) {
@@ -35,7 +35,7 @@ export const pause: Nemesis = async (fault, { cluster }) => {
   };
 };
 
-/** Each node is shut down and started again, and serves before it is the next one's turn. */
+/** Restarts each node gracefully, and waits for it to serve before restarting the next. */
 export const restart: Nemesis = async (fault, { cluster, signal }) => {
   const members = await inOrder(cluster, fault, fault.strength < 0.5);
   const restarted: Member[] = [];
@@ -60,11 +60,11 @@ async function restartOne(cluster: Cluster, member: Member): Promise<void> {
   } finally {
     await cluster.start(member);
   }
-  // Under other faults it may not serve for long: the next one's turn comes then all the same.
+  // Other faults may keep the node from serving. The rolling restart continues regardless.
   await cluster.call(member, 'serve', { timeoutMs: SERVES_MS }, SERVES_MS + 1000).catch(() => undefined);
 }
 
-/** Ends all, also when some fail; gives the victims back. @throws the first failure */
+/** Ends the fault on every victim and releases them all, then throws the first error, if any. */
 export async function endAll(victims: readonly Member[], end: (victim: Member) => Promise<void>): Promise<void> {
   const results = await Promise.allSettled(victims.map(end));
   release(victims);

@@ -10,15 +10,15 @@ export interface ScheduleOptions {
   readonly nemeses: readonly FaultName[];
 }
 
-/** Before the first fault the cluster is left alone. */
+/** The delay before the first fault. */
 const QUIET_START_MS = 1000;
 
-/** With several kinds at once each pauses for longer, so that there is progress between the faults. */
+/** Each additional nemesis lengthens all pauses by this fraction, so that the cluster progresses between faults. */
 const CALM_PER_KIND = 0.35;
 
 /**
- * Each kind has a sequence of its own, which does not depend on the other kinds that are chosen, except for its pauses.
- * Every variant comes once before the first one comes again. In order of time.
+ * Returns the faults in time order. Each nemesis has its own random stream, and cycles through all its variants before
+ * it repeats one.
  */
 export function makeSchedule(options: ScheduleOptions): readonly PlannedFault[] {
   return options.nemeses.flatMap((nemesis) => planOf(nemesis, options)).sort((a, b) => a.atMs - b.atMs);
@@ -52,7 +52,7 @@ function planOf(nemesis: FaultName, { seed, seconds, nodes, nemeses }: ScheduleO
   return plan;
 }
 
-/** For people. */
+/** Formats a fault as one line of `--plan` output. */
 export function describeFault({ nemesis, atMs, holdMs, variant, order, strength }: PlannedFault): string {
   const when = `${(atMs / 1000).toFixed(1).padStart(7)} s`;
   const how = `${nemesis.padEnd(11)}${variant.padEnd(15)}${String(holdMs).padStart(6)} ms`;

@@ -4,12 +4,12 @@ import type { Member } from '../cluster/member.ts';
 import type { PlannedFault } from './fault.ts';
 
 export interface VictimChoice {
-  /** How many nodes; fewer where others are being hit. */
+  /** The maximum number of victims. Fewer are chosen if other nemeses have claimed nodes. */
   readonly count: number;
   readonly isLeaderFirst: boolean;
 }
 
-/** How many nodes the variant means, of so many. */
+/** Returns how many victims the variant needs in a cluster of this size, and whether to start with the leader. */
 export function victimChoice({ variant, strength }: PlannedFault, nodes: number): VictimChoice {
   const minority = Math.max(1, Math.floor((nodes - 1) / 2));
   switch (variant) {
@@ -26,7 +26,7 @@ export function victimChoice({ variant, strength }: PlannedFault, nodes: number)
   }
 }
 
-/** All members, as the plan orders them; the leader first if it is meant and there is one. */
+/** Returns all members in the planned order. With `isLeaderFirst`, the leader, if any, moves to the front. */
 export async function inOrder(
   cluster: Cluster,
   { order }: PlannedFault,
@@ -37,7 +37,7 @@ export async function inOrder(
   return leader === undefined ? members : [leader, ...members.filter((member) => member !== leader)];
 }
 
-/** Claims members whose process runs; until it gives them back, nobody else starts or stops them. */
+/** Claims running members. No other nemesis starts or stops them until they are released. */
 export async function claimVictims(cluster: Cluster, fault: PlannedFault): Promise<readonly Member[]> {
   const { count, isLeaderFirst } = victimChoice(fault, cluster.members.length);
   const candidates = await inOrder(cluster, fault, isLeaderFirst);

@@ -1,4 +1,4 @@
-/** What a nemesis has before it, and how it is written. */
+/** The interface of a nemesis, and the selection of its victims. */
 import type { Cluster } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
 import type { ClusterNetwork } from '../network/cluster-network.ts';
@@ -8,33 +8,33 @@ import type { PlannedFault } from './fault.ts';
 export interface World {
   readonly cluster: Cluster;
   readonly network: ClusterNetwork;
-  /** Where wall clocks are moved; null where they can't be. */
+  /** `null` if wall clocks cannot be changed in this run. */
   readonly clocks: Clocks | null;
   readonly launcher: Launcher;
   readonly logDirectory: string;
-  /** What opens the nodes' ports. */
+  /** The run ID, which is also the auth token of the nodes. */
   readonly run: string;
-  /** Aborted when the time for faults is over: a long one comes to its end then. */
+  /** Aborted when the fault phase ends. A long-running nemesis should then return early. */
   readonly signal: AbortSignal;
 }
 
-/** Of each place's process: how far its wall clock is off. */
+/** Sets the wall clock offset of the process in each slot. */
 export interface Clocks {
   setOffset(place: number, offsetSeconds: number): Promise<void>;
 }
 
-/** A fault that is being inflicted. */
+/** An active fault. */
 export interface OngoingFault {
-  /** Whom it hit and how, for people. */
+  /** A description of the fault and its victims. */
   readonly what: string;
-  /** Ends it, and resolves when it is over; called once, whatever happened. */
+  /** Reverts the fault. It is called exactly once, even if the run is aborted. */
   end(): Promise<void>;
 }
 
-/** Starts a fault. Resolves with null when there was nobody to hit just now. Its `holdMs` is up to the caller. */
+/** Starts a fault, or resolves with `null` if no node is available. The caller ends the fault after `holdMs`. */
 export type Nemesis = (fault: PlannedFault, world: World) => Promise<OngoingFault | null>;
 
-/** Nodes as people name them. */
+/** Formats members as `node 1` or `nodes 1, 2`. */
 export function names(members: readonly Member[]): string {
   const ids = members.map(({ nodeId }) => nodeId).join(', ');
   return `${members.length === 1 ? 'node' : 'nodes'} ${ids}`;

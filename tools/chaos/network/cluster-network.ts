@@ -1,31 +1,31 @@
-/** Where the nodes are, and what can be done to the lines between them. */
+/** The interface of the network between the nodes: their addresses, and fault injection on their links. */
 import type { Line, LineCondition } from './line.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
 
 export interface NodePlace {
-  /** The network namespace of its process; null: that of the run. */
+  /** The network namespace of the node's process, or `null` for that of the harness. */
   readonly namespace: string | null;
-  /** Where its peers reach it. */
+  /** The address that peers connect to. */
   readonly peerAddress: string;
-  /** Where it listens for them; port 0: any. */
+  /** The listen address for peers. Port 0 selects a free port. */
   readonly peerHost: string;
   readonly peerPort: number;
-  /** Where it listens for clients; port 0: any. */
+  /** The listen address for clients. Port 0 selects a free port. */
   readonly clientHost: string;
   readonly clientPort: number;
 }
 
 export interface ClusterNetwork {
   readonly kind: 'namespaces' | 'loopback';
-  /** Where clients run. */
+  /** The network namespace of the client process. */
   readonly clientNamespace: string | null;
   place(place: number): NodePlace;
-  /** The node of that place listens for peers on this port now. */
+  /** Registers the port on which the node in this slot now listens for peers. */
   arrive(place: number, peerPort: number): Promise<void>;
-  /** Makes lines worse; impairments add up. Resolves with what takes it back. */
+  /** Adds an impairment to these links. Resolves with a function that removes it. */
   impair(lines: readonly Line[], condition: Partial<LineCondition>): Promise<() => Promise<void>>;
-  /** Takes a node off the network. On loopback its clients still reach it. Resolves with what plugs it in again. */
+  /** Disconnects a node; on loopback, clients still reach it. Resolves with a function that reconnects it. */
   unplug(place: number): Promise<() => Promise<void>>;
-  /** What the proxies did; null where there are none. */
+  /** Returns the proxy statistics, or `null` if there are no proxies. */
   counts(): Promise<LinkProxyCounts | null>;
 }

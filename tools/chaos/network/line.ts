@@ -1,20 +1,20 @@
-/** The lines between nodes, each in one direction, and what can be wrong with one. */
+/** Directed links between nodes, and their impairments. */
 
-/** Places of nodes, counted from 0. */
+/** The ends are zero-based slots. */
 export interface Line {
   readonly from: number;
   readonly to: number;
 }
 
 export interface LineCondition {
-  /** Nothing arrives, silently. */
+  /** True if nothing is delivered. Neither end is notified. */
   readonly isCut: boolean;
   readonly delayMs: number;
-  /** Up to so much more, at random; what is sent first arrives first. */
+  /** The maximum additional random delay. Bytes stay in order. */
   readonly jitterMs: number;
-  /** Of each connection: how often it stops for a while, as it does when packets are lost and sent again. */
+  /** How often each connection stalls, which simulates retransmission after packet loss. */
   readonly stallsPerMinute: number;
-  /** Of each connection: how often it is reset. */
+  /** How often each connection is reset. */
   readonly resetsPerMinute: number;
 }
 
@@ -26,7 +26,7 @@ export const CLEAR: LineCondition = Object.freeze({
   resetsPerMinute: 0,
 });
 
-/** Both at once. */
+/** Returns the worse value of each field. */
 function combined(one: LineCondition, other: LineCondition): LineCondition {
   return {
     isCut: one.isCut || other.isCut,
@@ -37,11 +37,11 @@ function combined(one: LineCondition, other: LineCondition): LineCondition {
   };
 }
 
-/** Several impairments at a time, each with lines of its own. */
+/** The active impairments. They may overlap. */
 export class LineTable {
   readonly #impairments = new Set<{ readonly lines: readonly Line[]; readonly condition: LineCondition }>();
 
-  /** Returns what takes it back. */
+  /** Returns a function that removes the impairment. */
   add(lines: readonly Line[], condition: Partial<LineCondition>): () => void {
     const impairment = { lines, condition: { ...CLEAR, ...condition } };
     this.#impairments.add(impairment);
@@ -60,12 +60,12 @@ export class LineTable {
   }
 }
 
-/** Every line between two of the places, in both directions. */
+/** Returns the links between all pairs of these slots, in both directions. */
 export function linesAmong(places: readonly number[]): readonly Line[] {
   return places.flatMap((from) => places.flatMap((to) => (from === to ? [] : [{ from, to }])));
 }
 
-/** Every line between one of these and one of those, in both directions. */
+/** Returns the links between the two groups, in both directions. */
 export function linesBetween(these: readonly number[], those: readonly number[]): readonly Line[] {
   return linesFrom(these, those).concat(linesFrom(those, these));
 }

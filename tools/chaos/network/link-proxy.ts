@@ -1,4 +1,4 @@
-/** Stands before one node, and lets its peers through as well as the lines between them allow. */
+/** A TCP proxy in front of one node. It applies the condition of each link to the connections from that peer. */
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { CLEAR, type LineCondition } from './line.ts';
 import { Pump } from './pump.ts';
@@ -9,9 +9,9 @@ export interface Endpoint {
 }
 
 export interface LinkProxyOptions {
-  /** The place of the node behind it. */
+  /** The slot of the node behind the proxy. */
   readonly place: number;
-  /** From 0, less than 1. */
+  /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
 
@@ -22,30 +22,30 @@ export interface LinkProxyCounts {
 }
 
 /**
- * Who sends. All requests of a connection are of one node. The first may be the question of a node that is asked to add
- * another one, which does not say who asks: lines are clear for those.
+ * The header that identifies the sender. All requests on a connection come from one node, but the first may be a
+ * handshake, which lacks the header. The connection is unimpaired until the sender is known.
  */
 const SENDER = /^x-zlayer-from: *(\d+)/im;
 
 const HEAD_BYTES_MAX = 64 * 1024;
 
-/** How often chance decides whether a connection stalls or is reset. */
+/** The interval at which random stalls and resets are drawn. */
 const CHANCE_MS = 100;
 const CHANCES_PER_MINUTE = 60_000 / CHANCE_MS;
 
-/** From and to. */
+/** The minimum and maximum duration of a stall. */
 const STALL_MS = [200, 2500] as const;
 
-/** Clients of the cluster have greater ids, and lines that are clear. */
+/** Higher IDs belong to clients, whose connections are never impaired. */
 const NODE_ID_MAX = 1_000_000;
 
-/** The place of a node: the ids of the nodes that follow each other at a place are 10 apart. */
+/** Returns the slot of a node, or `null` for a client. Successive nodes in a slot have IDs 10 apart. */
 function placeOfNode(nodeId: number): number | null {
   return nodeId > NODE_ID_MAX ? null : (nodeId - 1) % 10;
 }
 
 interface Connection {
-  /** Null while it is not known. */
+  /** The slot of the sender, or `null` while it is unknown. */
   from: number | null;
   readonly sockets: readonly [Socket, Socket];
   readonly pumps: readonly [Pump, Pump];
@@ -78,16 +78,16 @@ export class LinkProxy {
       this.#server.listen(port, host, resolve);
     });
     this.#chance = setInterval(() => this.#tryLuck(), CHANCE_MS);
-    // A server that listens on a port has an address with one.
+    // Safe: the server listens on a TCP port.
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** Where the node is now; the connections to where it was before end by themselves. */
+  /** Sets the address of the node. Connections to its previous process close on their own. */
   setTarget(target: Endpoint): void {
     this.#target = target;
   }
 
-  /** By the place of the peer: the line from it to the node, and back. Missing ones are clear. */
+  /** Sets the conditions of the links to and from the node, by peer slot. Omitted links are unimpaired. */
   setLines(inbound: ReadonlyMap<number, LineCondition>, outbound: ReadonlyMap<number, LineCondition>): void {
     this.#inbound = inbound;
     this.#outbound = outbound;
@@ -108,7 +108,7 @@ export class LinkProxy {
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
   }
 
-  /** Reads until it is known who sends. */
+  /** Buffers the first request head, which identifies the sender. */
   #accept(socket: Socket): void {
     this.#keep(socket);
     let head = Buffer.alloc(0);

@@ -1,4 +1,4 @@
-/** All nodes on 127.0.0.1, each behind a proxy: needs no privileges. */
+/** Runs all nodes on 127.0.0.1, each behind a proxy. Requires no privileges. */
 import type { ClusterNetwork, NodePlace } from './cluster-network.ts';
 import { type Line, type LineCondition, LineTable, linesBetween } from './line.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';

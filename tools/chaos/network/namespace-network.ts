@@ -1,5 +1,5 @@
 /**
- * Each node, and the clients, in a network namespace of its own, joined by a bridge in one more. Root on Linux only.
+ * Gives each node, and the clients, a network namespace, and connects them with a bridge. Requires root on Linux.
  *
  * ```text
  *   zlayer-chaos-MARK-switch:  bridge ── port1 ┄┄ eth0  zlayer-chaos-MARK-1        10.200.0.1
@@ -7,8 +7,8 @@
  *                                     ── port100 ┄┄ eth0  zlayer-chaos-MARK-clients  10.200.0.100
  * ```
  *
- * Nothing of it is in the machine's own namespace. A line is cut where it begins: the sender is told a hardware address
- * that nobody has, so what it sends vanishes. Nobody is told, as with a cable that is cut.
+ * The host's namespace is not modified. To cut a link, the sender's neighbour table gets an unused MAC address for the
+ * receiver, so packets are dropped and neither end is notified.
  */
 import { PREFIX, type RunMark } from '../cleanup/run-mark.ts';
 import { canRun, runProgram } from '../support/run-program.ts';
@@ -18,7 +18,7 @@ import type { LinkProxyCounts } from './link-proxy.ts';
 import { Proxies, type ProxiesOptions } from './proxies.ts';
 
 const PEER_PORT = 7000;
-/** Where a node listens that has a proxy before it. */
+/** The listen port of a node that is behind a proxy. */
 const INNER_PORT = 7001;
 const CLIENT_PORT = 7100;
 const CLIENTS = 99;
@@ -26,17 +26,17 @@ const CLIENTS = 99;
 export interface NamespaceNetworkOptions extends ProxiesOptions {
   readonly mark: RunMark;
   readonly nodes: number;
-  /** Lines can be slow then, and not only cut. */
+  /** Proxies are needed to delay links and stall connections. Cutting links works without them. */
   readonly hasProxies: boolean;
 }
 
-/** @returns why namespaces are not possible here; null when they are */
+/** Returns the reason why network namespaces are unavailable, or `null` if they are available. */
 export async function namespaceProblem(): Promise<string | null> {
   if (process.platform !== 'linux') {
-    return 'they are a feature of Linux';
+    return 'network namespaces require Linux';
   }
   if (process.getuid?.() !== 0) {
-    return 'only root can make them';
+    return 'creating network namespaces requires root';
   }
   if (!(await canRun('ip', ['-V']))) {
     return "the program 'ip' (package iproute2) is missing";
@@ -61,7 +61,7 @@ export class NamespaceNetwork implements ClusterNetwork {
   readonly kind = 'namespaces';
   readonly #options: NamespaceNetworkOptions;
   readonly #table = new LineTable();
-  /** Of each place: the places that it can't send to. */
+  /** For each slot, the slots that it currently cannot send to. */
   readonly #cut = new Map<number, ReadonlySet<number>>();
   #proxies: Proxies | null = null;
   #applying: Promise<void> = Promise.resolve();
@@ -118,7 +118,7 @@ export class NamespaceNetwork implements ClusterNetwork {
     return (await this.#proxies?.counts()) ?? null;
   }
 
-  /** One after the other: each brings everything into the state of the table as it is then. */
+  /** Applies the current table. Calls are serialized. */
   async #apply(): Promise<void> {
     const run = this.#applying.then(() => this.#applyNow());
     this.#applying = run.catch(() => undefined);
@@ -140,7 +140,7 @@ export class NamespaceNetwork implements ClusterNetwork {
         this.#cut.set(from, wanted);
       }),
     );
-    // The cuts are made below the proxies, which would only add to them.
+    // Links are already cut in the neighbour tables, so the proxies apply only the other impairments.
     const softened = new LineTable();
     for (const line of linesAmong(places)) {
       softened.add([line], { ...this.#table.of(line), isCut: false });
@@ -196,7 +196,7 @@ export class NamespaceNetwork implements ClusterNetwork {
   }
 }
 
-/** A hardware address that no interface has. */
+/** A MAC address that no interface has. */
 const NOBODY = '02:00:00:00:00:ff';
 
 function endName(end: number): string {
@@ -215,7 +215,7 @@ function hardwareOf(end: number): string {
   return `02:00:00:00:00:${(end + 1).toString(16).padStart(2, '0')}`;
 }
 
-/** Addresses are told, not asked for: so nobody finds out by asking that a line is cut. */
+/** The entry is permanent, so that ARP neither repairs a cut link nor reveals it to the sender. */
 function neighbour(end: number, hardware: string): string {
   return `neighbour replace ${addressOf(end)} lladdr ${hardware} dev eth0 nud permanent`;
 }

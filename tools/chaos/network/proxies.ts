@@ -1,15 +1,15 @@
-/** Proxies before all nodes, in one process or in several, seen from the run. */
+/** The harness's handle to the proxies of all nodes, and the commands that a proxy process accepts. */
+import { type Endpoint, type LinkProxyCounts } from './link-proxy.ts';
+import { type LaunchOptions, type Launcher } from '../support/launch.ts';
+import { type LineCondition, type LineTable } from './line.ts';
+import { type LineConditions, type ProxyCommands } from './proxy-commands.ts';
 import { RpcClient } from '../../shared/rpc.ts';
-import type { Launcher, LaunchOptions } from '../support/launch.ts';
-import type { LineCondition, LineTable } from './line.ts';
-import type { Endpoint, LinkProxyCounts } from './link-proxy.ts';
-import type { LineConditions, ProxyCommands } from './proxy-commands.ts';
 
 const ANSWER_MS = 10_000;
 
 export interface ProxySetup {
   readonly place: number;
-  /** Where the proxy listens. */
+  /** The listen address of the proxy. */
   readonly endpoint: Endpoint;
   readonly namespace: string | null;
 }
@@ -29,7 +29,7 @@ export class Proxies {
   readonly #proxies: ReadonlyMap<number, ProxyAt>;
   readonly #processes: readonly RpcClient<ProxyCommands>[];
 
-  /** One process for each namespace. */
+  /** Starts one process per namespace. */
   static async open(setups: readonly ProxySetup[], { launcher, logFile, seed }: ProxiesOptions): Promise<Proxies> {
     const processes = new Map<string | null, RpcClient<ProxyCommands>>();
     const proxies = new Map<number, ProxyAt>();
@@ -55,7 +55,7 @@ export class Proxies {
     await this.#at(place).process.call('target', { place, endpoint }, ANSWER_MS);
   }
 
-  /** Brings all lines into the condition that the table has for them. */
+  /** Sets every link to its condition in the table. */
   async apply(table: LineTable): Promise<void> {
     const places = [...this.#proxies.keys()];
     await Promise.all(
@@ -86,7 +86,7 @@ export class Proxies {
   #at(place: number): ProxyAt {
     const proxy = this.#proxies.get(place);
     if (proxy === undefined) {
-      throw new RangeError(`there is no proxy at place ${place}`);
+      throw new RangeError(`no proxy in slot ${place}`);
     }
     return proxy;
   }

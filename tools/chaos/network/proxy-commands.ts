@@ -5,7 +5,7 @@ import type { Endpoint, LinkProxyCounts } from './link-proxy.ts';
 export type LineConditions = readonly (readonly [number, LineCondition])[];
 
 export type ProxyCommands = {
-  /** Opens the proxy before the node of a place; answers with its port. */
+  /** Opens the proxy for a slot, and returns its port. */
   readonly open: {
     readonly params: { readonly place: number; readonly endpoint: Endpoint; readonly seed: number };
     readonly result: number;

@@ -1,4 +1,4 @@
-/** The proxies of a machine, or of a namespace, as a process of their own: the run's timing is not to depend on traffic. */
+/** Runs the proxies of one namespace in a separate process, so that traffic does not affect the harness's timing. */
 
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { serveRpc } from '../../shared/rpc.ts';
@@ -10,7 +10,7 @@ const proxies = new Map<number, LinkProxy>();
 function at(place: number): LinkProxy {
   const proxy = proxies.get(place);
   if (proxy === undefined) {
-    throw new Error(`there is no proxy at place ${place}`);
+    throw new Error(`no proxy in slot ${place}`);
   }
   return proxy;
 }

@@ -2,14 +2,14 @@
 import type { Socket } from 'node:net';
 import type { LineCondition } from './line.ts';
 
-/** So much may be under way; then the sender has to wait, as with a full socket buffer. */
+/** Above this many queued bytes the sender is paused, as with a full socket buffer. */
 const HELD_BYTES_MAX = 256 * 1024;
 
 export interface PumpOptions {
   readonly from: Socket;
   readonly to: Socket;
   readonly condition: () => LineCondition;
-  /** From 0, less than 1. */
+  /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
 
@@ -54,7 +54,7 @@ export class Pump {
     this.#stalledUntilMs = performance.now() + ms;
   }
 
-  /** Sends on what is due. Call it when the condition of the line has changed. */
+  /** Forwards the chunks that are due. Call it whenever the condition of the link changes. */
   flush(): void {
     if (this.#timer !== null) {
       clearTimeout(this.#timer);
@@ -87,7 +87,7 @@ export class Pump {
     }
   }
 
-  /** The other side hears of it when all that was sent before has arrived: a line that is cut carries no farewell. */
+  /** Forwards the close after all queued bytes. A cut link delays the close too. */
   #finish(end: 'ended' | 'broken'): void {
     if (this.#end !== 'broken') {
       this.#end = end;

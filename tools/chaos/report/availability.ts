@@ -1,8 +1,8 @@
-/** How long nothing succeeded, and what became of the operations, second by second and for each kind of fault. */
+/** Availability statistics: gaps between successful operations, and operation counts over time. */
 import type { Operation } from 'zlayer-consensus-testing';
 import { percentile } from '../../shared/percentile.ts';
 
-/** Milliseconds from the start of the history. */
+/** In milliseconds since the start of the history. */
 export interface Span {
   readonly startMs: number;
   readonly endMs: number;
@@ -14,13 +14,13 @@ export interface Counts {
   readonly unknown: number;
 }
 
-/** What counts as the end of a call: those of unknown outcome have none, so they count when they were made. */
+/** The end of an operation. An operation with an unknown outcome has no end, so its start time is used. */
 export interface EndedCall {
   readonly atMs: number;
   readonly type: keyof Counts;
 }
 
-/** In order of time. */
+/** Returns the ends of the operations in time order. */
 export function endedCalls(operations: readonly Operation<unknown, unknown>[]): readonly EndedCall[] {
   const calls = operations.map((operation) => ({
     atMs: operation.type === 'unknown' ? operation.callAt : operation.returnAt,
@@ -29,14 +29,14 @@ export function endedCalls(operations: readonly Operation<unknown, unknown>[]): 
   return calls.toSorted((a, b) => a.atMs - b.atMs);
 }
 
-/** The times between a success and the next one, and those from the start and to the end. In order of time. */
+/** Returns the gaps between successive successes in time order, including those at the start and end of `whole`. */
 export function successGaps(calls: readonly EndedCall[], whole: Span): readonly Span[] {
   const times = calls.filter(({ type, atMs }) => type === 'ok' && atMs > whole.startMs && atMs < whole.endMs);
   const ends = [...times.map(({ atMs }) => atMs), whole.endMs];
   return ends.map((endMs, index) => ({ startMs: index === 0 ? whole.startMs : (ends[index - 1] ?? 0), endMs }));
 }
 
-/** The longest of the gaps that touch the span, in full: it may have begun before, and end after. */
+/** Returns the full length of the longest gap that overlaps the span. */
 export function longestGapMs(gaps: readonly Span[], span: Span): number {
   let longest = 0;
   for (const { startMs, endMs } of gaps) {
@@ -53,7 +53,7 @@ export interface Percentiles {
   readonly max: number;
 }
 
-/** Null when there are none. */
+/** Returns `null` if there are no values. */
 export function percentilesOf(values: readonly number[]): Percentiles | null {
   const sorted = values.toSorted((a, b) => a - b);
   if (sorted.length === 0) {
@@ -62,7 +62,7 @@ export function percentilesOf(values: readonly number[]): Percentiles | null {
   return { p50: percentile(sorted, 0.5), p99: percentile(sorted, 0.99), max: percentile(sorted, 1) };
 }
 
-/** Of the calls that ended in the spans; one that lies in two of them counts once. */
+/** Counts the operations that ended within any of the spans. Each operation counts once. */
 export function countIn(calls: readonly EndedCall[], spans: readonly Span[]): Counts {
   return countCalls(calls.filter(({ atMs }) => spans.some(({ startMs, endMs }) => atMs >= startMs && atMs < endMs)));
 }
@@ -75,7 +75,7 @@ export function countCalls(calls: readonly EndedCall[]): Counts {
   return counts;
 }
 
-/** One row for each step of time. */
+/** Counts the operations in each interval of `stepMs`. */
 export function countSteps(calls: readonly EndedCall[], whole: Span, stepMs: number): readonly Counts[] {
   const steps = Math.max(1, Math.ceil((whole.endMs - whole.startMs) / stepMs));
   const rows = Array.from({ length: steps }, () => ({ ok: 0, failed: 0, unknown: 0 }));

@@ -1,6 +1,6 @@
-/** The result in a terminal. */
+/** Outputs the result of a run: as a table for the terminal, and as JSON and HTML files. */
+import { type ChaosResult, type NemesisRow } from './result.ts';
 import { formatTable } from '../../shared/table.ts';
-import type { ChaosResult, NemesisRow } from './result.ts';
 
 const COLUMNS = ['nemesis', 'intervals', 'ok', 'failed', 'unknown', 'gap p50 ms', 'gap p99 ms', 'gap max ms'];
 
@@ -14,7 +14,7 @@ export function reportTable(result: ChaosResult): string {
     `operations: ${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown`,
     `history: ${verdict}; acknowledged writes found: ${acknowledgedWrites}; nodes compared: ${replicas.length}`,
     ...findings.map(({ outcome, text }) => `${outcome.toUpperCase()}: ${text}`),
-    findings.length === 0 ? 'ok' : `again: ${result.command}`,
+    findings.length === 0 ? 'ok' : `replay: ${result.command}`,
   ].join('\n');
 }
 

@@ -1,4 +1,4 @@
-/** The longest time without a success of each fault as a dot, kind by kind: how available the cluster was under it. */
+/** A dot plot of the longest gap between successful operations during each fault, with one row per nemesis. */
 import { pixels } from '../../../packages/testing/src/linearizability/render/text.ts';
 import { duration, roundTicks } from './markup.ts';
 import type { NemesisRow } from './result.ts';
@@ -10,7 +10,7 @@ const ROW_HEIGHT = 26;
 const TOP = 6;
 const AXIS_HEIGHT = 34;
 
-/** An `<svg>` element; its colours are classes of the page. */
+/** Returns an `<svg>` element. Its colours come from the page's CSS classes. */
 export function gapChart(rows: readonly NemesisRow[]): string {
   const longest = Math.max(1, ...rows.flatMap(({ gapsMs }) => gapsMs));
   const ticks = roundTicks(longest, 10);
@@ -38,7 +38,7 @@ export function gapChart(rows: readonly NemesisRow[]): string {
   });
   return [
     `<svg class="chart" role="img" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}">`,
-    '<title>Longest time without a success, for each fault</title>',
+    '<title>Longest outage during each fault</title>',
     ...axis,
     ...drawn,
     '</svg>',

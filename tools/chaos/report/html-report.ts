@@ -1,4 +1,4 @@
-/** The report as a page that stands alone. */
+/** Renders the report as a self-contained HTML page. */
 import { basename } from 'node:path';
 import { escapeText } from '../../../packages/testing/src/linearizability/render/text.ts';
 import { FAULTS } from '../nemesis/fault.ts';
@@ -9,15 +9,15 @@ import type { ChaosResult, NemesisRow } from './result.ts';
 import { timelineChart } from './timeline-chart.ts';
 
 const HEADLINES: Readonly<Record<ChaosResult['outcome'], string>> = {
-  ok: 'Nothing was lost, and every answer was right',
-  violation: 'A promise was broken',
-  liveness: 'The healed cluster did not serve in time',
-  crash: 'A node or the harness broke',
-  undecided: 'Not decided: the checker gave up',
+  ok: 'All checks passed',
+  violation: 'Safety violation',
+  liveness: 'The cluster did not recover in time',
+  crash: 'A node or the harness crashed',
+  undecided: 'Undecided: the checks could not be completed',
   interrupted: 'The run was interrupted',
 };
 
-/** A whole HTML page without references to anything else but the files beside it. */
+/** Returns a complete HTML page. It links only to files in the same directory. */
 export function renderReport(result: ChaosResult): string {
   const { outcome, whole, perSecond, outages, faults, rows } = result;
   const nemeses = rows.flatMap(({ nemesis }) => (nemesis === 'none' ? [] : [nemesis]));
@@ -38,22 +38,22 @@ export function renderReport(result: ChaosResult): string {
 </header>
 ${findings(result)}
 ${tiles(result)}
-<h2>Recent events</h2>
-<p class="legend"><span class="key ok"></span>ok <span class="key failed"></span>failed: certainly not done
-<span class="key unknown"></span>unknown: perhaps done, perhaps later <span class="key outage"></span>no success for
-${duration(result.outageMs)} or longer <span class="key fault"></span>a fault</p>
+<h2>Timeline</h2>
+<p class="legend"><span class="key ok"></span>ok <span class="key failed"></span>failed: not applied
+<span class="key unknown"></span>unknown: may have been applied <span class="key outage"></span>outage: no success for
+${duration(result.outageMs)} or longer <span class="key fault"></span>fault</p>
 <div class="picture">${timelineChart({ whole, perSecond, outages, faults, nemeses })}</div>
 <h2>Availability</h2>
-<p class="soft">For each fault, from its start to a second after its end: the longest time in which no operation of any
-client succeeded, in full, also where it began before or ended after. The bar is the median. When faults of several kinds coincide, the
-same time counts for each of them.</p>
+<p class="soft">Each dot is the outage of one fault: the full length of the longest gap between successful operations
+that overlaps the fault or the second after it. The bar marks the median. If faults of several nemeses overlap, the same
+gap counts for each of them.</p>
 <div class="picture">${gapChart(rows)}</div>
 ${nemesisTable(rows)}
 ${leftOut(result)}
 ${codes(result)}
 ${replicas(result)}
 ${faultList(result)}
-<p class="soft">Beside this page: <a href="report.json">report.json</a>, <a href="history.jsonl">history.jsonl</a>, and
+<p class="soft">Also in this directory: <a href="report.json">report.json</a>, <a href="history.jsonl">history.jsonl</a>, and
 the logs of all processes.</p>
 <script>document.querySelector('.picture .outage')?.scrollIntoView({block:'nearest',inline:'center'});scrollTo(0,0)</script>
 </body>
@@ -63,10 +63,10 @@ the logs of all processes.</p>
 
 function describeRun({ args, networkKind, startedAt, machine }: ChaosResult): string {
   const state = args.state === 'disk' ? 'state on disk' : 'state in memory';
-  const network = networkKind === 'namespaces' ? 'a network namespace each' : 'proxies on loopback';
+  const network = networkKind === 'namespaces' ? 'one network namespace per node' : 'proxies on loopback';
   const { node, cpu, cores, loadAverage } = machine;
   return (
-    `${args.nodes} nodes as processes, storage on disk, ${state}, ${network}; ${args.clients} clients; ` +
+    `${args.nodes} node processes, storage on disk, ${state}, ${network}; ${args.clients} clients; ` +
     `${args.seconds} s of faults. ${startedAt.slice(0, 16).replace('T', ' ')} UTC, Node.js ${node}, ${cores} × ${cpu}, ` +
     `load ${loadAverage.toFixed(1)}.`
   );
@@ -76,7 +76,7 @@ function findings({ findings: found }: ChaosResult): string {
   if (found.length === 0) {
     return '';
   }
-  // A line at a time: what ends a line would not be seen else.
+  // Escape each line separately, so that line breaks are preserved.
   const escaped = (text: string): string => text.split('\n').map(escapeText).join('\n');
   const items = found.map(({ outcome, text }) => `<li><b>${outcome}</b> <pre>${escaped(text)}</pre></li>`);
   return `<h2>Findings</h2><ul class="findings">${items.join('')}</ul>`;
@@ -103,11 +103,11 @@ function checkTile({ check }: ChaosResult): Tile {
     return { name: 'History', value: 'not checked', note: '', isGood: false };
   }
   const { verdict, operations, partitions, seconds, violationFile } = check;
-  const picture = violationFile === null ? '' : `, <a href="${basename(violationFile)}">picture</a>`;
+  const picture = violationFile === null ? '' : `, <a href="${basename(violationFile)}">timeline</a>`;
   return {
     name: 'History',
     value: verdict,
-    note: `${count(operations)} operations, ${count(partitions)} groups of keys, checked in ${seconds.toFixed(1)} s${picture}`,
+    note: `${count(operations)} operations, ${count(partitions)} key groups, checked in ${seconds.toFixed(1)} s${picture}`,
     isGood: verdict === 'linearizable' || verdict === 'exclusive',
   };
 }
@@ -123,7 +123,7 @@ function countTiles({ counts, faulty, rows }: ChaosResult): readonly Tile[] {
       note: `${count(failed)} failed, ${count(unknown)} unknown`,
       isGood: true,
     },
-    { name: 'Longest time without success', value: duration(longest), note: under, isGood: true },
+    { name: 'Longest outage', value: duration(longest), note: under, isGood: true },
   ];
 }
 
@@ -143,15 +143,15 @@ function wholenessTiles({
       isGood: !isBroken,
     },
     {
-      name: 'Nodes at the end',
-      value: nodes.length === 0 ? 'not compared' : isSame ? 'all equal' : 'different',
+      name: 'Final replica state',
+      value: nodes.length === 0 ? 'not compared' : isSame ? 'identical' : 'diverged',
       note: nodes.length === 0 ? '' : `${nodes.length} nodes, ${count(nodes[0]?.keys ?? 0)} keys`,
       isGood: isSame,
     },
     {
-      name: 'Whole again after',
+      name: 'Recovery time',
       value: healedAfterMs === null ? 'never' : duration(healedAfterMs),
-      note: 'all nodes voters, all serve',
+      note: 'until all nodes are voters and serve reads',
       isGood: healedAfterMs !== null,
     },
   ];
@@ -160,14 +160,14 @@ function wholenessTiles({
 function nemesisTable(rows: readonly NemesisRow[]): string {
   const body = rows.map(({ nemesis, intervals, counts, gaps }) => {
     const name = nemesis === 'none' ? 'quiet' : nemesis;
-    const title = nemesis === 'none' ? 'between the faults' : FAULTS[nemesis].title;
+    const title = nemesis === 'none' ? 'between faults' : FAULTS[nemesis].title;
     const gapTexts = gaps === null ? ['', '', ''] : [gaps.p50, gaps.p99, gaps.max].map(duration);
     const numbers = [intervals, counts.ok, counts.failed, counts.unknown].map(count);
     const cells = [...numbers, ...gapTexts].map((cell) => `<td>${cell}</td>`).join('');
     return `<tr><th>${name} <span class="soft">${escapeText(title)}</span></th>${cells}</tr>`;
   });
   return `<table><thead><tr><th rowspan="2">nemesis</th><th rowspan="2">faults</th><th colspan="3">operations</th>
-<th colspan="3">longest time without a success</th></tr>
+<th colspan="3">outage</th></tr>
 <tr><th>ok</th><th>failed</th><th>unknown</th><th>p50</th><th>p99</th><th>max</th></tr></thead>
 <tbody>${body.join('')}</tbody></table>`;
 }
@@ -192,7 +192,7 @@ function codes({ codes: rows, proxyCounts }: ChaosResult): string {
     ({ code, failed, unknown }) =>
       `<tr><th><code>${escapeText(code)}</code></th><td>${count(failed)}</td><td>${count(unknown)}</td></tr>`,
   );
-  return `<h2>What clients were told</h2><table class="narrow"><thead><tr><th>code</th><th>failed</th><th>unknown</th></tr></thead>
+  return `<h2>Client errors</h2><table class="narrow"><thead><tr><th>code</th><th>failed</th><th>unknown</th></tr></thead>
 <tbody>${body.join('')}</tbody></table>${proxies}`;
 }
 
@@ -204,7 +204,7 @@ function replicas({ replicas: nodes }: ChaosResult): string {
     ({ nodeId, appliedIndex, keys, digest }) =>
       `<tr><th>node ${nodeId}</th><td>${count(appliedIndex)}</td><td>${count(keys)}</td><td><code>${escapeText(digest)}</code></td></tr>`,
   );
-  return `<h2>Nodes at the end</h2><table class="narrow"><thead><tr><th>node</th><th>applied index</th><th>keys</th><th>digest of the state</th></tr></thead>
+  return `<h2>Final replica state</h2><table class="narrow"><thead><tr><th>node</th><th>applied index</th><th>keys</th><th>state digest</th></tr></thead>
 <tbody>${body.join('')}</tbody></table>`;
 }
 
@@ -213,5 +213,5 @@ function faultList({ faults }: ChaosResult): string {
     const when = `${(startMs / 1000).toFixed(1)} s, for ${duration(endMs - startMs)}`;
     return `<tr><td>${when}</td><th>${nemesis}</th><td class="text">${escapeText(what)}</td></tr>`;
   });
-  return `<h2>${faults.length} faults</h2><details><summary>What was done, and when</summary><table><tbody>${items.join('')}</tbody></table></details>`;
+  return `<h2>${faults.length} faults</h2><details><summary>Show all faults</summary><table><tbody>${items.join('')}</tbody></table></details>`;
 }

@@ -3,7 +3,7 @@ import type { FaultName } from '../nemesis/fault.ts';
 import { countIn, type EndedCall, longestGapMs, percentilesOf, type Span, successGaps } from './availability.ts';
 import type { NemesisRow, ReportedFault } from './result.ts';
 
-/** A fault is felt for a while after it is over. */
+/** The time after the end of a fault that is still attributed to it. */
 const AFTERMATH_MS = 1000;
 
 export interface RowsOptions {
@@ -13,7 +13,7 @@ export interface RowsOptions {
   readonly nemeses: readonly FaultName[];
 }
 
-/** In the order of the nemeses; the quiet times at the end. */
+/** Returns one row of the report per nemesis, followed by a row for the periods without faults. */
 export function nemesisRows({ calls, whole, faults, nemeses }: RowsOptions): readonly NemesisRow[] {
   const gaps = successGaps(calls, whole);
   const rowOf = (nemesis: FaultName | 'none', spans: readonly Span[]): NemesisRow => {
@@ -32,7 +32,7 @@ export function nemesisRows({ calls, whole, faults, nemeses }: RowsOptions): rea
   ];
 }
 
-/** What the spans leave of the whole. */
+/** Returns the parts of `whole` that no span covers. */
 export function quietSpans(spans: readonly Span[], whole: Span): readonly Span[] {
   const quiet: Span[] = [];
   let fromMs = whole.startMs;

@@ -1,17 +1,17 @@
-/** What a run found: the content of its report. */
+/** The result of a run, as written to `report.json`. */
 import type { ChaosArguments } from '../cli/arguments.ts';
 import type { Outcome } from '../cli/exit-codes.ts';
 import type { FaultName } from '../nemesis/fault.ts';
 import type { LinkProxyCounts } from '../network/link-proxy.ts';
 import type { Counts, Percentiles, Span } from './availability.ts';
 
-/** Something that is not well. */
+/** A failed check. */
 export interface Finding {
   readonly outcome: Exclude<Outcome, 'ok'>;
   readonly text: string;
 }
 
-/** A fault that happened, in the time of the history. */
+/** An injected fault, with times relative to the start of the history. */
 export interface ReportedFault extends Span {
   readonly nemesis: FaultName;
   readonly variant: string;
@@ -19,26 +19,26 @@ export interface ReportedFault extends Span {
 }
 
 export interface NemesisRow {
-  /** `none`: while nothing was done. */
+  /** `none` stands for the periods without faults. */
   readonly nemesis: FaultName | 'none';
-  /** Faults, or quiet times. */
+  /** The number of faults, or of periods without faults. */
   readonly intervals: number;
   readonly counts: Counts;
-  /** Of each interval: the longest time without a success that touches it. */
+  /** For each interval, the longest gap between successes that overlaps it. */
   readonly gapsMs: readonly number[];
-  /** Of these. Null without intervals. */
+  /** The percentiles of `gapsMs`, or `null` if there are no intervals. */
   readonly gaps: Percentiles | null;
 }
 
 export interface CheckReport {
-  /** `exclusive`: of a lock, one holder at a time. */
+  /** `exclusive` is the passing verdict of the `locks` workload. */
   readonly verdict: 'linearizable' | 'exclusive' | 'violation' | 'undecided';
   readonly operations: number;
   readonly partitions: number;
   readonly steps: number;
   readonly seconds: number;
   readonly reason: string | null;
-  /** The picture, beside the report. */
+  /** The path of the HTML timeline of the violation. */
   readonly violationFile: string | null;
 }
 
@@ -62,26 +62,26 @@ export interface ChaosResult {
     readonly loadAverage: number;
   };
   readonly networkKind: 'namespaces' | 'loopback';
-  /** Nemeses that can't run here, and why. */
+  /** The nemeses that cannot run on this machine, with the reason. */
   readonly leftOut: readonly { readonly nemesis: FaultName; readonly why: string }[];
-  /** All of it, in the time of the history. */
+  /** The period in which clients were active. */
   readonly whole: Span;
-  /** When there were faults; clients worked before and after, too. */
+  /** The fault phase. Clients are also active before and after it. */
   readonly faulty: Span;
   readonly counts: Counts;
-  /** Why operations failed or are unknown. */
+  /** The error codes of failed and unknown operations. */
   readonly codes: readonly { readonly code: string; readonly failed: number; readonly unknown: number }[];
   readonly faults: readonly ReportedFault[];
   readonly rows: readonly NemesisRow[];
-  /** Operations for each second. */
+  /** Operation counts for each second. */
   readonly perSecond: readonly Counts[];
-  /** Times without a success that lasted so long or longer. */
+  /** The minimum length of a gap between successes that counts as an outage. */
   readonly outageMs: number;
   readonly outages: readonly Span[];
-  /** From the end of the faults until all nodes served as voters; null: not in time. */
+  /** The time from the end of the faults until all nodes were serving voters, or `null` on timeout. */
   readonly healedAfterMs: number | null;
   readonly check: CheckReport | null;
-  /** Acknowledged writes that were looked for in the ledger of the nodes. */
+  /** The number of acknowledged writes that were checked against the ledger. */
   readonly acknowledgedWrites: number;
   readonly replicas: readonly ReplicaReport[];
   readonly proxyCounts: LinkProxyCounts | null;

@@ -1,4 +1,4 @@
-/** The run as a picture: operations for each second, times without a success, and what was being done to the nodes. */
+/** A timeline of the run: operations per second, outages and faults. */
 
 import { escapeText, pixels } from '../../../packages/testing/src/linearizability/render/text.ts';
 import type { FaultName } from '../nemesis/fault.ts';
@@ -9,7 +9,7 @@ import type { ReportedFault } from './result.ts';
 export interface TimelineChartOptions {
   readonly whole: Span;
   readonly perSecond: readonly Counts[];
-  /** Long times without a success. */
+  /** Long gaps between successful operations. */
   readonly outages: readonly Span[];
   readonly faults: readonly ReportedFault[];
   readonly nemeses: readonly FaultName[];
@@ -34,7 +34,7 @@ interface Scale {
   readonly lanesBottom: number;
 }
 
-/** An `<svg>` element; its colours are classes of the page. */
+/** Returns an `<svg>` element. Its colours come from the page's CSS classes. */
 export function timelineChart(options: TimelineChartOptions): string {
   const { whole, perSecond, nemeses } = options;
   const most = Math.max(1, ...perSecond.map(({ ok, failed, unknown }) => ok + failed + unknown));
@@ -49,7 +49,7 @@ export function timelineChart(options: TimelineChartOptions): string {
   const height = scale.lanesBottom + AXIS_HEIGHT;
   return [
     `<svg class="chart" role="img" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}">`,
-    '<title>Operations for each second, times without a success, and faults</title>',
+    '<title>Operations per second, outages and faults</title>',
     shades(options, scale),
     timeAxis(spanMs, scale),
     grid(ticks, scale),
@@ -60,7 +60,7 @@ export function timelineChart(options: TimelineChartOptions): string {
   ].join('\n');
 }
 
-/** Behind the bars, as high as the plot: where anything was being done. */
+/** Shades the background of the plot wherever a fault was active. */
 function shades({ faults }: TimelineChartOptions, { x }: Scale): string {
   return faults
     .map(({ startMs, endMs }) =>
@@ -80,7 +80,7 @@ function grid(ticks: readonly number[], { y }: Scale): string {
   return title + lines.join('');
 }
 
-/** Stacked: what succeeded at the bottom. */
+/** Draws stacked bars, with successful operations at the bottom. */
 function bars({ whole, perSecond }: TimelineChartOptions, { x, y }: Scale): string {
   const drawn = perSecond.map((counts, second) => {
     const left = x(whole.startMs + second * 1000);
@@ -100,10 +100,10 @@ function bars({ whole, perSecond }: TimelineChartOptions, { x, y }: Scale): stri
 }
 
 function outages({ outages: spans }: TimelineChartOptions, { x }: Scale): string {
-  const label = `<text class="label end" x="${LEFT - 6}" y="${OUTAGE_TOP + 11}">no success</text>`;
+  const label = `<text class="label end" x="${LEFT - 6}" y="${OUTAGE_TOP + 11}">outages</text>`;
   const drawn = spans.map(({ startMs, endMs }) => {
     const box = rectangle('outage', { left: x(startMs), right: x(endMs), top: OUTAGE_TOP, height: OUTAGE_HEIGHT });
-    return `<g><title>no success for ${duration(endMs - startMs)}</title>${box}</g>`;
+    return `<g><title>outage of ${duration(endMs - startMs)}</title>${box}</g>`;
   });
   return label + drawn.join('');
 }
@@ -116,7 +116,7 @@ function lanes({ faults, nemeses }: TimelineChartOptions, { x }: Scale): string 
       .map((fault) => {
         const [left, right] = [x(fault.startMs), Math.max(x(fault.endMs), x(fault.startMs) + 2)];
         const box = rectangle('fault', { left, right, top: top + 3, height: LANE_HEIGHT - 6 });
-        // Some seven pixels for each letter.
+        // A character is about 6.6 pixels wide.
         const fits = right - left > fault.variant.length * 6.6 + 8;
         const text = `<text class="in-fault" x="${pixels(left + 4)}" y="${top + 15}">${escapeText(fault.variant)}</text>`;
         const said = `${fault.what} (${duration(fault.endMs - fault.startMs)})`;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { renderReport } from './html-report.ts';
 import type { ChaosResult } from './result.ts';
 
-/** Raised when a reader of the JSON would have to change. */
+/** The version of the JSON format. Increment it for incompatible changes. */
 const FORMAT = 1;
 
 export function writeReport(directory: string, result: ChaosResult): void {

@@ -1,4 +1,4 @@
-/** One run from beginning to end: form a cluster, break it while clients work, heal it, and look at what was promised. */
+/** One complete run: bootstrap a cluster, inject faults under client load, heal the cluster, and check the results. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { RpcClient } from '../../shared/rpc.ts';
@@ -17,16 +17,16 @@ import { putRight, waitUntilHealed } from './heal.ts';
 import { compareReplicas, describeDifferences } from './replicas.ts';
 import type { Workplace } from './workplace.ts';
 
-/** Clients work for a moment before the first fault, and after all is well again. */
+/** How long clients run before the first fault, and again after the cluster has healed. */
 const CALM_MS = 2000;
 const SAME_STATE_MS = 20_000;
 const CHECK_MS = 180_000;
 const PROGRESS_MS = 10_000;
 const SERVE_MS = 3000;
 
-const GOOD = { keys: 'linearizable', locks: 'that of a lock' } as const;
+const GOOD = { keys: 'linearizable', locks: 'a valid lock history' } as const;
 
-/** Of a node's process, at any time; usual is a fifth of it. */
+/** The limit on the peak memory use of a node process. Typical use is a fifth of it. */
 const MEMORY_MAX_MIB = 1024;
 
 export interface ChaosRunOptions {
@@ -37,10 +37,10 @@ export interface ChaosRunOptions {
   readonly say: (line: string) => void;
 }
 
-/** What there is to report on, in the time of `monotonicMs`. */
+/** The raw results of a run. Times come from `monotonicMs`. */
 export interface RunRecord {
   readonly findings: readonly Finding[];
-  /** When the history's time is 0. */
+  /** Time 0 of the history. */
   readonly originMs: number;
   readonly faultsStartMs: number;
   readonly faultsEndMs: number;
@@ -49,7 +49,7 @@ export interface RunRecord {
   readonly healedAfterMs: number | null;
   readonly check: CheckReport | null;
   readonly replicas: readonly ReplicaReport[];
-  /** Null when it could not be had. */
+  /** `null` if the ledger could not be read. */
   readonly ledger: readonly (readonly [number, number])[] | null;
 }
 
@@ -59,7 +59,7 @@ export class ChaosRun {
   readonly #cluster: Cluster;
   readonly #clients: ClientsHandle;
   readonly #startMs: number = monotonicMs();
-  /** Ends the faults early: a node broke. */
+  /** Aborted when a node stops unexpectedly, which ends the fault phase early. */
   readonly #broken = new AbortController();
 
   constructor(options: ChaosRunOptions) {
@@ -82,7 +82,7 @@ export class ChaosRun {
       environmentOf: (place) => clocks?.environmentOf(place) ?? {},
       onMoved: (member) => this.#onMoved(member),
       onBroken: (member, message) => {
-        this.#find('crash', `node ${member.nodeId} stopped by itself: ${message}`);
+        this.#find('crash', `node ${member.nodeId} stopped unexpectedly: ${message}`);
         this.#broken.abort();
       },
     });
@@ -103,7 +103,7 @@ export class ChaosRun {
       historyFile: this.historyFile,
       endpoints: this.#cluster.members.map((member) => this.#cluster.addressOf(member)),
     });
-    this.#say(`${args.nodes} nodes serve, ${args.clients} clients work`);
+    this.#say(`started ${args.nodes} nodes and ${args.clients} clients`);
     await delay(CALM_MS);
     const faultsStartMs = monotonicMs();
     const faults = await this.#inflict();
@@ -117,7 +117,7 @@ export class ChaosRun {
     const isAllRead = isWhole && (await this.#readAll());
     const replicas = isWhole ? await this.#compareReplicas() : [];
     await this.#checkMemory();
-    // Of what a lock guards, the clients keep the ledger.
+    // The ledger of the `locks` workload comes from the watch, so it is complete only if the watch has caught up.
     const ledger = isAllRead || args.workload === 'keys' ? await this.#ledger() : null;
     const check = await this.#check();
     return {
@@ -156,7 +156,7 @@ export class ChaosRun {
       if (failure === null) {
         await untilAborted(signal);
       } else {
-        this.#find('crash', `a fault could not be inflicted or ended: ${messageOf(failure)}`);
+        this.#find('crash', `failed to start or end a fault: ${messageOf(failure)}`);
       }
       return faults;
     } finally {
@@ -164,16 +164,16 @@ export class ChaosRun {
     }
   }
 
-  /** Resolves with how long it took; null: not in time. */
+  /** Resolves with the recovery time in milliseconds, or with `null` on timeout. */
   async #heal(): Promise<number | null> {
     const { healSeconds } = this.#options.args;
     const startMs = monotonicMs();
-    this.#say('all faults are over');
+    this.#say('all faults have ended');
     try {
       await putRight(this.#cluster);
       await waitUntilHealed(this.#cluster, healSeconds * 1000);
       const tookMs = monotonicMs() - startMs;
-      this.#say(`all nodes are voters and serve, ${Math.round(tookMs)} ms later`);
+      this.#say(`all nodes are voters and serve reads after ${Math.round(tookMs)} ms`);
       return tookMs;
     } catch (error) {
       this.#find('liveness', firstLineOf(error));
@@ -188,7 +188,7 @@ export class ChaosRun {
       const problem = await this.#clients.readAll(place).catch((error: unknown) => messageOf(error));
       if (problem !== null) {
         isAllRead = false;
-        this.#find('liveness', `the reads at the end failed through node ${nodeId}: ${problem}`);
+        this.#find('liveness', `the final reads through node ${nodeId} failed: ${problem}`);
       }
     }
     return isAllRead;
@@ -210,12 +210,14 @@ export class ChaosRun {
   async #checkMemory(): Promise<void> {
     for (const { member, memoryMib } of await this.#cluster.statuses()) {
       if (memoryMib > MEMORY_MAX_MIB) {
-        this.#find('crash', `node ${member.nodeId} took ${memoryMib} MiB, more than ${MEMORY_MAX_MIB}`);
+        this.#find('crash', `node ${member.nodeId} used ${memoryMib} MiB; the limit is ${MEMORY_MAX_MIB} MiB`);
       }
     }
   }
 
-  /** Of any node that serves a linearizable read just before: it has applied all that was acknowledged. */
+  /**
+   * Reads the ledger of a node that has just served a linearizable read, and so has applied all acknowledged writes.
+   */
   async #ledger(): Promise<RunRecord['ledger']> {
     const problems: string[] = [];
     for (const member of this.#cluster.members) {
@@ -226,7 +228,7 @@ export class ChaosRun {
         problems.push(`node ${member.nodeId}: ${firstLineOf(error)}`);
       }
     }
-    this.#find('undecided', `no node told what it applied: ${problems.join('; ')}`);
+    this.#find('undecided', `cannot read the ledger of any node: ${problems.join('; ')}`);
     return null;
   }
 
@@ -243,11 +245,11 @@ export class ChaosRun {
         const where = check.violationFile === null ? '' : `: see ${check.violationFile}`;
         this.#find('violation', `the history is not ${GOOD[workload]} (${check.reason})${where}`);
       } else if (check.verdict === 'undecided') {
-        this.#find('undecided', `the checker gave up: ${check.reason}`);
+        this.#find('undecided', `the checker reached its limits: ${check.reason}`);
       }
       return check;
     } catch (error) {
-      this.#find('undecided', `the checker broke: ${messageOf(error)}`);
+      this.#find('undecided', `the checker failed: ${messageOf(error)}`);
       return null;
     } finally {
       child.kill('SIGKILL');
@@ -261,7 +263,7 @@ export class ChaosRun {
     const { network } = this.#options.workplace;
     const target = { place, nodeId, host: network.place(place).clientHost, port: handle.clientPort };
     this.#clients.setTarget(target).catch((error: unknown) => {
-      this.#find('crash', `the clients could not be told of node ${nodeId}: ${messageOf(error)}`);
+      this.#find('crash', `cannot send the address of node ${nodeId} to the clients: ${messageOf(error)}`);
     });
   }
 
@@ -294,7 +296,7 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }
 
-/** For what is no mistake of the harness. */
+/** Formats an expected error, without a stack trace. */
 function firstLineOf(error: unknown): string {
   const message = error instanceof Error ? error.message : String(error);
   return message.split('\n', 1)[0] ?? '';

@@ -1,4 +1,4 @@
-/** Checks a history, in a process of its own: it may take all of a core and much memory, and may be killed. */
+/** Checks a history in a separate process, because the check can use a full core and a lot of memory. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import {
   checkLinearizability,

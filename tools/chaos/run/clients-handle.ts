@@ -1,4 +1,4 @@
-/** The process of the clients, seen from the run. */
+/** The harness's handle to the client process. */
 
 import { RpcClient } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
@@ -7,7 +7,7 @@ import type { Launcher, LaunchOptions } from '../support/launch.ts';
 
 const ANSWER_MS = 10_000;
 
-/** All operations under way end in a few seconds. */
+/** Operations in flight time out within a few seconds. */
 const STOP_MS = 20_000;
 const READ_ALL_MS = 120_000;
 
@@ -23,7 +23,7 @@ export class ClientsHandle {
     this.#rpc = new RpcClient(launcher.launch({ ...launch, module: MODULES[workload] }));
   }
 
-  /** Resolves with the time, of `monotonicMs`, that is 0 in the history. */
+  /** Resolves with the `monotonicMs` value that is time 0 in the history. */
   async start(setup: ClientSetup): Promise<number> {
     return (await this.#rpc.call('start', setup, ANSWER_MS)).originMs;
   }
@@ -40,7 +40,7 @@ export class ClientsHandle {
     return await this.#rpc.call('stop', null, STOP_MS);
   }
 
-  /** What went wrong; null when every key was read through the node of that place. */
+  /** Reads every key through the node in this slot. Resolves with `null`, or with the reason for a failure. */
   async readAll(place: number): Promise<string | null> {
     return (await this.#rpc.call('read-all', { place }, READ_ALL_MS)).problem;
   }

@@ -1,4 +1,4 @@
-/** What this machine allows, and what has to be left out. */
+/** Detects which network mode and nemeses this machine supports. */
 import { globSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -12,21 +12,22 @@ export interface Environment {
   readonly networkKind: 'namespaces' | 'loopback';
   readonly nemeses: readonly FaultName[];
   readonly leftOut: readonly { readonly nemesis: FaultName; readonly why: string }[];
-  /** Null where it is not installed. */
+  /** `null` if libfaketime is not installed. */
   readonly faketimeLibrary: string | null;
 }
 
 const FAKETIME_PLACES = ['/usr/lib/*/faketime', '/usr/lib/faketime', '/usr/local/lib/faketime'];
 
-/** What else can be done, for each that has needs. */
+/** The remedy for each nemesis that has prerequisites. */
 const ALTERNATIVES: Partial<Record<FaultName, string>> = {
-  'disk-full': 'run it as root on Linux, or name other nemeses',
-  clock: 'install it (Debian: apt-get install faketime), or name other nemeses',
+  'disk-full': 'run as root on Linux, or choose other nemeses',
+  clock: 'install it (Debian: apt-get install faketime), or choose other nemeses',
 };
 
 /**
- * Tries what is needed. `directory`: where a disk may be mounted for a moment.
- * @throws UsageError when something was asked for by name that is not possible here
+ * Probes the prerequisites of the run.
+ * @param directory Where a disk may be mounted temporarily.
+ * @throws UsageError if an explicitly requested nemesis or network mode is unavailable
  */
 export async function surveyEnvironment(args: ChaosArguments, directory: string): Promise<Environment> {
   const networkKind = await chooseNetwork(args);
@@ -59,7 +60,7 @@ async function chooseNetwork({ network }: ChaosArguments): Promise<'namespaces' 
     return 'loopback';
   }
   throw new UsageError(
-    `--network namespaces: ${problem}; use --network loopback, which needs no privileges and knows the same faults`,
+    `--network namespaces: ${problem}; use --network loopback, which needs no privileges and supports the same faults`,
   );
 }
 
@@ -67,7 +68,7 @@ function findFaketime(): string | null {
   return globSync(FAKETIME_PLACES.map((place) => `${place}/libfaketimeMT.so.1`))[0] ?? null;
 }
 
-/** How much room a node has where its disk is to be filled. */
+/** The disk size of each node when the `disk-full` nemesis is enabled. */
 const DISK_MEGABYTES = 64;
 
 export async function mountDisk(path: string): Promise<void> {
@@ -77,7 +78,7 @@ export async function mountDisk(path: string): Promise<void> {
 
 async function diskProblem(directory: string): Promise<string | null> {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) {
-    return 'only root on Linux can mount a small disk';
+    return 'mounting a tmpfs requires root on Linux';
   }
   const path = join(directory, 'probe');
   try {
@@ -86,7 +87,7 @@ async function diskProblem(directory: string): Promise<string | null> {
     return null;
   } catch (error) {
     const said = error instanceof Error ? error.message : String(error);
-    return `a small disk (tmpfs) can't be mounted here (${said})`;
+    return `cannot mount a tmpfs (${said})`;
   } finally {
     await rm(path, { recursive: true, force: true });
   }

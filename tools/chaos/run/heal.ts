@@ -1,4 +1,4 @@
-/** After the faults: everything is put right, and then the cluster has so much time until all of it serves again. */
+/** The heal phase: restores all nodes after the faults, and waits until the cluster is fully available. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
 import type { Member } from '../cluster/member.ts';
@@ -7,7 +7,7 @@ import { addVoter } from '../nemesis/membership-faults.ts';
 const POLL_MS = 100;
 const SERVE_MS = 2000;
 
-/** Processes that are down or stand still. The faults have ended, so this is for what they left behind. */
+/** Resumes or restarts any process that the faults left paused or stopped. */
 export async function putRight(cluster: Cluster): Promise<void> {
   await Promise.all(
     cluster.members.map(async (member) => {
@@ -24,12 +24,12 @@ export async function putRight(cluster: Cluster): Promise<void> {
 }
 
 /**
- * Resolves when every node is a voter and serves a linearizable read, and nobody else is a member.
- * @throws Error saying what is missing when the time is over
+ * Resolves when every node is a voter and serves a linearizable read, and the cluster has no other members.
+ * @throws Error on timeout, with the condition that is still unmet
  */
 export async function waitUntilHealed(cluster: Cluster, timeoutMs: number): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs;
-  let missing = 'nothing was tried';
+  let missing = 'not checked';
   while (performance.now() < deadlineMs) {
     missing = await whatIsMissing(cluster);
     if (missing === '') {
@@ -37,15 +37,15 @@ export async function waitUntilHealed(cluster: Cluster, timeoutMs: number): Prom
     }
     await delay(POLL_MS);
   }
-  throw new Error(`${timeoutMs / 1000} s after the last fault the cluster is not whole: ${missing}`);
+  throw new Error(`the cluster has not recovered ${timeoutMs / 1000} s after the last fault: ${missing}`);
 }
 
-/** Does what an operator would, and says what is still missing; empty: nothing. */
+/** Repairs the membership as an operator would. Returns the unmet condition, or '' if the cluster is healed. */
 async function whatIsMissing(cluster: Cluster): Promise<string> {
   try {
     const leader = await cluster.leader();
     if (leader === null) {
-      return `no node leads; ${await describeAll(cluster)}`;
+      return `no leader; ${await describeAll(cluster)}`;
     }
     const repair = await repairMembership(cluster, leader);
     if (repair !== '') {
@@ -59,7 +59,7 @@ async function whatIsMissing(cluster: Cluster): Promise<string> {
   }
 }
 
-/** One step at a time. */
+/** Makes at most one membership change. Returns the problem that it fixed, or '' if there was none. */
 async function repairMembership(cluster: Cluster, leader: MemberStatus): Promise<string> {
   const ids = cluster.members.map(({ nodeId }) => nodeId);
   const stranger = leader.memberIds.find((id) => !ids.includes(id));
@@ -72,14 +72,14 @@ async function repairMembership(cluster: Cluster, leader: MemberStatus): Promise
     return '';
   }
   await addVoter(cluster, missing);
-  return `node ${missing.nodeId} was no voter`;
+  return `node ${missing.nodeId} was not a voter`;
 }
 
 async function serves(cluster: Cluster, member: Member): Promise<void> {
   try {
     await cluster.call(member, 'serve', { timeoutMs: SERVE_MS }, SERVE_MS + 1000);
   } catch (error) {
-    throw new Error(`node ${member.nodeId} does not serve: ${error instanceof Error ? error.message : String(error)}`);
+    throw new Error(`node ${member.nodeId} cannot serve reads: ${error instanceof Error ? error.message : String(error)}`);
   }
 }
 

@@ -1,23 +1,29 @@
-/** Compares what clients were told with what the nodes applied: every acknowledged write once, no failed one at all. */
+/**
+ * Checks of the final state: every acknowledged write was applied once, no failed write was applied, and all replicas
+ * are identical.
+ */
 import type { Operation } from 'zlayer-consensus-testing';
 
-/** Of all workloads. */
+/** The write operations of all workloads. */
 const WRITES: ReadonlySet<string> = new Set(['put', 'delete', 'cas', 'write']);
 
 type AnyOperation = Operation<{ readonly type: string }, unknown>;
 
 export interface LedgerFindings {
   readonly acknowledged: number;
-  /** Numbers of operations. */
+  /** This and the following fields list operation IDs. */
   readonly lost: readonly number[];
   readonly appliedTwice: readonly number[];
-  /** The client was told that they were not applied. */
+  /** Writes that were applied although they were reported as failed. */
   readonly appliedThoughFailed: readonly number[];
-  /** Nobody ever asked for them. */
+  /** Writes that were applied but never issued. */
   readonly phantoms: readonly number[];
 }
 
-/** `operations`: by their numbers, from 0. `ledger`: how often each write was applied, by the number of its call. */
+/**
+ * @param operations The history, indexed by operation ID.
+ * @param ledger Pairs of an operation ID and the number of times that write was applied.
+ */
 export function checkLedger(
   operations: readonly AnyOperation[],
   ledger: readonly (readonly [number, number])[],
@@ -44,7 +50,7 @@ function isWrite({ input }: AnyOperation): boolean {
   return WRITES.has(input.type);
 }
 
-/** For people; empty when all is well. */
+/** Returns one message for each kind of violation that occurred. */
 export function describeLedger({
   lost,
   appliedTwice,
@@ -54,8 +60,8 @@ export function describeLedger({
   return [
     listed(lost, 'acknowledged and lost'),
     listed(appliedTwice, 'applied more than once'),
-    listed(appliedThoughFailed, 'applied although the client was told that it failed'),
-    listed(phantoms, 'applied although nobody asked for it'),
+    listed(appliedThoughFailed, 'applied but reported as failed'),
+    listed(phantoms, 'applied but never issued'),
   ].flat();
 }
 

@@ -6,8 +6,8 @@ import type { ReplicaReport } from '../report/result.ts';
 const POLL_MS = 100;
 
 /**
- * Waits until all nodes have applied equally much, and says what each holds then. Nobody may write meanwhile.
- * @throws Error when they don't get there in time
+ * Waits until all nodes have the same applied index, and returns the digest of each. Clients must be stopped.
+ * @throws Error on timeout
  */
 export async function compareReplicas(cluster: Cluster, timeoutMs: number): Promise<readonly ReplicaReport[]> {
   const deadlineMs = performance.now() + timeoutMs;
@@ -23,17 +23,17 @@ export async function compareReplicas(cluster: Cluster, timeoutMs: number): Prom
     }
     if (performance.now() > deadlineMs) {
       const indexes = replicas.map(({ nodeId, appliedIndex }) => `node ${nodeId}: ${appliedIndex}`).join(', ');
-      throw new Error(`the nodes did not apply the same within ${timeoutMs} ms: ${indexes}`);
+      throw new Error(`the applied indexes did not converge within ${timeoutMs} ms: ${indexes}`);
     }
     await delay(POLL_MS);
   }
 }
 
-/** For people; empty when all is well. */
+/** Returns a message if the replicas diverged. */
 export function describeDifferences(replicas: readonly ReplicaReport[]): readonly string[] {
   if (new Set(replicas.map(({ digest }) => digest)).size <= 1) {
     return [];
   }
   const states = replicas.map(({ nodeId, digest, keys }) => `node ${nodeId} has ${keys} keys, digest ${digest}`);
-  return [`the nodes applied the same entries and hold different states: ${states.join('; ')}`];
+  return [`the nodes have the same applied index but different states: ${states.join('; ')}`];
 }

@@ -1,4 +1,4 @@
-/** Turns the record of a run into what its report says. */
+/** Computes the result of a run from its record and history. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg } from 'node:os';
 import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
@@ -15,7 +15,7 @@ import type { RunRecord } from './chaos-run.ts';
 import type { Environment } from './environment.ts';
 import { checkLedger, describeLedger } from './ledger-check.ts';
 
-/** The shortest election timeout of the nodes: shorter times without a success are not for the picture. */
+/** The minimum election timeout of the nodes. Shorter gaps between successes are not shown as outages. */
 const OUTAGE_MS = 500;
 
 export interface SummaryOptions {
@@ -87,13 +87,13 @@ export function summarise({
   };
 }
 
-/** The one with the lowest exit code. */
+/** Returns the outcome with the lowest exit code, or 'ok' if there are no findings. */
 export function worstOf(findings: readonly Finding[]): Outcome {
   const sorted = findings.toSorted((a, b) => EXIT_CODES[a.outcome] - EXIT_CODES[b.outcome]);
   return sorted[0]?.outcome ?? 'ok';
 }
 
-/** What runs the same schedule again. */
+/** Returns the command that replays the same schedule. */
 export function commandOf(args: ChaosArguments): string {
   const nemesis = args.isNamed ? (args.nemeses.length === 0 ? 'none' : args.nemeses.join(',')) : 'all';
   const options = [
@@ -110,14 +110,14 @@ export function commandOf(args: ChaosArguments): string {
   return `npm run chaos -- ${options.join(' ')}`;
 }
 
-/** The notes of a history say why; they are beside what the checker reads. */
+/** Counts failed and unknown operations by the error code in their notes. */
 function countCodes(events: readonly (object & { readonly type: string })[]): ChaosResult['codes'] {
   const codes = new Map<string, { failed: number; unknown: number }>();
   for (const event of events) {
     if (event.type !== 'failed' && event.type !== 'unknown') {
       continue;
     }
-    // What wrote the history adds these fields to each event.
+    // Safe: `HistoryFile` adds the notes to each event.
     const { code = 'unknown' } = event as EventNotes;
     const counts = codes.get(code) ?? { failed: 0, unknown: 0 };
     counts[event.type] += 1;

@@ -1,4 +1,4 @@
-/** Where a run takes place: directories, disks, network, launcher. Everything is marked, and swept at the end. */
+/** Sets up the directories, disks and network of a run. All are tagged with the run ID and removed at the end. */
 import { cpSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type RunMark, workDirectory } from '../cleanup/run-mark.ts';
@@ -11,20 +11,20 @@ import { NamespaceNetwork } from '../network/namespace-network.ts';
 import type { Launcher } from '../support/launch.ts';
 import { type Environment, mountDisk } from './environment.ts';
 
-/** Lines that are worse than cut need a proxy. */
+/** The nemeses that need proxies even with network namespaces. */
 const PROXIED: readonly FaultName[] = ['delay', 'loss'];
 
 export interface Workplace {
   readonly launcher: Launcher;
   readonly network: ClusterNetwork;
   readonly clocks: ClockFiles | null;
-  /** The disks of the nodes; gone when the run is over. */
+  /** The disks of the nodes. Removed when the run ends. */
   readonly dataDirectory: string;
-  /** What remains: report, history, logs. */
+  /** The report, history and logs. Kept after the run. */
   readonly reportDirectory: string;
 }
 
-/** `mark`: everything that is made here must carry it. */
+/** Every resource that is created here must be tagged with the run ID. */
 export async function openWorkplace(
   args: ChaosArguments,
   { networkKind, nemeses, faketimeLibrary }: Environment,
@@ -52,10 +52,10 @@ export async function openWorkplace(
   return { launcher, network, clocks, dataDirectory, reportDirectory };
 }
 
-/** What fills a disk, the sockets by which nodes lock their directories, which can't be copied, and compiled code. */
+/** Files that are not kept: the disk filler, the lock sockets, which cannot be copied, and the compile cache. */
 const NO_EVIDENCE = /\/(filler|lock\.[^/]+|compile-cache)$/;
 
-/** Keeps the directories of the nodes as evidence. */
+/** Copies the data directories into the report directory, for inspection. */
 export function keepData({ dataDirectory, reportDirectory }: Workplace): void {
   cpSync(dataDirectory, join(reportDirectory, 'data'), {
     recursive: true,

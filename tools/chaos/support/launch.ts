@@ -1,4 +1,4 @@
-/** Starts one of the harness's own processes, wherever it belongs, with a channel to it. */
+/** Starts child processes: modules of the harness, with an IPC channel, and system programs. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,19 +8,19 @@ import { MARK_VARIABLE, type RunMark, workDirectory } from '../cleanup/run-mark.
 import { canRun } from './run-program.ts';
 
 export interface LaunchOptions {
-  /** The module, seen from this folder's parent: `cluster/node-process.ts`. */
+  /** The path relative to `tools/chaos`, for example `cluster/node-process.ts`. */
   readonly module: string;
   readonly args?: readonly string[];
-  /** Null: the namespace of this process. */
+  /** The network namespace, or `null` for that of this process. */
   readonly namespace?: string | null;
   readonly environment?: Readonly<Record<string, string>>;
-  /** Where the process writes what it prints; it is added to. */
+  /** The file to which stdout and stderr are appended. */
   readonly logFile: string;
 }
 
 export class Launcher {
   readonly #mark: RunMark;
-  /** Has the kernel kill a process with its parent, also one that is stopped; not everywhere. */
+  /** A command prefix that makes the kernel kill a child, even a paused one, when its parent dies. May be empty. */
   readonly #deathBond: readonly string[];
   readonly #children = new Set<ChildProcess>();
 
@@ -46,12 +46,12 @@ export class Launcher {
     ];
     const log = openSync(logFile, 'a');
     try {
-      // The line has at least the path of Node.js.
+      // Safe: the command always includes the path of Node.js.
       const child = spawn(line[0] as string, line.slice(1), {
         stdio: ['ignore', log, log, 'ipc'],
         env: {
           ...process.env,
-          // Processes come and go: each compiles only what the ones before it did not.
+          // A shared compile cache makes the frequent restarts faster.
           NODE_COMPILE_CACHE: join(workDirectory(this.#mark), 'compile-cache'),
           ...environment,
           [MARK_VARIABLE]: this.#mark,
@@ -65,7 +65,7 @@ export class Launcher {
     }
   }
 
-  /** What the sweep does by the mark, where processes can't be found by it. */
+  /** Kills all children. This covers systems without /proc, where the sweep cannot find them. */
   killAll(): void {
     for (const child of this.#children) {
       child.kill('SIGKILL');

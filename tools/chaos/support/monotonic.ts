@@ -1,6 +1,6 @@
-/** A clock that all processes of a machine share, and that goes on when the wall clock jumps. */
+/** A monotonic clock that all processes of a machine share. */
 
-/** Milliseconds since some moment. */
+/** Returns the milliseconds since an arbitrary origin. */
 export function monotonicMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }

@@ -1,14 +1,17 @@
 /** Runs a program of the system to its end. */
 import { spawn } from 'node:child_process';
 
-/** @throws Error with what the program printed when it fails or is not there */
+/**
+ * Runs a system program, and resolves with its standard output.
+ * @throws Error if the program is missing or fails
+ */
 export async function runProgram(program: string, args: readonly string[], input = ''): Promise<string> {
   const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'pipe'] });
   const output: Buffer[] = [];
   const errors: Buffer[] = [];
   child.stdout.on('data', (chunk: Buffer) => output.push(chunk));
   child.stderr.on('data', (chunk: Buffer) => errors.push(chunk));
-  // A program that ends early does not read its input: its exit code says why.
+  // Ignore EPIPE from a program that exits early: its exit code reports the failure.
   child.stdin.on('error', () => undefined);
   child.stdin.end(input);
   const code = await new Promise<number | null>((resolve, reject) => {
@@ -22,7 +25,7 @@ export async function runProgram(program: string, args: readonly string[], input
   throw new Error(`${program} ${args.join(' ')} failed with code ${String(code)}: ${said}`);
 }
 
-/** Whether it ran to a good end. */
+/** Runs a system program, and resolves with true if it exits with code 0. */
 export async function canRun(program: string, args: readonly string[]): Promise<boolean> {
   try {
     await runProgram(program, args);

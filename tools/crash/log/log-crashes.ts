@@ -1,4 +1,4 @@
-/** What a killed process must have left of a log. */
+/** Kill points and checker of the log workload. */
 import assert from 'node:assert/strict';
 import { describeFound, type LogModel } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
@@ -15,7 +15,7 @@ const KILL_TARGETS: KillTargets = {
   'call truncate': { weight: 4, occurrences: 60 },
   'done truncate': { weight: 3, occurrences: 60 },
   'call purge': { weight: 4, occurrences: 60 },
-  // What was purged is removed after the promise, step by step.
+  // Purged segments are deleted one by one after the promise has resolved.
   'done purge': { weight: 6, occurrences: 60 },
   'call save-hard-state': { weight: 3, occurrences: 60 },
   'done save-hard-state': { weight: 2, occurrences: 60 },
@@ -29,8 +29,9 @@ export const logCrashes: CrashWorkload = {
 };
 
 /**
- * The log must be what a prefix of the writes makes of it, and the prefix must hold every write that was acknowledged:
- * then nothing is lost, out of order or invented, and neither hard state nor purged position went back.
+ * Checks that the recovered log equals the result of some prefix of the writes, and that this prefix includes every
+ * acknowledged write. That rules out lost, reordered and phantom entries, and a hard state or purge point that moved
+ * backwards.
  */
 class LogChecker implements CrashChecker {
   #model: LogModel | null = null;
@@ -41,7 +42,7 @@ class LogChecker implements CrashChecker {
     try {
       const found = await readLog(opened);
       const { instanceId } = found.state.identity;
-      assert.equal(instanceId, this.#instanceId ?? instanceId, 'the store has another identity than before');
+      assert.equal(instanceId, this.#instanceId ?? instanceId, 'the instance ID of the store changed');
       const { calledCount, doneCount } = countWrites(reports);
       const possible = this.#modelsBetween(seed, doneCount, calledCount);
       const position = possible.findIndex((model) => model.matches(found));
@@ -58,7 +59,7 @@ class LogChecker implements CrashChecker {
     }
   }
 
-  /** What the log may be: after the first `doneCount` writes, or one more, and so on up to `calledCount`. */
+  /** Returns every legal state of the log: after `doneCount` writes, after one more, and so on up to `calledCount`. */
   #modelsBetween(seed: number, doneCount: number, calledCount: number): LogModel[] {
     const plan = new LogPlan(seed);
     let model = this.#model ?? emptyModel();
@@ -82,7 +83,7 @@ function emptyModel(): LogModel {
   return asModel({ state: { identity, hardState, committed: none, lastPurged: none, lastLogId: none }, entries: [] });
 }
 
-/** How many writes were called, and up to which they were acknowledged: promises resolve in the order of the calls. */
+/** Counts the issued and the acknowledged writes. Promises must resolve in call order. */
 function countWrites(reports: readonly Report[]): { readonly calledCount: number; readonly doneCount: number } {
   const called = reports.filter(({ name }) => name.startsWith('call '));
   const done = reports.filter(({ name }) => name.startsWith('done ')).map(({ number }) => number);

@@ -1,4 +1,4 @@
-/** The writes of a log workload: the process that is killed and the one that checks it both know them from the seed. */
+/** The writes of the log workload. The killed process and the checker both derive them from the seed. */
 import { normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../../packages/consensus/src/core/ids.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';
@@ -10,13 +10,10 @@ type MakeWrite = (model: LogModel) => LogWrite;
 
 const BURST_APPENDS = 400;
 
-/** Its promise promises nothing: a log may save it later. */
+/** The one write that need not be durable when its promise resolves. */
 export const LAZY_WRITE: LogWrite['type'] = 'save-committed';
 
-/**
- * Random writes; among them bursts of small appends, each a group of its own, purges of many groups at once, and appends
- * that are too long for one group.
- */
+/** Generates random writes, mixed with very large appends, bursts of small appends, and purges of most of the log. */
 export class LogPlan {
   readonly #random: SeededRandom;
   readonly #generator: LogWriteGenerator;
@@ -28,7 +25,7 @@ export class LogPlan {
     this.#generator = new LogWriteGenerator(this.#random);
   }
 
-  /** Should the caller wait for nothing before the next write? */
+  /** True if the caller should issue the next write without waiting. */
   get isInBurst(): boolean {
     return this.#queue.length > 0;
   }

@@ -9,7 +9,7 @@ import { modelOf, openLog } from './opened-log.ts';
 const WRITES_MAX = 4000;
 const IN_FLIGHT_MAX = 64;
 
-/** Several writes are under way most of the time, as in a node. */
+/** Keeps several writes in flight most of the time, as a node does. */
 export async function runLogWorkload({ directory, seed }: VictimTask, reporter: Reporter): Promise<void> {
   reporter.report('opening', 0);
   const opened = await openLog(directory);
@@ -38,7 +38,7 @@ async function closeAndReport({ store }: OpenedLog, reporter: Reporter): Promise
   reporter.report(FINISHED, 0);
 }
 
-/** At times it goes on at once, at times in the next turn of the loop, at times when everything is done. */
+/** Chooses how long to wait between writes: not at all, for one event-loop tick, or until all writes are done. */
 class Pauses {
   readonly #random: SeededRandom;
   #inFlight: Promise<void>[] = [];

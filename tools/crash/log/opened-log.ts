@@ -1,4 +1,4 @@
-/** A durable log on real files, and what is in it. */
+/** Opens and reads a log store on real files. */
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import {
   type FoundLog,
@@ -6,7 +6,7 @@ import {
   type OpenedLog,
 } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 
-/** Small, so that many are begun and given back. */
+/** Small, so that segments are created and deleted often. */
 const SEGMENT_BYTES: number = 256 * 1024;
 const READ_BYTES = 1024 * 1024;
 
@@ -16,14 +16,14 @@ export async function openLog(directory: string): Promise<OpenedLog> {
   return { store, state: await store.open({ nodeId: 7, clusterName: 'crash', newInstanceId }) };
 }
 
-/** Everything in the log. */
+/** Reads every entry of the log. */
 export async function readLog({ store, state }: OpenedLog): Promise<FoundLog> {
   const entries: FoundLog['entries'][number][] = [];
   let index = state.lastPurged.index + 1;
   while (index <= state.lastLogId.index) {
     const read = await store.read(index, state.lastLogId.index + 1, READ_BYTES);
     if (read.length === 0) {
-      throw new Error(`there is no entry ${index}`);
+      throw new Error(`entry ${index} is missing`);
     }
     entries.push(...read);
     index += read.length;
@@ -31,7 +31,7 @@ export async function readLog({ store, state }: OpenedLog): Promise<FoundLog> {
   return { state, entries };
 }
 
-/** The log as a plain one, to which writes can be added. */
+/** Returns an in-memory model of the log, to which further writes can be applied. */
 export async function modelOf(opened: OpenedLog): Promise<LogModel> {
   return asModel(await readLog(opened));
 }

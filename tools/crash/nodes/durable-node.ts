@@ -1,4 +1,4 @@
-/** A whole node over real files, with timeouts that make its tests short. */
+/** A complete node on real files, with short timeouts to keep tests fast. */
 import { join } from 'node:path';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -24,13 +24,13 @@ export interface DurableNodeOptions {
   readonly directory: string;
   readonly kind: LedgerKind;
   readonly hub: MemHub;
-  /** For snapshots. */
+  /** The file system of the snapshot store. */
   readonly fileSystem?: FileSystem;
-  /** Hears of the syncs of the state. */
+  /** If set, each sync of the state machine is reported. */
   readonly reporter?: Reporter;
 }
 
-/** Snapshots are small and frequent, and the log is cut short behind them. */
+/** Snapshots are small and frequent, so the log is compacted often. */
 const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   clusterName: 'crash',
   heartbeatIntervalMs: 20,
@@ -41,7 +41,7 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   snapshotChunkBytes: 4096,
 });
 
-/** So much of the log stays behind a snapshot that was asked for: about 40 entries. */
+/** With on-demand snapshots, this byte threshold compacts the log about every 40 entries. */
 const SYNCED_CONFIG: Partial<ConsensusConfig> = Object.freeze({ ...CONFIG, snapshotLogBytesSinceLast: 100_000 });
 
 export async function startDurableNode(options: DurableNodeOptions): Promise<DurableNode> {
@@ -65,13 +65,13 @@ export async function startDurableNode(options: DurableNodeOptions): Promise<Dur
   return { node, rows: () => ledger.rows() };
 }
 
-/** The only voter leads, and has applied everything that is in its log. */
+/** Resolves when the sole voter is leader and has applied its entire log. */
 export async function whenLeading(node: LedgerNode): Promise<void> {
   await node
     .wait()
     .metrics(
       ({ state, currentTerm, lastApplied }) => state === 'leader' && lastApplied.term === currentTerm,
-      'the leadership',
+      'leadership',
     );
 }
 

@@ -1,4 +1,4 @@
-/** What a killed process must have left of a learner that takes snapshots. */
+/** Kill points and checker of the snapshot installation workload. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
@@ -19,7 +19,7 @@ const KILL_TARGETS: KillTargets = {
   'file sync': { weight: 3, occurrences: 8 },
   'file sync done': { weight: 3, occurrences: 8 },
   'file rename': { weight: 3, occurrences: 8 },
-  // From here on the state is restored and the log is cut.
+  // After the rename, the state machine is restored and the log is purged.
   'file rename done': { weight: 4, occurrences: 8 },
   'file sync-directory done': { weight: 6, occurrences: 12 },
   'file remove done': { weight: 2, occurrences: 6 },
@@ -30,8 +30,8 @@ export function installCrashes(kind: LedgerKind): CrashWorkload {
 }
 
 /**
- * By itself the learner must still hold everything it told its leader that it holds; together they must come to the
- * same state, with every acknowledged proposal in it.
+ * Checks that the learner, restarted alone, still has every entry that it acknowledged. Once the leader is back, both
+ * must reach the same state, and that state must include every acknowledged proposal.
  */
 class InstallChecker implements CrashChecker {
   readonly #kind: LedgerKind;
@@ -53,7 +53,7 @@ class InstallChecker implements CrashChecker {
     const learner = await startDurableNode({ id: 2, directory: join(directory, 'learner'), kind: this.#kind, hub });
     try {
       const { lastLogIndex } = learner.node.metrics();
-      assert.ok(lastLogIndex >= this.#matched, `the learner holds ${lastLogIndex}, but said ${this.#matched}`);
+      assert.ok(lastLogIndex >= this.#matched, `the learner acknowledged index ${this.#matched}, but its log ends at ${lastLogIndex}`);
       const leader = await startDurableNode({ id: 1, directory: join(directory, 'leader'), kind: this.#kind, hub });
       try {
         if (!leader.node.isInitialized()) {

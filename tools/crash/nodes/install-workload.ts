@@ -1,6 +1,6 @@
 /**
- * A leader and a learner, both durable: the learner is cut off again and again, so that it must take a snapshot, until
- * the process is killed.
+ * Runs a durable leader and a durable learner until the process is killed. The learner is isolated repeatedly, so that
+ * it must install a snapshot to catch up.
  */
 import { join } from 'node:path';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
@@ -25,7 +25,7 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   reporter.report('opened', 0);
   await leader.node.bootstrapIfNeeded({ peers: [leader.node.address] });
   await whenLeading(leader.node);
-  // On a busy machine the leader may have to be elected again meanwhile.
+  // On a busy machine the leader may step down during the change.
   while (!leader.node.learnerIds().includes(2)) {
     await untilDeposed(leader.node.addLearner(2, addressOf(2)));
     await whenLeading(leader.node);
@@ -47,7 +47,7 @@ interface Pair {
   readonly learner: DurableNode;
 }
 
-/** A few proposals reach the learner as entries, then many as a snapshot. */
+/** In each round the learner receives a few proposals as entries, then many as a snapshot. */
 async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): Promise<void> {
   const { kind, hub, leader, learner } = pair;
   let id = nextIds(leader.rows());
@@ -64,7 +64,7 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
     hub.isolate(addressOf(2));
     await propose(random.integer(45, 90));
     if (kind === 'synced') {
-      // Meanwhile the log is cut; the snapshot is built when the learner is back.
+      // The log is compacted during these writes. The snapshot is built when the learner reconnects.
       await propose(random.integer(45, 90));
     } else {
       await leader.node.raft.trigger().snapshot();
@@ -75,7 +75,7 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
   }
 }
 
-/** What the learner has acknowledged to its leader. */
+/** Reports the learner's match index on the leader whenever it advances. */
 function reportMatch(leader: LedgerNode, reporter: Reporter): void {
   let lastIndex = 0;
   const look = (): void => {

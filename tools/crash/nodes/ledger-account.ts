@@ -1,4 +1,4 @@
-/** What was proposed and what was acknowledged, over the processes that had one ledger in turn. */
+/** Tracks the issued and acknowledged proposals of all processes that use one ledger in succession. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { Checked } from '../support/crash-run.ts';
@@ -6,13 +6,13 @@ import type { Report } from '../support/victim.ts';
 import { IDS_PER_PROCESS, type LedgerRow, ledgerRequest } from './ledger.ts';
 
 export class LedgerAccount {
-  /** In the order of the calls; what is known not to be in the log is taken out. */
+  /** Issued proposals in call order, without those known to be absent from the log. */
   #called: number[] = [];
   readonly #acknowledged = new Set<number>();
-  /** Those of the last process. */
+  /** The number of proposals acknowledged to the latest process. */
   #newCount = 0;
 
-  /** A process proposes in the order of its ids, and is killed: what is lost of that is lost from the end. */
+  /** Adds the reports of a killed process. */
   add(reports: readonly Report[]): void {
     const before = this.#acknowledged.size;
     for (const { name, number } of reports) {
@@ -26,25 +26,25 @@ export class LedgerAccount {
     this.#newCount = this.#acknowledged.size - before;
   }
 
-  /** @throws AssertionError when something is missing, was invented, came twice, or is out of order */
+  /** @throws AssertionError if a proposal is lost, phantom, duplicated, altered or out of order */
   check(rows: ReadonlyMap<number, LedgerRow>): Checked {
     const found = [...rows.keys()].sort((a, b) => a - b);
     for (const id of this.#acknowledged) {
-      assert.ok(rows.has(id), `the acknowledged proposal ${id} is lost`);
+      assert.ok(rows.has(id), `acknowledged proposal ${id} is lost`);
     }
     let lastIndex = 0;
     for (const id of found) {
       const { checksum, times, index } = rows.get(id) ?? { checksum: 0, times: 0, index: 0 };
       assert.equal(times, 1, `proposal ${id} was applied ${times} times`);
-      assert.equal(checksum, crc32(ledgerRequest(id).payload), `proposal ${id} has other bytes`);
-      assert.ok(index > lastIndex, `proposal ${id} at ${index} came before the one at ${lastIndex}`);
+      assert.equal(checksum, crc32(ledgerRequest(id).payload), `proposal ${id} has a different payload`);
+      assert.ok(index > lastIndex, `proposal ${id} at index ${index} precedes an earlier proposal at ${lastIndex}`);
       lastIndex = index;
     }
     const present = this.#called.filter((id) => rows.has(id));
-    assert.deepEqual(found, present, 'a proposal is there that nobody made');
+    assert.deepEqual(found, present, 'a proposal was applied but never issued');
     checkPrefixes(present);
     this.#called = present;
-    // What was found once must stay from then on.
+    // A proposal that survived one crash must survive all later ones.
     const unacknowledged = present.length - this.#acknowledged.size;
     for (const id of present) {
       this.#acknowledged.add(id);
@@ -53,10 +53,10 @@ export class LedgerAccount {
   }
 }
 
-/** Of the ids of each process a first part is there. */
+/** A process proposes in ID order, so its surviving proposals must form a prefix. */
 function checkPrefixes(present: readonly number[]): void {
   for (const [position, id] of present.entries()) {
     const isFirst = id % IDS_PER_PROCESS === 1;
-    assert.ok(isFirst || present[position - 1] === id - 1, `proposal ${id} is there, but not the one before it`);
+    assert.ok(isFirst || present[position - 1] === id - 1, `proposal ${id} was applied, but its predecessor was not`);
   }
 }

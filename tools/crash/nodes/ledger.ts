@@ -1,4 +1,7 @@
-/** What the nodes of the crash tests replicate: who was applied, how often, where in the log, and with which bytes. */
+/**
+ * The state machine of the crash tests, which records the apply count, log index and checksum of each request, and the
+ * account that checks it.
+ */
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../../packages/consensus/src/ports/state-machine.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
@@ -16,19 +19,19 @@ export interface LedgerRow {
   readonly index: number;
 }
 
-/** The position in the log. */
+/** The log index of the request. */
 export type LedgerResponse = number;
 
-/** `synced`: on the disk, and the log is cut without a snapshot. */
+/** `synced` is an on-disk state machine that is synced in place, so that the log is compacted without a snapshot. */
 export type LedgerKind = 'memory' | 'disk' | 'synced';
 
 export interface Ledger {
   readonly stateMachine: StateMachine<LedgerRequest, LedgerResponse>;
-  /** By id. */
+  /** Returns the rows by request ID. */
   rows(): ReadonlyMap<number, LedgerRow>;
 }
 
-/** The ids of one process lie within so many; those of the next one are greater. */
+/** The size of each process's ID range. A later process uses a higher range. */
 export const IDS_PER_PROCESS = 1_000_000;
 
 const PAYLOAD_BYTES: readonly number[] = [10, 100, 1000, 10_000];
@@ -37,13 +40,13 @@ export function ledgerRequest(id: number): LedgerRequest {
   return { id, payload: sampleBytes(PAYLOAD_BYTES[id % PAYLOAD_BYTES.length] ?? 0, id) };
 }
 
-/** The id before the first one of a process that starts with this ledger. */
+/** Returns the start (exclusive) of the first ID range that this ledger has not used. */
 export function nextIds(rows: ReadonlyMap<number, LedgerRow>): number {
   const last = Math.max(0, ...rows.keys());
   return last - (last % IDS_PER_PROCESS) + IDS_PER_PROCESS;
 }
 
-/** `directory` is for a state on the disk. */
+/** @param directory Used only by on-disk state machines. */
 export function makeLedger(kind: LedgerKind, directory: string): Ledger {
   return kind === 'memory' ? memoryLedger() : diskLedger(directory, kind === 'synced');
 }

@@ -1,4 +1,4 @@
-/** What a killed process must have left of a node. */
+/** Kill points and checker of the single-node workload. */
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';
@@ -39,7 +39,7 @@ export function nodeCrashes(kind: LedgerKind): CrashWorkload {
   return { name: `node-${kind}`, killTargets, createChecker: () => new NodeChecker(kind) };
 }
 
-/** Every acknowledged proposal must be in the state that the node comes back with, once, in order, as it was proposed. */
+/** Checks that the restarted node has applied every acknowledged proposal exactly once, in order and unaltered. */
 class NodeChecker implements CrashChecker {
   readonly #kind: LedgerKind;
   readonly #account = new LedgerAccount();

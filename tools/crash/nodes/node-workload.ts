@@ -1,4 +1,4 @@
-/** A single voter takes proposals, builds snapshots and cuts its log until the process is killed. */
+/** Runs a single voter that applies proposals, builds snapshots and compacts its log until the process is killed. */
 import { IndeterminateError } from '../../../packages/consensus/src/base/errors.ts';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Reporter } from '../support/reporter.ts';
@@ -32,7 +32,7 @@ export async function reportEvents(node: LedgerNode, reporter: Reporter): Promis
   }
 }
 
-/** A disk that hangs for longer than an election timeout costs a node its leadership: then this process has done enough. */
+/** Ends the work early, without an error, if a slow disk makes the leader step down. */
 export async function untilDeposed(work: Promise<void>): Promise<void> {
   try {
     await work;
@@ -43,7 +43,7 @@ export async function untilDeposed(work: Promise<void>): Promise<void> {
   }
 }
 
-/** Ids from `first + 1` on; several are under way at a time. */
+/** Proposes the IDs from `first + 1` upwards, several at a time. */
 async function proposeMany(node: LedgerNode, reporter: Reporter, first: number): Promise<void> {
   let inFlight: Promise<void>[] = [];
   for (let id = first + 1; id <= first + PROPOSALS_MAX; id += 1) {

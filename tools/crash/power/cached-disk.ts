@@ -1,15 +1,15 @@
-/** A disk with a volatile write cache: of what was written since the last flush, a power cut leaves any sectors. */
+/** A disk with a volatile write cache. A power cut keeps an arbitrary subset of the unflushed sectors. */
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
 const SECTOR_BYTES = 512;
 
 type Sectors = Map<number, Uint8Array>;
 
-/** Offsets and lengths are multiples of 512. */
+/** Offsets and lengths must be multiples of 512 bytes. */
 export class CachedDisk {
   #flushed: Sectors = new Map();
   readonly #cached: Sectors = new Map();
-  /** What the power cut left. Until `restart`, the disk goes on as if nothing had happened, so that it can be unmounted. */
+  /** The sectors that survived the power cut. The disk keeps working until `restart`, so that it can be unmounted. */
   #left: Sectors | null = null;
 
   read(offset: number, length: number): Uint8Array {
@@ -34,7 +34,7 @@ export class CachedDisk {
     this.#cached.clear();
   }
 
-  /** Returns how many sectors were lost. The power can fail only once before `restart`. */
+  /** Returns the number of lost sectors. Further calls have no effect until `restart`. */
   cutPower(random: SeededRandom): number {
     if (this.#left !== null) {
       return 0;

@@ -1,4 +1,4 @@
-/** Keeps the disk of a `Volume`, in a process of its own: whoever uses the volume may wait for it synchronously. */
+/** Serves the disk of a `Volume`. It is a separate process because users of the volume may block on its I/O. */
 import { execFile, spawn } from 'node:child_process';
 import { promisify } from 'node:util';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -13,7 +13,7 @@ const random = new SeededRandom(Number(seed));
 const run = promisify(execFile);
 const mount = () => run('mount', ['-t', 'ext4', '-o', 'loop,noinit_itable', file, directory]);
 
-// A thread that waits for the kernel's next request would keep this process from exiting.
+// A thread blocked on the next FUSE request would prevent a normal exit.
 process.once('disconnect', () => {
   spawn('umount', ['--lazy', '--no-canonicalize', directory, file], { detached: true, stdio: 'ignore' });
   process.kill(process.pid, 'SIGKILL');

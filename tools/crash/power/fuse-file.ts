@@ -1,4 +1,4 @@
-/** Shows a disk to Linux as one file, by as much of the FUSE protocol (linux/fuse.h, 7.31) as a loop device uses. */
+/** Exposes a disk to Linux as a file. Implements the subset of FUSE (linux/fuse.h, 7.31) that a loop device uses. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeSync } from 'node:fs';
@@ -6,15 +6,15 @@ import { type FileHandle, open, writeFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CachedDisk } from './cached-disk.ts';
 
-/** It takes memory only for what is written. */
+/** The disk is sparse: only written sectors use memory. */
 const DISK_BYTES: bigint = 2n ** 30n;
 
-/** As on a real disk, a flush takes time: the power can fail meanwhile. */
+/** A flush takes time, as on a real disk, so that the power can fail during it. */
 const FLUSH_MS = 1;
 
 const OPCODES = { getattr: 3, open: 14, read: 15, write: 16, release: 18, fsync: 20, flush: 25, init: 26 } as const;
 
-/** Forget, interrupt, and batch forget. */
+/** FORGET, INTERRUPT and BATCH_FORGET take no response. */
 const UNANSWERED: readonly number[] = [2, 36, 42];
 
 const REQUEST_HEAD_BYTES = 40;
@@ -24,14 +24,14 @@ const BIG_WRITES = 0x20;
 const DIRECT_IO = 1;
 const ENOSYS = 38;
 
-/** Makes a file at `path` and serves it until it is unmounted. This process must never wait for it synchronously. */
+/** Creates a file at `path` and serves it until it is unmounted. This process must never block on that file. */
 export async function mountAsFile(disk: CachedDisk, path: string): Promise<void> {
   await writeFile(path, '');
   const device = await open('/dev/fuse', 'r+');
   const words = ['-i', '-t', 'fuse', '-o', 'fd=3,rootmode=100000,user_id=0,group_id=0', 'zlayer-disk', path];
   const [code] = await once(spawn('mount', words, { stdio: ['ignore', 'inherit', 'inherit', device.fd] }), 'exit');
   if (code !== 0) {
-    throw new Error(`${path} could not be mounted: that needs root, and FUSE in the kernel`);
+    throw new Error(`cannot mount ${path}: this requires root and FUSE support in the kernel`);
   }
   void serve(disk, device);
 }
@@ -52,7 +52,7 @@ async function serve(disk: CachedDisk, device: FileHandle): Promise<void> {
   await device.close();
 }
 
-/** `null` for what is not implemented. */
+/** Returns the response body, or `null` if the operation is not implemented. */
 async function answer(disk: CachedDisk, opcode: number, request: Buffer): Promise<Uint8Array | null> {
   switch (opcode) {
     case OPCODES.init:
@@ -79,7 +79,7 @@ async function answer(disk: CachedDisk, opcode: number, request: Buffer): Promis
   }
 }
 
-/** Zeros, but for these values by their offsets: a number is a u32, a bigint a u64. */
+/** Builds a zero-filled struct with the given values at their offsets. A number is a u32, a bigint a u64. */
 function fields(length: number, values: Readonly<Record<number, number | bigint>>): Buffer {
   const bytes = Buffer.alloc(length);
   for (const [offset, value] of Object.entries(values)) {

@@ -1,9 +1,9 @@
-/** A real ext4 whose disk can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Needs root. */
+/** A real file system that can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Requires root. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
 import { RpcClient } from '../../shared/rpc.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
+import { join } from 'node:path';
+import { mkdirSync } from 'node:fs';
 
 export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { params: null; result: null }>> & {
   readonly 'cut-power': { readonly params: null; readonly result: number };
@@ -12,13 +12,13 @@ export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { par
 const TIMEOUT_MS = 60_000;
 
 export class Volume {
-  /** Where it is mounted. */
+  /** The mount point. */
   readonly directory: string;
   readonly #child: ChildProcess;
   readonly #rpc: RpcClient<DiskCommands>;
   #cut: Promise<number> | null = null;
 
-  /** `folder` is empty; `seed` chooses the sectors that are lost. */
+  /** `folder` must be empty. `seed` determines which sectors are lost. */
   constructor(folder: string, seed: number) {
     this.directory = join(folder, 'mounted');
     mkdirSync(this.directory);
@@ -31,12 +31,12 @@ export class Volume {
     await this.#rpc.call('format', null, TIMEOUT_MS);
   }
 
-  /** Whoever writes must have been killed: later writes and syncs succeed, and are lost. */
+  /** Kill the writer first: later writes and syncs succeed, but are lost. */
   cutPower(): void {
     this.#cut ??= this.#rpc.call('cut-power', null, TIMEOUT_MS);
   }
 
-  /** Cuts the power, unless that was done, and mounts what is left. Resolves with how many sectors the disk lost. */
+  /** Cuts the power if it is still on, then remounts the volume. Resolves with the number of lost sectors. */
   async restart(): Promise<number> {
     this.cutPower();
     const lostSectors = (await this.#cut) ?? 0;
@@ -46,7 +46,7 @@ export class Volume {
   }
 
   async close(): Promise<void> {
-    // What is still in use is unmounted lazily, as the process ends.
+    // If the volume is still busy, the disk process unmounts it lazily on exit.
     await this.#rpc.call('close', null, TIMEOUT_MS).catch(() => undefined);
     if (this.#child.connected) {
       this.#child.disconnect();

@@ -1,4 +1,4 @@
-/** Snapshots whose content is known from their number: whoever killed the process that wrote one still knows what it wrote. */
+/** Derives the content of a snapshot from its number, so that the checker knows what the killed process wrote. */
 import { logId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';

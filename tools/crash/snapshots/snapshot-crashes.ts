@@ -1,4 +1,4 @@
-/** What a killed process must have left of its snapshots. */
+/** Kill points and checker of the snapshot store workload. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import type { SnapshotStore } from '../../../packages/consensus/src/ports/snapshot-store.ts';
@@ -14,7 +14,7 @@ const KILL_TARGETS: KillTargets = {
   created: { weight: 1, occurrences: 15 },
   written: { weight: 3, occurrences: 60 },
   kept: { weight: 2, occurrences: 5 },
-  'given up': { weight: 1, occurrences: 2 },
+  discarded: { weight: 1, occurrences: 2 },
   'call publish': { weight: 4, occurrences: 15 },
   'done publish': { weight: 2, occurrences: 15 },
   'file write': { weight: 2, occurrences: 60 },
@@ -35,11 +35,11 @@ export const snapshotCrashes: CrashWorkload = {
 };
 
 /**
- * The newest snapshot must be the last one whose publication was acknowledged, or the one after it, complete and as it
- * was written; what is resumed must be a first part of what was written.
+ * Checks that the newest snapshot is intact, and is either the last acknowledged one or the one that was being
+ * published. A resumed snapshot must be a prefix of what was written.
  */
 class SnapshotChecker implements CrashChecker {
-  /** The newest one that was found, or published since. */
+  /** The number of the newest snapshot at the previous check. */
   #published = 0;
 
   async check({ directory, reports }: KilledProcess): Promise<Checked> {
@@ -55,7 +55,7 @@ class SnapshotChecker implements CrashChecker {
       const number = found?.meta.lastLogId.index ?? 0;
       assert.ok(
         number >= acknowledged && number <= called,
-        `the newest snapshot is ${number}; ${acknowledged} was published, ${called} was about to be`,
+        `the newest snapshot is ${number}; expected ${acknowledged} to ${called}`,
       );
       assert.deepEqual(snapshotStore.listCorrupt?.() ?? [], []);
       if (number > 0) {
@@ -77,17 +77,17 @@ async function checkSnapshot(store: SnapshotStore, number: number): Promise<void
   const { meta, ...described } = reader.snapshot;
   assert.deepEqual(meta, crashMeta(number));
   assert.deepEqual(described, { sizeBytes: bytes.byteLength, checksum: crc32(bytes), codecId: CRASH_CODEC_ID });
-  assert.equal(Buffer.compare(await joined(reader.chunks(0)), bytes), 0, 'the snapshot has other bytes');
+  assert.equal(Buffer.compare(await joined(reader.chunks(0)), bytes), 0, 'the content of the snapshot differs');
   await reader.close();
 }
 
-/** Leaves it for the next process to resume. */
+/** Checks the partial snapshot, and keeps it for the next process to resume. */
 async function checkUnfinished(store: SnapshotStore, number: number): Promise<void> {
   const writer = await store.create(crashMeta(number), CRASH_CODEC_ID);
   const found = await joined(writer.chunks());
   assert.equal(found.byteLength, writer.offsetBytes);
   const written = crashBytes(number).subarray(0, found.byteLength);
-  assert.equal(Buffer.compare(found, written), 0, 'what is resumed is not what was written');
+  assert.equal(Buffer.compare(found, written), 0, 'the resumed snapshot is not a prefix of the written bytes');
   assert.equal(writer.checksum, crc32(written));
   await writer.close({ keep: true });
 }

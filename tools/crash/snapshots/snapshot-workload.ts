@@ -1,4 +1,4 @@
-/** Writes, resumes, gives up and publishes snapshots until the process is killed. */
+/** Writes, resumes, discards and publishes snapshots until the process is killed. */
 import { join } from 'node:path';
 import type {
   SnapshotReader,
@@ -16,7 +16,7 @@ import { CRASH_CODEC_ID, crashBytes, crashMeta } from './crash-snapshot.ts';
 
 const SNAPSHOTS_MAX = 60;
 
-/** The store is the one of `openDurableStorage`, but says what it does. */
+/** Uses the snapshot directory of `openDurableStorage`, through a file system that reports each call. */
 export async function runSnapshotWorkload({ directory, seed }: VictimTask, reporter: Reporter): Promise<void> {
   reporter.report('opening', 0);
   const storage = await openDurableStorage({ directory });
@@ -40,7 +40,7 @@ class SnapshotWriting {
   readonly #store: SnapshotStore;
   readonly #random: SeededRandom;
   readonly #reporter: Reporter;
-  /** Pins what it reads, also when that is not the newest one any more. */
+  /** An open reader pins its snapshot, even after a newer one is published. */
   #reader: SnapshotReader | null = null;
 
   constructor(store: SnapshotStore, seed: number, reporter: Reporter) {
@@ -70,12 +70,12 @@ class SnapshotWriting {
     }
   }
 
-  /** The stream breaks, and comes again. */
+  /** Simulates a transfer that breaks and restarts. */
   async #interrupt(writer: SnapshotWriter, number: number): Promise<SnapshotWriter> {
     const { offsetBytes } = writer;
     const keep = this.#random.chance(0.7);
     await writer.close({ keep });
-    this.#reporter.report(keep ? 'kept' : 'given up', number);
+    this.#reporter.report(keep ? 'kept' : 'discarded', number);
     const next = await this.#store.create(crashMeta(number), CRASH_CODEC_ID);
     if (keep && next.offsetBytes !== offsetBytes) {
       throw new Error(`resumed at ${next.offsetBytes}, but ${offsetBytes} bytes were written`);

@@ -1,4 +1,4 @@
-/** Kills processes over one directory, one after the other, and looks at what each left. */
+/** Kills a series of processes that work on one directory, and checks the directory after each kill. */
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,32 +8,32 @@ import { Volume } from '../power/volume.ts';
 import { describeKillPoint, type KillPoint, type KillTargets, pickKillPoint } from './kill-point.ts';
 import { makeCompileCache, type Report, runVictim } from './victim.ts';
 
-/** Knows what a directory must hold, from one process to the next. */
+/** Tracks the expected content of a directory from one process to the next. */
 export interface CrashChecker {
   /**
-   * Opens what a killed process left, and compares it with what that process reported.
-   * @throws AssertionError when something is lost, out of order or invented
+   * Opens the directory of a killed process and compares its content with the reports of that process.
+   * @throws AssertionError if data is lost, reordered or was never written
    */
   check(killed: KilledProcess): Promise<Checked>;
 }
 
 export interface KilledProcess {
   readonly directory: string;
-  /** What the process made its choices by. */
+  /** The seed of the workload. */
   readonly seed: number;
   readonly reports: readonly Report[];
 }
 
-/** What one check compared. */
+/** The result of a successful check. */
 export interface Checked {
-  /** What the process was told is safe: all of it was there. */
+  /** The number of acknowledged writes. All of them were found. */
   readonly acknowledged: number;
-  /** What was under way and is there, although nobody was told. */
+  /** The number of writes that were in flight at the kill and survived. */
   readonly unacknowledged: number;
 }
 
 export interface CrashWorkload {
-  /** As `workload.ts` knows it. */
+  /** A key of `WORKLOADS` in `workload-process.ts`. */
   readonly name: string;
   readonly killTargets: KillTargets;
   createChecker(): CrashChecker;
@@ -41,34 +41,34 @@ export interface CrashWorkload {
 
 export interface CrashTotals extends Checked {
   readonly points: number;
-  /** At so many of them the disk lost sectors that it had been given. */
+  /** The number of kills at which the disk lost unflushed sectors. */
   readonly tornPoints: number;
-  /** By the report that the kill followed. */
+  /** The number of kills, by the name of the report that triggered them. */
   readonly pointsByName: ReadonlyMap<string, number>;
 }
 
 export interface CrashRunOptions {
   readonly workload: CrashWorkload;
-  /** The first of the seeds: one for each directory. */
+  /** The seed of the first directory. Each further directory uses the next seed. */
   readonly fromSeed: number;
   readonly points: number;
-  /** Kill within this part of what each process would do: less makes a quicker run. Default 1. */
+  /** Kill within this fraction of each workload. Smaller values make the run faster. Default: 1. */
   readonly reach?: number;
-  /** The power fails with each kill: see `Volume`. */
+  /** Cut the power at each kill. See `Volume`. */
   readonly isPowerCut?: boolean;
   readonly onPoint?: (killPoint: KillPoint, checked: Checked) => void;
 }
 
-/** So many processes follow each other over one directory. */
+/** The number of processes that use one directory in succession. */
 const POINTS_PER_DIRECTORY = 5;
 
 /**
- * Processes that run at a time. With power cuts it is one: a process inherits the file that LMDB has open for the other
- * lane's check, and would keep that volume from being unmounted.
+ * The number of concurrent processes. With power cuts only one runs: a child would inherit the file that LMDB has open
+ * for the other lane's check, and prevent that volume from being unmounted.
  */
 const LANES = 2;
 
-/** @throws Error that tells the seed and keeps the directory */
+/** @throws Error with the seed and a replay command if a check fails; the directory is kept for inspection */
 export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTotals> {
   const { workload, fromSeed, points, reach = 1, isPowerCut = false, onPoint } = options;
   const totals = {
@@ -153,12 +153,12 @@ async function runPoints(
       onPoint(killPoint, await checker.check({ directory, seed: task.seed, reports }), lostSectors > 0);
     } catch (error) {
       if (volume !== null) {
-        cpSync(volume.directory, join(folder, 'left'), { recursive: true });
+        cpSync(volume.directory, join(folder, 'recovered'), { recursive: true });
       }
       const last = reports.slice(-10).map(({ name, number }) => `${name} ${number}`);
       throw new Error(
         `${workload.name}, seed ${seed}, process ${point}, killed ${describeKillPoint(killPoint)}; the last reports were ` +
-          `${last.join(', ')}; see ${folder}; try again: npm run crash -- ${volume === null ? '' : '--power-cut '}` +
+          `${last.join(', ')}; see ${folder}; replay: npm run crash -- ${volume === null ? '' : '--power-cut '}` +
           `--workload ${workload.name} --points ${POINTS_PER_DIRECTORY} --reach ${reach} --from-seed ${seed}`,
         { cause: error },
       );

@@ -1,19 +1,19 @@
-/** Where a process is killed: seeded, so that every run looks at other moments, and any one of them can be tried again. */
+/** The moment at which a process is killed. It is derived from a seed, so that it can be replayed. */
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
-/** At the `occurrence`-th report of this name, and so many microseconds later. */
+/** The kill comes `delayUs` microseconds after the `occurrence`-th report with this name. */
 export interface KillPoint {
   readonly name: string;
   readonly occurrence: number;
   readonly delayUs: number;
   /**
-   * `self`: the process kills itself, and does nothing in between but what other threads do. `parent`: it goes on with
-   * its work until the signal of its parent comes.
+   * With `self`, the process blocks its main thread for the delay and then kills itself. With `parent`, it keeps
+   * working until the parent's signal arrives.
    */
   readonly by: 'self' | 'parent';
 }
 
-/** How often a report is picked, and the last of its occurrences that is. */
+/** The relative probability of choosing a report, and the highest occurrence that may be chosen. */
 export interface KillTarget {
   readonly weight: number;
   readonly occurrences: number;
@@ -33,10 +33,10 @@ export function pickKillPoint(random: SeededRandom, targets: KillTargets): KillP
 }
 
 export function describeKillPoint({ name, occurrence, delayUs, by }: KillPoint): string {
-  return `${delayUs} us after '${name}' no. ${occurrence}, by ${by}`;
+  return `${delayUs} us after '${name}' #${occurrence}, by ${by}`;
 }
 
-/** Does nothing for so long: a timer is far too coarse for what happens between two writes of a commit. */
+/** Busy-waits. Timers are too coarse to hit the gap between two writes of one commit. */
 export function spin(us: number): void {
   const end = performance.now() + us / 1000;
   while (performance.now() < end) {}

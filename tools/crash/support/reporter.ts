@@ -1,4 +1,4 @@
-/** What a process that is about to be killed says. A line is with the parent before anything after it happens. */
+/** Progress reports of a process that will be killed. They are written synchronously, so the kill loses none. */
 import { writeSync } from 'node:fs';
 import { type KillPoint, spin } from './kill-point.ts';
 
@@ -12,7 +12,7 @@ export class Reporter {
     this.#killPoint = killPoint;
   }
 
-  /** `name` is what kill points aim at; `number` tells one from the other. */
+  /** Kill points refer to `name`. `number` identifies the operation. */
   report(name: string, number: number): void {
     writeSync(STDOUT, `${name}#${number}\n`);
     if (this.#killPoint.by !== 'self' || this.#killPoint.name !== name) {

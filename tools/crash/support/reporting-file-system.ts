@@ -3,7 +3,7 @@ import type { FileSystem, OpenFile } from '../../../packages/consensus/src/ports
 import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
 import type { Reporter } from './reporter.ts';
 
-/** Reports `file <call>` before, and `file <call> done` after everything that changes something. */
+/** Wraps the real file system. Reports `file <call>` before and `file <call> done` after each modifying call. */
 export function reportingFileSystem(reporter: Reporter): FileSystem {
   let number = 0;
   const reported = async <T>(name: string, run: () => Promise<T>): Promise<T> => {

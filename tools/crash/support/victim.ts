@@ -1,4 +1,4 @@
-/** Runs a process and kills it. */
+/** Runs a workload in a child process and kills it at its kill point. */
 import { execFileSync, spawn } from 'node:child_process';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { type KillPoint, spin } from './kill-point.ts';
@@ -8,7 +8,7 @@ export interface Report {
   readonly number: number;
 }
 
-/** What a process works on. */
+/** The input of the child process. */
 export interface VictimTask {
   readonly workload: string;
   readonly directory: string;
@@ -16,18 +16,18 @@ export interface VictimTask {
   readonly killPoint: KillPoint;
 }
 
-/** Reported by a workload that has nothing more to do: it waits to be killed. */
+/** Reported by a workload that has finished and is waiting to be killed. */
 export const FINISHED = 'finished';
 
-/** A process that is neither done nor killed by then hangs. */
+/** A process that has neither finished nor been killed after this time is considered hung. */
 const TIME_LIMIT_MS = 180_000;
 
 const PROGRAM = new URL('../workload-process.ts', import.meta.url).pathname;
 
-/** Runs a task, which follows as JSON. */
+/** The command line of the child process. Append the task as JSON. */
 export const WORKLOAD_COMMAND: readonly string[] = [process.execPath, ...SOURCE_FLAGS, PROGRAM];
 
-/** Compiles the program once for all that follow: one that is killed could not save what it compiled. */
+/** Fills the compile cache for later processes, which are killed before they could write it. */
 export function makeCompileCache(directory: string): void {
   const env = { ...process.env, NODE_COMPILE_CACHE: directory };
   const [program = '', ...words] = WORKLOAD_COMMAND;
@@ -35,9 +35,9 @@ export function makeCompileCache(directory: string): void {
 }
 
 /**
- * Resolves with everything the process reported when it is dead: what it wrote before stays readable. `onKill` is called
- * at once when this process has killed it, while its last writes may still be under way.
- * @throws Error when it ended in any other way, or hangs
+ * Resolves with all reports of the process once it is dead.
+ * @param onKill Called right after the parent sends SIGKILL, while the last writes may still be in flight.
+ * @throws Error if the process hangs, or ends in any other way
  */
 export async function runVictim(
   task: VictimTask,
@@ -78,7 +78,7 @@ export async function runVictim(
         resolve();
       } else {
         reject(
-          new Error(hangs ? hanging(reports) : `the process ended by itself, code ${code}, ${signal}:\n${stderr}`),
+          new Error(hangs ? hanging(reports) : `the process exited unexpectedly (code ${code}, signal ${signal}):\n${stderr}`),
         );
       }
     });
@@ -86,7 +86,7 @@ export async function runVictim(
   return reports;
 }
 
-/** Is it time, at this report? Waits as long as the kill point says. */
+/** Returns a predicate that is true at the report that triggers the kill, after spinning for the delay. */
 function killRule(killPoint: KillPoint): (report: Report) => boolean {
   let occurrences = 0;
   return ({ name }) => {
@@ -107,10 +107,10 @@ function killRule(killPoint: KillPoint): (report: Report) => boolean {
 
 function hanging(reports: readonly Report[]): string {
   const { name, number } = reports.at(-1) ?? { name: 'nothing', number: 0 };
-  return `the process hangs: after ${TIME_LIMIT_MS} ms its last report is '${name} ${number}'`;
+  return `the process did not finish within ${TIME_LIMIT_MS} ms; its last report was '${name} ${number}'`;
 }
 
-/** What a process reported, as text. */
+/** Parses the output of a `Reporter`. */
 export function readReports(text: string): readonly Report[] {
   return new LineReader().push(text);
 }

@@ -1,4 +1,4 @@
-/** Lets the power fail at moments of a traced run of the log, and looks at what the log is then. */
+/** Simulates power cuts during a traced run, by replaying its system calls on an in-memory disk, and checks the log. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,9 +9,9 @@ import { reportsUpTo, type TracedRun } from './traced-run.ts';
 
 export interface PowerCuts {
   readonly cuts: number;
-  /** Writes that were acknowledged before a cut, summed over the cuts: all of them were there. */
+  /** The number of acknowledged writes that were found, summed over all cuts. */
   readonly acknowledged: number;
-  /** What went wrong; empty when all is well. */
+  /** One description for each failed check. */
   readonly problems: readonly string[];
 }
 
@@ -20,7 +20,7 @@ export interface PowerCutOptions extends DiskHonesty {
   readonly seed: number;
 }
 
-/** Each at a random line of the trace, with some of what was not durable there. */
+/** Cuts the power at random lines of the trace. A random subset of the unsynced data survives each cut. */
 export async function cutPower(run: TracedRun, { cuts, seed, isHonest }: PowerCutOptions): Promise<PowerCuts> {
   const random = new SeededRandom(seed);
   const place = mkdtempSync(join(tmpdir(), 'zlayer-power-'));

@@ -1,19 +1,19 @@
-/** Reads what `strace -f -y -xx` wrote of a process: which bytes went where, and when they were synced. */
+/** Parses the output of `strace -f -y -xx` into the writes, syncs, renames and removals of a process. */
 
-/** When a call began and when it returned, as line numbers; `endLine` is infinite when it never did. */
+/** The trace lines at which a call began and returned. `endLine` is infinite if it never returned. */
 interface CallSpan {
   readonly beginLine: number;
   readonly endLine: number;
-  /** Of the file or directory that the call was about. */
+  /** The file or directory that the call operated on. */
   readonly path: string;
 }
 
 export interface TracedWrite extends CallSpan {
   readonly type: 'write';
-  /** `null` for what has no positions, such as a pipe. */
+  /** `null` if the descriptor is not seekable, such as a pipe. */
   readonly position: number | null;
   readonly bytes: Buffer;
-  /** The descriptor was opened so that every write is durable when it returns. */
+  /** True if the descriptor was opened with `O_DSYNC` or `O_SYNC`. */
   readonly isSynchronous: boolean;
 }
 
@@ -37,7 +37,7 @@ export interface TracedRemoval extends CallSpan {
 
 export type TracedCall = TracedWrite | TracedSync | TracedRename | TracedOpen | TracedRemoval;
 
-/** The calls that are needed, for `strace -e`. */
+/** The system calls to trace, for `strace -e`. */
 export const TRACED_CALLS =
   'openat,lseek,write,pwrite64,writev,pwritev,pwritev2,fdatasync,fsync,ftruncate,rename,renameat,renameat2,unlink,msync';
 
@@ -46,7 +46,10 @@ const RESUMED = /^(\d+) +<\.\.\. (\w+) resumed>(.*)$/;
 const WHOLE = /^(\d+) +(\w+)\((.*)$/;
 const TEXT = /"((?:\\x[0-9a-f]{2})*)"(\.\.\.)?/g;
 
-/** In the order in which the calls began. @throws Error for a call that changes files in a way that is not understood */
+/**
+ * Returns the calls in the order in which they began.
+ * @throws Error if the trace contains an unsupported call
+ */
 export function readTrace(trace: string): readonly TracedCall[] {
   const reader = new TraceReader();
   for (const [number, line] of trace.split('\n').entries()) {
@@ -62,11 +65,11 @@ interface Begun {
 }
 
 class TraceReader {
-  /** By thread. */
+  /** Unfinished calls, by thread ID. */
   readonly #begun = new Map<string, Begun>();
   /** Descriptors whose writes are durable when they return. */
   readonly #synchronous = new Set<string>();
-  /** Where a write without a position goes, by descriptor. */
+  /** The current file offset, by descriptor. */
   readonly #offsets = new Map<string, number>();
   readonly #calls: TracedCall[] = [];
 
@@ -90,7 +93,7 @@ class TraceReader {
     }
   }
 
-  /** A call that never returned may have had any effect. */
+  /** Includes calls that never returned, since they may have taken effect. */
   calls(): readonly TracedCall[] {
     for (const begun of this.#begun.values()) {
       this.#add(begun, begun.text, Number.POSITIVE_INFINITY);
@@ -135,11 +138,11 @@ class TraceReader {
       case 'ftruncate':
         return null;
       default:
-        throw new Error(`a call that is not understood: ${name}(${text.slice(0, 200)}`);
+        throw new Error(`unsupported system call: ${name}(${text.slice(0, 200)}`);
     }
   }
 
-  /** A descriptor is used again for another file when it was closed. */
+  /** Resets the state of the descriptor, whose number may have been used for another file before. */
   #open(text: string, lines: { beginLine: number; endLine: number }): TracedOpen {
     const descriptor = /= (\d+)</.exec(text)?.[1] ?? '';
     this.#offsets.set(descriptor, 0);
@@ -157,7 +160,7 @@ class TraceReader {
     this.#offsets.set(descriptor, Number(offset));
   }
 
-  /** Pipes have no positions. */
+  /** Sets the position of a write from the file offset. Writes to pipes keep `null`. */
   #writeAtOffset(text: string, write: TracedWrite): TracedWrite {
     if (!write.path.startsWith('/')) {
       return write;
@@ -165,7 +168,7 @@ class TraceReader {
     const descriptor = /^\d+/.exec(text)?.[0] ?? '';
     const position = this.#offsets.get(descriptor);
     if (position === undefined) {
-      throw new Error(`a write to a file of unknown offset: ${write.path}`);
+      throw new Error(`the file offset of a write to ${write.path} is unknown`);
     }
     this.#offsets.set(descriptor, position + write.bytes.byteLength);
     return { ...write, position };
@@ -181,7 +184,7 @@ class TraceReader {
 function positionOf(text: string): number {
   const position = /, (\d+)(?:\) *= \d+)?$/.exec(text)?.[1];
   if (position === undefined) {
-    throw new Error(`a write without a position: ${text.slice(-100)}`);
+    throw new Error(`cannot parse the position of a write: ${text.slice(-100)}`);
   }
   return Number(position);
 }
@@ -189,7 +192,7 @@ function positionOf(text: string): number {
 function textsOf(text: string): Buffer[] {
   return [...text.matchAll(TEXT)].map(([, bytes = '', more]) => {
     if (more !== undefined) {
-      throw new Error('strace cut a text off: give it a greater -s');
+      throw new Error('strace truncated a string: increase its -s option');
     }
     return decode(bytes);
   });

@@ -1,15 +1,15 @@
-/** Were the right things synced before others happened? Looks at the calls of a traced run. */
+/** Checks the order of writes, syncs and renames in a traced run. */
 import { basename, dirname } from 'node:path';
 import type { TracedCall, TracedRename, TracedSync, TracedWrite } from './strace-reader.ts';
 
 export interface SyncOrder {
-  /** What was looked at. */
+  /** The number of checked operations, by kind. */
   readonly counts: Readonly<Record<string, number>>;
-  /** What came too early; empty when all is well. */
+  /** One description for each operation that came before a required sync. */
   readonly violations: readonly string[];
 }
 
-/** Of snapshots: synced before they get their name, and the name is durable before it is told. */
+/** Checks that each snapshot is synced before its rename, and its directory before the acknowledgement. */
 export function checkPublishOrder(calls: readonly TracedCall[], reportName: string): SyncOrder {
   const violations: string[] = [];
   const renames = calls.filter((call): call is TracedRename => call.type === 'rename');
@@ -17,19 +17,19 @@ export function checkPublishOrder(calls: readonly TracedCall[], reportName: stri
   for (const rename of renames) {
     const writes = calls.filter((call) => call.type === 'write' && call.path === rename.path);
     if (writes.some((write) => !isSynced(calls, write, rename.beginLine))) {
-      violations.push(`${basename(rename.path)} got its name at line ${rename.beginLine}, before it was synced`);
+      violations.push(`${basename(rename.path)} was renamed at line ${rename.beginLine}, before it was synced`);
     }
   }
   for (const [position, report] of reports.entries()) {
     const rename = renames[position];
     if (rename === undefined || !isNameDurable(calls, rename, report.beginLine)) {
-      violations.push(`line ${report.beginLine} tells of a snapshot whose name was not synced`);
+      violations.push(`line ${report.beginLine} acknowledges a snapshot before its directory was synced`);
     }
   }
-  return { counts: { publications: renames.length, 'acknowledgements of them': reports.length }, violations };
+  return { counts: { publications: renames.length, acknowledgements: reports.length }, violations };
 }
 
-/** A write that began before this line was synced by then. */
+/** True if the write was synced by `line`, or had not begun yet. */
 function isSynced(calls: readonly TracedCall[], { path, beginLine, endLine }: TracedCall, line: number): boolean {
   return (
     beginLine >= line ||

@@ -5,18 +5,18 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 import type { TracedCall } from './strace-reader.ts';
 
-/** Does the disk keep what it says it keeps? `false` is for the proof that the checks would notice. */
+/** `isHonest: false` simulates a disk that ignores syncs, to show that the checks detect data loss. */
 export interface DiskHonesty {
   readonly isHonest: boolean;
 }
 
 export interface PowerCut extends DiskHonesty {
-  /** All calls that began up to this line of the trace took place; those that returned by then are over. */
+  /** The trace line of the cut. Calls that began by then are replayed; only those that returned count as complete. */
   readonly line: number;
   readonly random: SeededRandom;
 }
 
-/** The files of one directory; what was not synced is there as `random` picks it. */
+/** Returns the files of one directory after the cut. `random` chooses which unsynced data survives. */
 export async function diskAfter(
   calls: readonly TracedCall[],
   directory: string,
@@ -33,7 +33,7 @@ export async function diskAfter(
   return disk.crash(random);
 }
 
-/** `isOver`: what it promises to make durable is. */
+/** Replays one call. It makes data durable only if `isOver` is true. */
 async function repeat(call: TracedCall, disk: MemFileSystem, isOver: boolean): Promise<void> {
   switch (call.type) {
     case 'open':

@@ -1,4 +1,4 @@
-/** Runs a workload of the crash tests under strace, and kills it in the end. */
+/** Runs a crash workload under strace. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type Report, readReports, type VictimTask, WORKLOAD_COMMAND } from '../support/victim.ts';
 import { readTrace, TRACED_CALLS, type TracedCall } from './strace-reader.ts';
 
-/** Of Linux, if at all. */
+/** Available on Linux only. */
 const TRACER = 'strace';
 
 const TEXT_BYTES_MAX = 16 * 1024 * 1024;
@@ -14,7 +14,7 @@ const TEXT_BYTES_MAX = 16 * 1024 * 1024;
 export interface TracedRun {
   readonly task: VictimTask;
   readonly calls: readonly TracedCall[];
-  /** Every line of the trace: a moment at which the power may fail. */
+  /** The number of trace lines. The power can be cut at any of them. */
   readonly lineCount: number;
 }
 
@@ -35,7 +35,7 @@ export function runTraced(workload: string, killName: string, occurrence: number
       maxBuffer: 2 ** 28,
     });
     if (status === 0) {
-      throw new Error(`the workload ended by itself: ${String(stderr)}`);
+      throw new Error(`the workload exited before its kill point: ${String(stderr)}`);
     }
     const trace = readFileSync(output, 'latin1');
     return { task, calls: readTrace(trace), lineCount: trace.split('\n').length };
@@ -44,13 +44,13 @@ export function runTraced(workload: string, killName: string, occurrence: number
   }
 }
 
-/** What the process had said when this line was reached. */
+/** Returns the reports that the process had written by this line of the trace. */
 export function reportsUpTo({ calls }: TracedRun, line: number): readonly Report[] {
   const said = calls.filter((call) => isReport(call) && call.endLine <= line);
   return readReports(said.map((call) => (call.type === 'write' ? call.bytes.toString() : '')).join(''));
 }
 
-/** Threads wake each other through pipes, too. */
+/** Checks the content too, because threads also write to pipes to wake each other. */
 function isReport(call: TracedCall): boolean {
   return call.type === 'write' && call.position === null && /^[\w -]+#\d+\n$/.test(call.bytes.toString());
 }

@@ -1,4 +1,4 @@
-/** All that nodes send and store, damaged, with checksums that are right again. */
+/** Fuzzes the decoders with mutations of recorded messages, log records and frame streams. */
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
 import { recordCluster } from '../recording/record-cluster.ts';
 import type { FormatName } from '../recording/recording.ts';
@@ -7,16 +7,16 @@ import { FORMATS } from './formats.ts';
 import { tryStream } from './frame-stream.ts';
 import { tryFormat } from './try-format.ts';
 
-/** How many frames are streams of several, as a connection has them. */
+/** The fraction of inputs that are streams of several frames, as on a connection. */
 const STREAM_SHARE = 0.1;
 
-/** How often checksums are left as they are: then nothing but the same bytes may be taken. */
+/** The fraction of inputs whose checksums are not repaired. */
 const UNREPAIRED_SHARE = 0.05;
 
 export const target: FuzzTarget = {
   async prepare(seed) {
     const recording = await recordCluster(seed);
-    // A cast: these are the names of the formats.
+    // Safe: the keys of `FORMATS` are the format names.
     const names = Object.keys(FORMATS) as FormatName[];
     return (random) => {
       if (random.chance(STREAM_SHARE)) {

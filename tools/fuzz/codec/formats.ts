@@ -1,4 +1,4 @@
-/** How the bytes of each recorded format are read, written and made whole again. */
+/** The decoder, encoder and checksum repair of each recorded format, and the property that all formats must have. */
 
 import type { ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
@@ -32,12 +32,12 @@ import { repairCallBody, repairMessage, repairRecords, repairRequest, repairSeal
 import type { FormatName } from '../recording/recording.ts';
 
 export interface Format {
-  /** Refuses with an error of the code `refusal`, and throws nothing else. */
+  /** Must reject invalid bytes with an error whose code is `rejectionCode`, and throw nothing else. */
   readonly read: (bytes: Uint8Array) => unknown;
   readonly write: (value: unknown) => Uint8Array;
   readonly repair: (bytes: Uint8Array) => void;
   readonly refusal: ErrorCode;
-  /** Has each value one encoding only? Then bytes that are taken are what it would be written as. */
+  /** True if each value has exactly one encoding. Accepted bytes must then encode back to themselves. */
   readonly isCanonical: boolean;
 }
 
@@ -49,7 +49,7 @@ interface TypedFormat<T> extends Omit<Format, 'read' | 'write' | 'repair' | 'ref
   readonly isCanonical?: boolean;
 }
 
-/** Forgets the type, so that formats of different types fit one table: a format writes only what it has read. */
+/** Erases the value type, so that all formats fit in one table. Safe: a format only writes values that it has read. */
 function format<T>({ write, ...rest }: TypedFormat<T>): Format {
   const written = write as Format['write'];
   return { repair: repairSealed, refusal: 'PROTOCOL', isCanonical: true, ...rest, write: written };
@@ -126,7 +126,7 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   }),
 };
 
-/** The encoder keeps the bytes that it knows for an array of entries: only a new array is written anew. */
+/** Copies the entries, because the encoder would otherwise reuse the bytes cached for the decoded array. */
 function writeMessage(message: Message): Uint8Array {
   const isAppend = message.type === 'append-request';
   return Buffer.concat(encodeMessage(isAppend ? { ...message, entries: [...message.entries] } : message));

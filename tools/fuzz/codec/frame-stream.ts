@@ -16,10 +16,12 @@ import { Finding, type FrameOutcome } from '../run/target.ts';
 
 const MAX_FRAME_BYTES = 64 * 1024;
 
-/** A cast: these are the names of the types. */
+/** Safe: the keys of `FRAME_TYPES` are the frame types. */
 const TYPES = Object.keys(FRAME_TYPES) as FrameType[];
 
-/** What the reader makes of damaged frames is, written again, how the stream began. */
+/**
+ * Feeds a mutated stream to the reader in random chunks. The frames that it yields must re-encode to a prefix of it.
+ */
 export function tryStream(recording: Recording, random: SeededRandom): FrameOutcome {
   const bodies = recording.of(random.pick(['message', 'peer request', 'peer response', 'envelope']));
   const frames = Array.from({ length: random.integer(1, 4) }, () => {
@@ -44,10 +46,10 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
         const written = Buffer.concat(encodeFrame({ type, id, body: [body] }));
         if (written.compare(bytes, writtenBytes, writtenBytes + written.byteLength) !== 0) {
           if (type === 'message') {
-            // The payloads of large records are checked here, and not with the frame.
+            // The frame checksum excludes the payloads of large records; the message decoder verifies them.
             decodeMessage(body);
           }
-          throw new Finding(`stream: the frame at byte ${writtenBytes} is read as another one`, bytes);
+          throw new Finding(`stream: the frame at byte ${writtenBytes} re-encodes to different bytes`, bytes);
         }
         writtenBytes += written.byteLength;
       }
@@ -55,7 +57,7 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
       if (ConsensusError.is(error) && error.code === 'PROTOCOL') {
         return 'refused';
       }
-      throw error instanceof Finding ? error : new Finding(`stream: refused with ${String(error)}`, bytes, error);
+      throw error instanceof Finding ? error : new Finding(`stream: rejected with ${String(error)}`, bytes, error);
     }
     at = end;
   }

@@ -6,17 +6,21 @@ import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { Finding, type FrameOutcome } from '../run/target.ts';
 import type { Format } from './formats.ts';
 
-/** @throws Finding */
+/**
+ * Checks that the bytes are either rejected with the format's error code, or re-encode to themselves, which shows that
+ * the decoder ignored none of them.
+ * @throws Finding otherwise
+ */
 export function tryFormat(name: string, format: Format, bytes: Uint8Array): FrameOutcome {
   const value = readOrRefuse(name, format, bytes);
   if (value === REFUSED) {
     return 'refused';
   }
   const written = writeAgain(name, format, { value, bytes });
-  // Where a value may be written in several ways, it must at least stay the same from then on.
+  // If a value has several encodings, a second round trip must at least be stable.
   const expected = format.isCanonical ? bytes : writeAgain(name, format, { value: format.read(written), bytes });
   if (Buffer.compare(written, expected) !== 0) {
-    throw new Finding(`${name}: taken, but written as ${Buffer.from(written).toString('hex')}`, bytes);
+    throw new Finding(`${name}: accepted, but re-encodes to ${Buffer.from(written).toString('hex')}`, bytes);
   }
   return 'taken';
 }
@@ -30,7 +34,7 @@ function readOrRefuse(name: string, { read, refusal }: Format, bytes: Uint8Array
     if (ConsensusError.is(error) && error.code === refusal) {
       return REFUSED;
     }
-    throw new Finding(`${name}: refused with ${String(error)}, not ${refusal}`, bytes, error);
+    throw new Finding(`${name}: rejected with ${String(error)}, expected ${refusal}`, bytes, error);
   }
 }
 
@@ -42,6 +46,6 @@ function writeAgain(
   try {
     return write(value);
   } catch (error) {
-    throw new Finding(`${name}: taken, but can't be written: ${String(error)}`, bytes, error);
+    throw new Finding(`${name}: accepted, but cannot be re-encoded: ${String(error)}`, bytes, error);
   }
 }

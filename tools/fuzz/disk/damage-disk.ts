@@ -9,11 +9,11 @@ import { repairSnapshotFile } from './repair-snapshot-file.ts';
 
 export interface DamagedDisk {
   readonly disk: MemFileSystem;
-  /** What was done, for people. */
+  /** A description of each change. */
   readonly damages: readonly string[];
 }
 
-/** Part of the damages that make a store inconsistent although every file of it is sound. */
+/** The fraction of changes that delete or replace a file, so that each file is valid but the store is inconsistent. */
 const MISPLACED_SHARE = 0.2;
 
 export async function damageDisk({ files }: RecordedDisk, random: SeededRandom): Promise<DamagedDisk> {
@@ -29,7 +29,7 @@ export async function damageDisk({ files }: RecordedDisk, random: SeededRandom):
   return { disk, damages };
 }
 
-/** Changes one of the files, or where it is. */
+/** Mutates a file and repairs its checksums, deletes it, or copies it over another file. */
 function damage(files: Map<string, Uint8Array>, random: SeededRandom): string {
   const paths = [...files.keys()];
   if (paths.length === 0) {
@@ -49,5 +49,5 @@ function damage(files: Map<string, Uint8Array>, random: SeededRandom): string {
   }
   const other = random.pick(paths);
   files.set(other, bytes);
-  return `${path} put at ${other}`;
+  return `${path} copied to ${other}`;
 }

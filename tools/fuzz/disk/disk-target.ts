@@ -1,6 +1,6 @@
 /**
- * Whole nodes that start with a damaged disk whose checksums are right: one either refuses it with an error that is
- * documented, or goes on, and then stops for no other reason than what it found there.
+ * Starts complete nodes on corrupt disks that have valid checksums. A node must either run or fail with a documented
+ * error.
  */
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
@@ -11,7 +11,7 @@ import { VirtualWorld } from '../recording/virtual-node.ts';
 import { Finding, type FuzzTarget } from '../run/target.ts';
 import { damageDisk } from './damage-disk.ts';
 
-/** Of virtual time, alone: it campaigns in vain. */
+/** How long the node runs without peers, in virtual time. It campaigns unsuccessfully during this time. */
 const ALONE_MS = 4000;
 
 export const target: FuzzTarget = {
@@ -33,7 +33,7 @@ export const target: FuzzTarget = {
           return 'refused';
         }
         throw new Finding(
-          `a node whose disk is damaged (${damages.join(', ')}) fails with ${String(error)}`,
+          `a node with a corrupt disk (${damages.join(', ')}) failed with ${String(error)}`,
           null,
           error,
         );
@@ -42,7 +42,7 @@ export const target: FuzzTarget = {
   },
 };
 
-/** A broken invariant would be found too late: whatever comes from a disk is checked before it is used. */
+/** An invariant violation is not a valid rejection: data from disk must be validated before it is used. */
 function isRefusal(error: unknown): boolean {
   if (!ConsensusError.is(error)) {
     return false;

@@ -1,4 +1,4 @@
-/** Puts the checksums of a segment of a log right, in place, as far as its lengths make sense. */
+/** Recomputes the checksums of log segments and snapshot files in place, as far as their length fields allow. */
 import { crc32 } from 'node:zlib';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 import {

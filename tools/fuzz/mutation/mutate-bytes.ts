@@ -1,11 +1,11 @@
-/** Damages that look like data: extreme numbers, parts that are missing, doubled or from elsewhere. */
+/** Mutations that produce plausible data: boundary values, and ranges that are removed, duplicated or spliced in. */
 import { COUNTER_MAX } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
-/** Makes other bytes; `donor` is a sound piece of the same format. */
+/** Returns the mutated bytes. `donor` is a valid sample of the same format. */
 type Mutation = (bytes: Uint8Array, random: SeededRandom, donor: Uint8Array) => Uint8Array;
 
-/** Where fields end, and code that counts or reserves memory goes wrong. */
+/** Boundary values, at which arithmetic and allocation tend to go wrong. */
 const COUNTERS: readonly bigint[] = [
   0n,
   1n,
@@ -21,7 +21,7 @@ const COUNTERS: readonly bigint[] = [
 ];
 const LENGTHS = [0, 1, 2, 0xff, 0xffff, 0x0100_0000, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff];
 
-/** Pieces that are cut out, doubled or taken over are as long as a few fields. */
+/** A removed, duplicated or spliced range spans a few fields. */
 const PIECE_BYTES_MAX = 64;
 
 const MUTATIONS: readonly Mutation[] = [
@@ -67,7 +67,7 @@ const MUTATIONS: readonly Mutation[] = [
   },
 ];
 
-/** A copy with one to four mutations. */
+/** Returns a copy with one to four mutations. */
 export function mutateBytes(bytes: Uint8Array, random: SeededRandom, donor: Uint8Array): Uint8Array {
   let mutated: Uint8Array = Uint8Array.from(bytes);
   for (let left = random.pick([1, 1, 1, 2, 2, 4]); left > 0 && mutated.byteLength > 0; left -= 1) {

@@ -1,15 +1,15 @@
-/** Puts checksums right, in place, so that what was damaged is looked at and not only refused. */
+/** Recomputes checksums in place, so that mutated bytes reach the code behind the checksum test. */
 import { crc32 } from 'node:zlib';
 import { CHECKSUM_HEADER_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 
 const CRC_BYTES = 4;
 
-/** The type of an append request, and what precedes its entries: these have checksums of their own. */
+/** The type byte and header size of an append request. Its entries have their own checksums. */
 const APPEND_REQUEST = 5;
 const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
-/** What is sealed as a whole. */
+/** Repairs a value that has one leading checksum over all its bytes. */
 export function repairSealed(bytes: Uint8Array): void {
   putCrc(bytes, 0, bytes.subarray(CRC_BYTES));
 }
@@ -23,7 +23,7 @@ export function repairMessage(bytes: Uint8Array): void {
   repairSealed(bytes.subarray(0, APPEND_HEADER_BYTES));
 }
 
-/** The body of a call. A snapshot header or a message follows the JSON, with a checksum of its own. */
+/** Repairs the body of a call, in which a checksummed snapshot header or message may follow the JSON. */
 export function repairCallBody(bytes: Uint8Array): void {
   if (bytes.byteLength < 4) {
     return;
@@ -46,7 +46,7 @@ export function repairRequest(bytes: Uint8Array): void {
   repairSealed(bytes);
 }
 
-/** Log records, back to back, as far as their lengths make sense. */
+/** Repairs consecutive log records, as far as their length fields allow. */
 export function repairRecords(bytes: Uint8Array): void {
   let at = 0;
   while (at + RECORD_HEADER_BYTES <= bytes.byteLength) {
@@ -59,7 +59,7 @@ export function repairRecords(bytes: Uint8Array): void {
 const FRAME_HEADER_BYTES = 20;
 const FRAME_CRC_AT = 16;
 
-/** The frames of a stream, as far as their lengths make sense. */
+/** Repairs the frames of a stream, as far as their length fields allow. */
 export function repairFrames(bytes: Uint8Array): void {
   let at = 0;
   while (at + FRAME_HEADER_BYTES <= bytes.byteLength) {
@@ -72,7 +72,7 @@ export function repairFrames(bytes: Uint8Array): void {
   }
 }
 
-/** Writes the checksum of `covered`, counted on from `previous`. */
+/** Writes the CRC-32 of `covered`, continued from `previous`. Does nothing if `at` is out of range. */
 export function putCrc(bytes: Uint8Array, at: number, covered: Uint8Array, previous = 0): void {
   if (at + CRC_BYTES <= bytes.byteLength) {
     new DataView(bytes.buffer, bytes.byteOffset).setUint32(at, crc32(covered, previous), true);

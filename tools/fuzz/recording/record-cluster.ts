@@ -1,6 +1,6 @@
 /**
- * Runs a small cluster in virtual time, with writes that fail, a node that is cut off, and a new member that gets a
- * snapshot, and keeps the bytes of all that its nodes send and store. The same seed gives the same bytes.
+ * Runs a small cluster in virtual time and records the bytes that its nodes send and store. The run includes failing
+ * writes, a partitioned node, and a new member that receives a snapshot. The same seed gives the same bytes.
  */
 import { encodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -33,7 +33,7 @@ export async function recordCluster(seed: number): Promise<Recording> {
   const nodes = await Promise.all(FIRST_VOTERS.map(start));
   await Promise.all(nodes.map((node) => world.wait(node.bootstrapIfNeeded({ peers }))));
   await writeSome(world, nodes, random.fork('first'));
-  // What it is sent afterwards has to find where the logs agree.
+  // After the partition heals, the leader has to probe for the point at which the logs match.
   const mend = world.network.add({ applies: (from, to) => from === 3 || to === 3, condition: { isCut: true } });
   await writeSome(world, nodes.slice(0, 2), random.fork('without one'));
   mend();
@@ -59,7 +59,7 @@ export async function recordCluster(seed: number): Promise<Recording> {
 async function writeSome(world: VirtualWorld, nodes: readonly SomeNode[], random: SeededRandom): Promise<void> {
   for (let left = WRITES; left > 0; left -= 1) {
     const node = random.pick(nodes);
-    // Some are made to fail: that is an answer, too.
+    // Some requests fail on purpose, so that error responses are recorded too.
     await world.wait(node.propose(someRequest(random)).catch(() => undefined));
     if (random.chance(0.1)) {
       await world.wait(node.ensureLinearizable());

@@ -1,4 +1,4 @@
-/** Bytes of real nodes, by their format: what fuzzed ones are made from. */
+/** The fuzzing corpus: bytes produced by real nodes, grouped by format. */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { MethodName } from '../../../packages/consensus/src/rpc/methods.ts';
@@ -6,14 +6,14 @@ import { BATCH_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/
 import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 
-/** What one node has on its disk. */
+/** The files of one node. */
 export interface RecordedDisk {
   readonly nodeId: NodeId;
-  /** By path; of the log without what lies behind its end. */
+  /** File contents by path. The unused tail of a log segment is omitted. */
   readonly files: ReadonlyMap<string, Uint8Array>;
 }
 
-/** Names of formats, as `codec/formats.ts` has them. */
+/** The keys of `FORMATS` in `codec/formats.ts`. */
 export type FormatName =
   | 'message'
   | 'envelope'
@@ -27,7 +27,7 @@ export type FormatName =
   | 'log entry'
   | 'log change';
 
-/** So many of one sort are kept, the first ones. */
+/** Only this many samples of each variant are kept. */
 const SAMPLES_MAX = 24;
 
 export class Recording {
@@ -35,7 +35,7 @@ export class Recording {
   readonly #counts = new Map<string, number>();
   readonly disks: RecordedDisk[] = [];
 
-  /** `sort`: within the format, such as the type of a message. */
+  /** @param variant A subdivision of the format, such as the message type. */
   add(format: FormatName, sort: string, bytes: Uint8Array): void {
     const key = `${format}/${sort}`;
     const count = this.#counts.get(key) ?? 0;
@@ -55,7 +55,7 @@ export class Recording {
         this.add(type === 'entry' ? 'log entry' : 'log change', type, bytes.subarray(start, end));
       }
       const end = frames.at(-1)?.end;
-      // A log ends with zeros, where the next batch will begin.
+      // Keep the zeroed header of the next batch, which marks the end of the log.
       files.set(path, bytes.subarray(0, end && end + BATCH_HEADER_BYTES));
     }
     this.disks.push({ nodeId, files });
@@ -65,7 +65,7 @@ export class Recording {
     return this.#samples.get(format) ?? [];
   }
 
-  /** Sorts of all formats, with how many samples there are. */
+  /** The number of samples, by `format/variant`. */
   get sorts(): ReadonlyMap<string, number> {
     return this.#counts;
   }

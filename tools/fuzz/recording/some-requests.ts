@@ -12,10 +12,10 @@ export function someRequest(random: SeededRandom): SomeRequest {
   return { key: `k${random.below(20)}`, value: random.chance(0.05) ? 'fails' : someValue(random, 3) };
 }
 
-/** The value that was there before. */
+/** Stores the value and returns the previous one. */
 export function applySome(state: Map<string, unknown>, { key, value }: SomeRequest): unknown {
   if (value === 'fails') {
-    throw new RangeError('as it was asked to');
+    throw new RangeError('requested failure');
   }
   const before = state.get(key);
   state.set(key, value);
@@ -51,7 +51,7 @@ function someValue(random: SeededRandom, depth: number): unknown {
     case 2:
       return new Set(items);
     case 3: {
-      // The same object twice, and holes.
+      // A repeated reference and a sparse array.
       const shared = { items };
       const sparse: unknown[] = [shared, shared];
       sparse[random.integer(3, 50)] = 'end';

@@ -1,4 +1,4 @@
-/** A whole node in virtual time: its application takes any plain data, and its disk can be looked at and changed. */
+/** Complete nodes in virtual time, with in-memory disks and an application that uses every kind of plain data. */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
@@ -23,13 +23,13 @@ const LOG_DIRECTORY = '/log';
 /** Small, so that a log has several segments. */
 const SEGMENT_BYTES: number = 32 * 1024;
 
-/** Small limits: snapshots, pieces and purges come soon. */
+/** Low limits, so that a short run builds snapshots, sends them in several chunks and purges the log. */
 const CONFIG = { snapshotLogsSinceLast: 16, maxInSnapshotLogToKeep: 4, snapshotChunkBytes: 1024 };
 
-/** Of virtual time: far more than anything here takes. */
+/** In virtual time. Far longer than any operation here takes. */
 const PATIENCE_MS = 60_000;
 
-/** What lies between nodes: time and a network. */
+/** The clock and network that the nodes share. */
 export class VirtualWorld {
   readonly time: VirtualTime = new VirtualTime();
   readonly network: VirtualNetwork;
@@ -49,7 +49,7 @@ export class VirtualWorld {
     });
   }
 
-  /** Starts a node with what its disk holds. `wrap` may listen to its network. */
+  /** Starts a node on the given disk. `wrap` can intercept its network traffic. */
   async start(
     nodeId: NodeId,
     fileSystem: MemFileSystem,
@@ -88,7 +88,10 @@ export class VirtualWorld {
     return await this.wait(built);
   }
 
-  /** Moves time until the work is settled. @throws Error when that takes too long */
+  /**
+   * Advances time until `work` settles.
+   * @throws Error if it does not settle within the timeout
+   */
   async wait<T>(work: Promise<T>): Promise<T> {
     let isSettled = false;
     const settle = (): void => {
@@ -97,7 +100,7 @@ export class VirtualWorld {
     };
     work.then(settle, settle);
     if (!(await this.time.wait(PATIENCE_MS, () => isSettled))) {
-      throw new Error(`a node in virtual time got stuck at ${this.time.timeline.nowMs} ms`);
+      throw new Error(`an operation is still pending at ${this.time.timeline.nowMs} ms of virtual time`);
     }
     return await work;
   }

@@ -4,19 +4,19 @@ export interface FuzzJob {
   /** URL of a module that exports a `FuzzTarget` as `target`. */
   readonly module: string;
   readonly seed: number;
-  /** The first frame; each is made from the seed and its number only. */
+  /** The number of the first frame. Each frame depends only on the seed and its number. */
   readonly from: number;
-  /** How many frames at most. */
+  /** The maximum number of frames. */
   readonly frames: number;
   readonly seconds: number;
 }
 
-/** Shared by both, so that it can be seen also when the worker is stuck. Integers, at these positions. */
+/** Indexes into the progress counters. They are in shared memory, so they stay readable if the worker hangs. */
 export const PROGRESS = { frame: 0, refused: 1, taken: 2, memoryMib: 3 } as const;
 
 export interface FuzzWork extends FuzzJob {
   readonly progress: Int32Array;
 }
 
-/** `found`: what was wrong; `null` when nothing was. */
+/** A message from the worker. `found` describes the failure, or is `null` if there was none. */
 export type FuzzNews = { readonly type: 'ready' } | { readonly type: 'done'; readonly found: string | null };

@@ -1,16 +1,16 @@
-/** A thread that tries frames, one after the other, until something is wrong or its time is over. */
+/** The worker thread. It tries one frame after another until one fails or the job ends. */
 import process from 'node:process';
 import { parentPort, workerData } from 'node:worker_threads';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
 import { Finding, type FuzzTarget, type TryFrame } from './target.ts';
 
-/** The whole process; usual is a third of it. */
+/** The limit for the whole process. Typical use is a third of it. */
 const MEMORY_MAX_MIB = 1024;
 
 const STACK_LINES = 30;
 
-// Casts: `runTarget` starts this thread with its work, which names a module that has a target.
+// Safe: `runTarget` passes a `FuzzWork`, whose module exports a target.
 const work = workerData as FuzzWork;
 const { target } = (await import(work.module)) as { readonly target: FuzzTarget };
 
@@ -18,7 +18,7 @@ const tell = (news: FuzzNews): void => parentPort?.postMessage(news);
 
 const tryFrame = await target.prepare(work.seed);
 tell({ type: 'ready' });
-// Nearly every frame is refused, and a stack costs more than all the rest.
+// Nearly every frame is rejected, and capturing the stack traces would dominate the run time.
 Error.stackTraceLimit = 0;
 tell({ type: 'done', found: await tryAll(tryFrame, work) });
 
@@ -29,7 +29,7 @@ async function tryAll(tryOne: TryFrame, { seed, from, frames, seconds, progress 
     const random = (): SeededRandom => new SeededRandom(`${seed}-${frame}`);
     try {
       const outcome = tryOne(random());
-      // Without a promise as long as there is none: it would cost as much as the frame.
+      // Await only real promises: an `await` costs as much as a synchronous frame.
       Atomics.add(progress, PROGRESS[outcome instanceof Promise ? await outcome : outcome], 1);
     } catch {
       return await explain(tryOne, random());
@@ -37,13 +37,13 @@ async function tryAll(tryOne: TryFrame, { seed, from, frames, seconds, progress 
     const memoryMib = Math.round(process.resourceUsage().maxRSS / 1024);
     Atomics.store(progress, PROGRESS.memoryMib, memoryMib);
     if (memoryMib > MEMORY_MAX_MIB) {
-      return `the process took ${memoryMib} MiB`;
+      return `the process used ${memoryMib} MiB of memory`;
     }
   }
   return null;
 }
 
-/** Once more, with stacks. */
+/** Repeats a failed frame with stack traces enabled. */
 async function explain(tryOne: TryFrame, random: SeededRandom): Promise<string> {
   Error.stackTraceLimit = STACK_LINES;
   try {
@@ -53,5 +53,5 @@ async function explain(tryOne: TryFrame, random: SeededRandom): Promise<string> 
     const stack = cause instanceof Error ? `\n${cause.stack}` : '';
     return `${String(error)}${stack}`;
   }
-  return 'it fails only after other frames: run it with those before it';
+  return 'the failure depends on earlier frames: replay from a lower --from';
 }

@@ -1,4 +1,4 @@
-/** Runs a target in a thread of its own: one that hangs, or takes too much memory, is found as well as one that throws. */
+/** Runs a target in a worker thread, so that hangs and excessive memory use are detected as well as exceptions. */
 import { Worker } from 'node:worker_threads';
 import { type FuzzJob, type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
 
@@ -6,15 +6,15 @@ export interface TargetResult {
   readonly refused: number;
   readonly taken: number;
   readonly seconds: number;
-  /** The most that the process took so far. */
+  /** The peak memory use of the process. */
   readonly memoryMib: number;
-  /** What was wrong, and with which frame. */
+  /** The failure and the frame that caused it, or `null` if there was none. */
   readonly finding: { readonly frame: number; readonly message: string } | null;
 }
 
 const HEAP_MAX_MIB = 512;
 
-/** No frame takes a second of work; machines may be busy. */
+/** A frame needs less than a second of CPU time. The rest is margin for busy machines. */
 const FRAME_MAX_MS = 60_000;
 
 export async function runTarget(job: FuzzJob, frameMaxMs: number = FRAME_MAX_MS): Promise<TargetResult> {
@@ -30,7 +30,7 @@ export async function runTarget(job: FuzzJob, frameMaxMs: number = FRAME_MAX_MS)
   };
 }
 
-/** Resolves when the thread has ended, with what was wrong. */
+/** Resolves when the worker has exited, with a description of the failure or `null`. */
 async function watch(work: FuzzWork, frameMaxMs: number): Promise<string | null> {
   const worker = new Worker(new URL('./fuzz-worker.ts', import.meta.url), {
     workerData: work,
@@ -41,7 +41,7 @@ async function watch(work: FuzzWork, frameMaxMs: number): Promise<string | null>
   worker.on('message', (news: FuzzNews) => {
     if (news.type === 'done') {
       found = news.found;
-      // A target may have nodes that run on.
+      // The target may have started nodes, which keep the worker alive.
       void worker.terminate();
       return;
     }
@@ -49,7 +49,7 @@ async function watch(work: FuzzWork, frameMaxMs: number): Promise<string | null>
     timer = setInterval(() => {
       const frame = Atomics.load(work.progress, PROGRESS.frame);
       if (frame === seen) {
-        found = `it does not end within ${frameMaxMs / 1000} s`;
+        found = `the frame did not finish within ${frameMaxMs / 1000} s`;
         void worker.terminate();
       }
       seen = frame;

@@ -1,18 +1,18 @@
-/** What is fuzzed: something that takes bytes of others, and what must hold whatever these are. */
+/** The interface of a fuzz target, and the job that a worker runs with it. One input is called a frame. */
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
-/** - `refused`: with the error that is documented. - `taken`: it made sense. */
+/** `rejected`: the input failed with the documented error. `accepted`: it was valid. */
 export type FrameOutcome = 'refused' | 'taken';
 
-/** Makes one damaged piece of data and tries it. The same randomness does the same. */
+/** Generates one mutated input and tries it. It must draw all its randomness from `random`. */
 export type TryFrame = (random: SeededRandom) => FrameOutcome | Promise<FrameOutcome>;
 
 export interface FuzzTarget {
-  /** Records what frames are made from. */
+  /** Records the corpus from which frames are generated. */
   readonly prepare: (seed: number) => Promise<TryFrame>;
 }
 
-/** Something was wrong with what became of a frame. */
+/** A frame violated the property that the target checks. */
 export class Finding extends Error {
   override readonly name: string = 'Finding';
 

@@ -1,4 +1,6 @@
-/** One stream of a stranger, from its beginning to its end. */
+/**
+ * Sends hostile bytes to a node as a non-member. The node's handshake response has every ID needed to open a stream.
+ */
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
@@ -9,13 +11,13 @@ import { openStream, type Target } from './hostile-line.ts';
 
 export interface Victim {
   readonly target: Target;
-  /** What the node said of itself. */
+  /** The node's handshake response. */
   readonly introduction: HandshakeResponse;
 }
 
 const STRANGER = { nodeId: 4000, instanceId: 'of-nobody', clusterName: '', startId: '' };
 
-/** Resolves when the node has read all, or ended the stream. */
+/** Resolves when the node has read all bytes or closed the stream. */
 export async function attack(
   { target, introduction }: Victim,
   bytes: Uint8Array,
@@ -41,7 +43,7 @@ function listen(stream: Duplex): { readonly isRefused: boolean } {
   stream.on('data', (chunk: Uint8Array) => {
     heard.isRefused ||= reader.push(chunk).some(({ type }) => type === 'error');
   });
-  // A node may end a stream as it likes.
+  // The node may reset the stream.
   stream.on('error', () => undefined);
   return heard;
 }

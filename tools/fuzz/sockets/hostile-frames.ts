@@ -1,4 +1,4 @@
-/** What a stranger sends over a stream: what nodes say to each other, changed, in frames that are sound or not. */
+/** Generates the bytes that an attacker sends on a stream: mutated peer traffic, in valid or corrupt frames. */
 
 import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
@@ -13,7 +13,7 @@ import type { FormatName, Recording } from '../recording/recording.ts';
 
 type Kind = readonly [type: FrameType, name: FormatName];
 
-/** What a node takes over a stream that was opened to it. */
+/** The frames that a node accepts on an inbound stream. */
 const SOUND: readonly Kind[] = [
   ['message', 'message'],
   ['message', 'message'],
@@ -21,10 +21,10 @@ const SOUND: readonly Kind[] = [
 ];
 const ALL: readonly Kind[] = [...SOUND, ['hello', 'envelope'], ['response', 'peer response']];
 
-/** A node ends a stream with the first frame that it does not understand: most streams have none. */
+/** The fraction of streams that have only valid frames. It is high because the first invalid frame ends a stream. */
 const SOUND_SHARE = 0.8;
 
-/** `count`: frames that follow each other, at most. */
+/** @param count The maximum number of frames. */
 export function hostileFrames(recording: Recording, random: SeededRandom, count: number): Uint8Array {
   const isSound = random.chance(SOUND_SHARE);
   const frames = Array.from({ length: count }, () => hostileFrame(recording, random, isSound));
@@ -39,7 +39,7 @@ export function hostileFrames(recording: Recording, random: SeededRandom, count:
   return broken;
 }
 
-/** Nothing, where it would be what this stranger does not send. */
+/** Returns no bytes if the frame would claim leadership, or is undecodable although the stream must be valid. */
 function hostileFrame(recording: Recording, random: SeededRandom, isSound: boolean): readonly Uint8Array[] {
   const [type, name] = random.pick(isSound ? SOUND : ALL);
   const samples = recording.of(name);
@@ -49,12 +49,12 @@ function hostileFrame(recording: Recording, random: SeededRandom, isSound: boole
   return isLeftOut ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body] });
 }
 
-/** In the first term there is a leader, and all who formed the cluster know it. */
+/** The first term has a leader that all initial members know, so it cannot be taken over. */
 const FIRST_TERM: Term = 1;
 
 /**
- * Whoever may connect may lead a later term: nodes that were away learn of new members from a leader whom they don't know.
- * That is for authentication to prevent. `null` for what nobody understands.
+ * True if the frame claims leadership of a later term; `null` if it cannot be decoded. Such frames are not sent: a node
+ * that was offline must accept a leader that it does not know yet, so only authentication can stop them.
  */
 function wouldLead(type: FrameType, body: Uint8Array): boolean | null {
   try {

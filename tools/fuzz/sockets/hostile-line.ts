@@ -11,18 +11,18 @@ const MAX_FRAME_BYTES = 1024 * 1024;
 
 export interface Target {
   readonly addr: string;
-  /** What opens the port, where it is needed. */
+  /** The token, if the node requires one. */
   readonly authToken?: string;
 }
 
 export async function askIntroduction(target: Target): Promise<HandshakeResponse> {
   const greeting = start(target, 'POST', ROUTES.handshake, { 'content-length': '0' });
-  // A cast: that is what the event brings.
+  // Safe: this is the argument of the `response` event.
   const [answer] = (await once(greeting, 'response')) as [IncomingMessage];
   return decodeHandshakeResponse(Buffer.concat(await answer.toArray()));
 }
 
-/** Resolves with the stream, or with `null` when the node wants none. */
+/** Resolves with the stream, or with `null` if the node rejects the upgrade. */
 export async function openStream(target: Target, envelope: Envelope): Promise<Duplex | null> {
   const headers = { ...toHeaders(envelope), connection: 'Upgrade', upgrade: STREAM_PROTOCOL };
   const wish = start(target, 'GET', ROUTES.stream, headers);

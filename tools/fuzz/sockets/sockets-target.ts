@@ -1,14 +1,14 @@
-/** A stranger at the ports of a real cluster: it goes on, and applies nothing that its clients did not write. */
+/** Attacks the ports of a real cluster. The cluster must keep serving, and apply only what its client wrote. */
 import { recordCluster } from '../recording/record-cluster.ts';
 import type { FuzzTarget } from '../run/target.ts';
 import { attack } from './attack.ts';
 import { hostileFrames } from './hostile-frames.ts';
 import { Victims } from './victims.ts';
 
-/** Frames over one stream. */
+/** The number of frames per stream. */
 const COUNTS = [1, 3, 10, 200];
 
-/** How often a client writes. */
+/** The probability of a client write after each stream. */
 const WRITE_SHARE = 0.1;
 
 export const target: FuzzTarget = {

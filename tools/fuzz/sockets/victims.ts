@@ -7,7 +7,7 @@ import { Finding } from '../run/target.ts';
 import type { Victim } from './attack.ts';
 import { askIntroduction } from './hostile-line.ts';
 
-/** Elections are frequent here: they shall not take long. */
+/** Short timeouts, because the attack causes frequent elections. */
 const CONFIG = { heartbeatIntervalMs: 50, electionTimeoutMinMs: 200, electionTimeoutMaxMs: 400 };
 
 const WRITE_MS = 5000;
@@ -53,7 +53,7 @@ export class Victims {
     this.#foreign = foreign;
   }
 
-  /** @throws Finding when one has stopped, or applied what its client did not write */
+  /** @throws Finding if a node has stopped, or applied a request that the client did not write */
   check(bytes: Uint8Array): void {
     for (const { nodeId, raft } of this.#nodes) {
       if (raft.shutdownSignal.aborted) {
@@ -65,11 +65,11 @@ export class Victims {
       }
     }
     if (this.#foreign.length > 0) {
-      throw new Finding(`applied, though nobody wrote it: ${JSON.stringify(this.#foreign[0])}`, bytes);
+      throw new Finding(`applied a request that no client wrote: ${JSON.stringify(this.#foreign[0])}`, bytes);
     }
   }
 
-  /** Resolves when a write is done. Whoever lifts the term costs the cluster its leader: it finds another one. */
+  /** Retries until a write succeeds. A hostile frame with a higher term deposes the leader, so attempts may fail. */
   async write(through: number): Promise<void> {
     const node = this.#nodes[through % this.#nodes.length];
     for (;;) {

@@ -19,7 +19,7 @@ function ok(...times: readonly number[]): readonly EndedCall[] {
 }
 
 describe('availability', () => {
-  test('gaps lie between successes, and from the start and to the end', () => {
+  test('finds the gaps between successes, including those at the start and end', () => {
     const failed: EndedCall = { atMs: 500, type: 'failed' };
     assert.deepEqual(successGaps([...ok(100, 300), failed, ...ok(900)], WHOLE), [
       { startMs: 0, endMs: 100 },
@@ -30,7 +30,7 @@ describe('availability', () => {
     assert.deepEqual(successGaps([], WHOLE), [WHOLE]);
   });
 
-  test('the longest gap of a span is one that touches it, in full', () => {
+  test('returns the full length of the longest gap that overlaps a span', () => {
     const gaps = successGaps(ok(100, 300, 900), WHOLE);
     assert.equal(longestGapMs(gaps, { startMs: 310, endMs: 320 }), 600);
     assert.equal(longestGapMs(gaps, { startMs: 120, endMs: 200 }), 200);
@@ -38,7 +38,7 @@ describe('availability', () => {
     assert.equal(longestGapMs(gaps, { startMs: 300, endMs: 300 }), 0);
   });
 
-  test('percentiles lie between the values that occurred', () => {
+  test('interpolates percentiles between the observed values', () => {
     assert.equal(percentilesOf([]), null);
     assert.deepEqual(percentilesOf([5]), { p50: 5, p99: 5, max: 5 });
     assert.deepEqual(percentilesOf([40, 10, 20]), { p50: 20, p99: 39.6, max: 40 });
@@ -46,7 +46,7 @@ describe('availability', () => {
     assert.deepEqual(percentilesOf(upTo200), { p50: 100, p99: 198, max: 200 });
   });
 
-  test('operations count when they ended, those of unknown outcome when they were called', () => {
+  test('counts operations at their end, and unknown operations at their start', () => {
     const operations: readonly Operation<null, null>[] = [
       { type: 'unknown', process: 1, input: null, callAt: 50 },
       { type: 'ok', process: 2, input: null, output: null, callAt: 10, returnAt: 60 },
@@ -66,7 +66,7 @@ describe('availability', () => {
     ]);
   });
 
-  test('an operation in two overlapping faults of a kind counts once', () => {
+  test('counts an operation once if it lies in two overlapping spans', () => {
     const spans = [
       { startMs: 0, endMs: 100 },
       { startMs: 50, endMs: 200 },
@@ -74,7 +74,7 @@ describe('availability', () => {
     assert.deepEqual(countIn(ok(75), spans), { ok: 1, failed: 0, unknown: 0 });
   });
 
-  test('quiet is what faults leave of the whole', () => {
+  test('finds the periods that no fault covers', () => {
     const faults = [
       { startMs: 500, endMs: 700 },
       { startMs: 100, endMs: 300 },
@@ -88,7 +88,7 @@ describe('availability', () => {
     assert.deepEqual(quietSpans([WHOLE], WHOLE), []);
   });
 
-  test('each kind of fault has a row with the longest gap of each of its faults', () => {
+  test('lists the longest gap of each fault in the row of its nemesis', () => {
     const whole = { startMs: 0, endMs: 20_000 };
     const times = Array.from({ length: 199 }, (_, index) => (index + 1) * 100);
     const calls = ok(...times.filter((ms) => ms <= 5000 || ms >= 7000));

@@ -15,7 +15,7 @@ const OPERATION: OperationRequest = {
 async function listen(handler: RequestListener): Promise<{ readonly server: Server; readonly port: number }> {
   const server = createServer(handler).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  // It listens on a port.
+  // Safe: the server listens on a TCP port.
   return { server, port: (server.address() as AddressInfo).port };
 }
 
@@ -40,8 +40,8 @@ function failure(code: string, retry: string): OperationAnswer {
   return { type: 'error', code, retry, message: '' };
 }
 
-describe('what a client concludes from a call', { timeout: 30_000 }, () => {
-  test('an answer is an answer, and the call goes to that node of that run only', async () => {
+describe('callNode', { timeout: 30_000 }, () => {
+  test('returns the output, and addresses the request to one node of one run', async () => {
     const paths: (string | undefined)[] = [];
     const outcome = await outcomeOf((request, response) => {
       paths.push(request.url);
@@ -51,7 +51,7 @@ describe('what a client concludes from a call', { timeout: 30_000 }, () => {
     assert.deepEqual(paths, ['/1-2/7']);
   });
 
-  test('an error that is safe to repeat means that nothing was done, and so do those that say it', async () => {
+  test('reports failed for errors that are safe to retry or documented as not applied', async () => {
     for (const [code, retry] of [
       ['NOT_LEADER', 'safe'],
       ['TIMEOUT', 'safe'],
@@ -62,7 +62,7 @@ describe('what a client concludes from a call', { timeout: 30_000 }, () => {
     }
   });
 
-  test('every other error leaves it open', async () => {
+  test('reports unknown for all other errors', async () => {
     for (const [code, retry] of [
       ['INDETERMINATE', 'unsafe'],
       ['INTERNAL', 'unsafe'],
@@ -72,12 +72,12 @@ describe('what a client concludes from a call', { timeout: 30_000 }, () => {
     }
   });
 
-  test('another process at the port did nothing', async () => {
+  test('reports failed if another process has taken over the port', async () => {
     const outcome = await outcomeOf((_, response) => response.writeHead(404).end());
     assert.deepEqual(outcome, { type: 'failed', code: 'ANOTHER_PROCESS' });
   });
 
-  test('a connection that was refused carried nothing', async () => {
+  test('reports failed if the connection is refused', async () => {
     const { server, port } = await listen(() => undefined);
     server.close();
     await once(server, 'close');
@@ -89,12 +89,12 @@ describe('what a client concludes from a call', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a connection that breaks before the answer leaves it open', async () => {
+  test('reports unknown if the connection breaks before the response', async () => {
     const outcome = await outcomeOf((request) => request.socket.destroy());
     assert.deepEqual(outcome, { type: 'unknown', code: 'ECONNRESET' });
   });
 
-  test('an answer that is cut in the middle leaves it open', async () => {
+  test('reports unknown if the response is truncated', async () => {
     const outcome = await outcomeOf((_, response) => {
       response.writeHead(200, { 'content-length': '100' });
       response.write('{"type":', () => response.destroy());
@@ -102,7 +102,7 @@ describe('what a client concludes from a call', { timeout: 30_000 }, () => {
     assert.equal(outcome.type, 'unknown');
   });
 
-  test('no answer in time leaves it open', async () => {
+  test('reports unknown on timeout', async () => {
     const outcome = await outcomeOf(() => undefined, 50);
     assert.deepEqual(outcome, { type: 'unknown', code: 'CLIENT_TIMEOUT' });
   });

@@ -1,4 +1,4 @@
-/** The command of a chaos run as a process, for tests. */
+/** Runs `npm run chaos` as a child process, for tests. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -20,7 +20,7 @@ export class ChaosCommand {
     });
     const { stdout, stderr } = this.process;
     if (stdout === null || stderr === null) {
-      throw new TypeError('its output is piped');
+      throw new TypeError('expected stdout and stderr to be pipes');
     }
     stdout.on('data', (bytes) => {
       this.#output += bytes.toString();
@@ -29,12 +29,11 @@ export class ChaosCommand {
     this.#ended = once(this.process, 'close');
   }
 
-  /** The process id. */
   get pid(): number {
     return this.process.pid ?? 0;
   }
 
-  /** All that it said so far, for messages. */
+  /** The stderr lines read so far. */
   get said(): string {
     return this.#lines.join('\n');
   }
@@ -43,12 +42,12 @@ export class ChaosCommand {
     return this.#output;
   }
 
-  /** Resolves when it has said a line with that text. */
+  /** Resolves when the process prints a line to stderr that contains this text. */
   async says(text: string): Promise<void> {
     for (;;) {
       const { done, value } = await this.#reader.next();
       if (done === true) {
-        throw new Error(`it ended before it said '${text}':\n${this.said}`);
+        throw new Error(`the process exited before it printed '${text}':\n${this.said}`);
       }
       this.#lines.push(value);
       if (value.includes(text)) {
@@ -57,7 +56,7 @@ export class ChaosCommand {
     }
   }
 
-  /** Resolves with its exit code; null: it was killed. */
+  /** Resolves with the exit code, or with `null` if the process was killed by a signal. */
   async ends(): Promise<number | null> {
     for (let line = await this.#reader.next(); line.done !== true; line = await this.#reader.next()) {
       this.#lines.push(line.value);
@@ -67,7 +66,7 @@ export class ChaosCommand {
   }
 }
 
-/** A directory for reports, gone afterwards. */
+/** Calls `run` with a temporary report directory. */
 export async function withReports(run: (directory: string) => Promise<void>): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-reports-'));
   try {

@@ -11,10 +11,10 @@ import { ChaosCommand, withReports } from './chaos-command.ts';
 
 const SMALL = ['--nodes', '3', '--clients', '4', '--rate', '100', '--seed', '1'];
 
-/** All kinds, so that there are processes, namespaces, mounts and proxies, where they are possible. */
+/** All nemeses, so that the run creates processes, namespaces, mounts and proxies where the machine supports them. */
 const LONG = [...SMALL, '--seconds', '120', '--nemesis', 'all'];
 
-/** Resolves when nothing is left; the watcher of a run that was killed takes a moment. */
+/** Waits until the watcher of a killed run has removed all its resources. */
 async function untilNothingIsLeft(mark: string): Promise<void> {
   const deadlineMs = performance.now() + 20_000;
   for await (const _ of setInterval(20)) {
@@ -22,12 +22,12 @@ async function untilNothingIsLeft(mark: string): Promise<void> {
     if (left.length === 0) {
       return;
     }
-    assert.ok(performance.now() < deadlineMs, `it left ${left.join(', ')}`);
+    assert.ok(performance.now() < deadlineMs, `not cleaned up: ${left.join(', ')}`);
   }
 }
 
 describe('a chaos run', { timeout: 240_000 }, () => {
-  test('kills nodes for some seconds and finds that nothing was lost', async () => {
+  test('passes all checks after a few seconds of killing nodes', async () => {
     await withReports(async (reports) => {
       const command = new ChaosCommand([
         ...SMALL,
@@ -58,19 +58,19 @@ describe('a chaos run', { timeout: 240_000 }, () => {
     });
   });
 
-  test('leaves nothing behind when it is interrupted', async () => {
+  test('cleans up on SIGINT', async () => {
     await withReports(async (reports) => {
       const command = new ChaosCommand([...LONG, '--report', reports]);
       const mark = markOf(command.pid);
-      await command.says('nodes serve');
-      assert.ok(leftoversOf(mark).length > 4, 'there is something to leave behind');
+      await command.says('started 3 nodes');
+      assert.ok(leftoversOf(mark).length > 4, 'the run should have created resources');
       command.process.kill('SIGINT');
       assert.equal(await command.ends(), 130);
       assert.deepEqual(leftoversOf(mark), []);
     });
   });
 
-  test('leaves nothing behind when it is ended while it is set up', async () => {
+  test('cleans up on SIGTERM during setup', async () => {
     await withReports(async (reports) => {
       const command = new ChaosCommand([...LONG, '--report', reports]);
       const mark = markOf(command.pid);
@@ -81,13 +81,13 @@ describe('a chaos run', { timeout: 240_000 }, () => {
     });
   });
 
-  test('leaves nothing behind when it is killed, not even a node that stands still', async () => {
+  test('cleans up after SIGKILL, including a paused node', async () => {
     await withReports(async (reports) => {
       const options = [...SMALL, '--seconds', '60', '--nemesis', 'pause', '--report', reports];
       const command = new ChaosCommand(options);
       const mark = markOf(command.pid);
       await command.says('SIGSTOP');
-      assert.ok(leftoversOf(mark).length > 4, 'there is something to leave behind');
+      assert.ok(leftoversOf(mark).length > 4, 'the run should have created resources');
       command.process.kill('SIGKILL');
       assert.equal(await command.ends(), null);
       await untilNothingIsLeft(mark);
@@ -95,7 +95,7 @@ describe('a chaos run', { timeout: 240_000 }, () => {
     });
   });
 
-  test('says what is wrong with its options, and exits with 1', async () => {
+  test('explains an invalid option and exits with 1', async () => {
     const command = new ChaosCommand(['--nemesis', 'meteor']);
     assert.equal(await command.ends(), 1);
     assert.match(command.said, /no such nemesis: 'meteor'.*\n\(--help lists all options/);

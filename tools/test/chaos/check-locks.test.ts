@@ -6,7 +6,7 @@ import { type LockInput, seenIn, seenWrites, textOf } from '../../chaos/locks/lo
 
 type LockOperation = Operation<LockInput, null>;
 
-/** Done from one time to another. */
+/** Returns a successful operation with the given start and end times. */
 function done(process: string, [callAt, returnAt]: readonly [number, number], input: LockInput): LockOperation {
   return { type: 'ok', process, callAt, returnAt, input, output: null };
 }
@@ -14,11 +14,11 @@ function done(process: string, [callAt, returnAt]: readonly [number, number], in
 const first = done('c1 lock', [1, 10], { type: 'hold', token: 5 });
 const second = done('c2 lock', [11, 20], { type: 'hold', token: 8 });
 
-describe('the check of a lock', () => {
-  test('passes holders one after the other, and what they wrote meanwhile', () => {
+describe('checkLocks', () => {
+  test('accepts successive holders and their writes', () => {
     const writes = [
       done('c1', [2, 3], { type: 'write', token: 5 }),
-      // Asked for in time, and answered late.
+      // Issued while the lock was held, but acknowledged after the release.
       done('c1', [9, 12], { type: 'write', token: 5 }),
       done('c2', [13, 14], { type: 'write', token: 8 }),
       { type: 'failed', process: 'c1', callAt: 15, returnAt: 16, input: { type: 'write', token: 5 } },
@@ -26,23 +26,23 @@ describe('the check of a lock', () => {
     assert.deepEqual(checkLocks([first, second, ...writes]), []);
   });
 
-  test('finds two that hold it at once, also when the first never learnt that it was lost', () => {
+  test('detects overlapping holders, including one that never learns that it lost the lock', () => {
     const early = done('c2 lock', [9, 20], { type: 'hold', token: 8 });
-    assert.match(checkLocks([first, early]).join(), /c2 lock got the lock with token 8 while c1 lock had it \(5\)/);
+    assert.match(checkLocks([first, early]).join(), /c2 lock acquired the lock with token 8 while c1 lock held it \(5\)/);
     const endless: LockOperation = { type: 'unknown', process: 'c1 lock', callAt: 1, input: first.input };
     assert.equal(checkLocks([endless, second]).length, 1);
   });
 
-  test('finds a token that is not greater than the one before', () => {
+  test('detects a token that does not increase', () => {
     const again = done('c2 lock', [11, 20], { type: 'hold', token: 5 });
-    assert.match(checkLocks([first, again]).join(), /given with token 5 after 5/);
+    assert.match(checkLocks([first, again]).join(), /granted with token 5 after token 5/);
   });
 
-  test('finds a write of one whose lock somebody else has, and one that is out of order', () => {
+  test('detects a write with a stale token, and writes that are applied out of token order', () => {
     const late = done('c1', [12, 13], { type: 'write', token: 5 });
-    assert.match(checkLocks([first, second, late]).join(), /a write with token 5 was taken when the lock had token 8/);
+    assert.match(checkLocks([first, second, late]).join(), /a write with token 5 was accepted after token 8 was granted/);
     const seen = [textOf(1, 8), textOf(0, 5)].map((text, index) => done('watch', [index, index + 0.5], seenIn(text)));
-    assert.match(checkLocks(seen).join(), /token 5 came after one with 8/);
+    assert.match(checkLocks(seen).join(), /token 5 was applied after token 8/);
     assert.deepEqual(
       [...seenWrites(seen.map(({ input }) => input))],
       [

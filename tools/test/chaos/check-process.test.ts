@@ -15,7 +15,7 @@ import { withReports } from './chaos-command.ts';
 
 type Event = HistoryEvent<ClientInput, ClientOutput>;
 
-/** A write that was acknowledged, then a read. */
+/** Returns an acknowledged write followed by a read that observes `seen`. */
 function history(seen: number | null): readonly Event[] {
   return [
     { type: 'invoke', id: 0, at: 1, process: 'c1', input: { type: 'put', key: 'g0/a', value: 7 } },
@@ -41,8 +41,8 @@ async function check(events: readonly Event[], directory: string): Promise<Check
   }
 }
 
-describe('the check of a history', { timeout: 120_000 }, () => {
-  test('passes one in which the last reads see what was acknowledged', async () => {
+describe('the history checker process', { timeout: 120_000 }, () => {
+  test('accepts a history whose final read observes the acknowledged write', async () => {
     await withReports(async (directory) => {
       const { verdict, operations, violationFile } = await check(history(7), directory);
       assert.deepEqual(
@@ -52,7 +52,7 @@ describe('the check of a history', { timeout: 120_000 }, () => {
     });
   });
 
-  test('finds a lost write, and draws it', async () => {
+  test('detects a lost write and renders a timeline of it', async () => {
     await withReports(async (directory) => {
       const { verdict, violationFile } = await check(history(null), directory);
       assert.equal(verdict, 'violation');

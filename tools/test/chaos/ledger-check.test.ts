@@ -13,8 +13,8 @@ const operations: readonly Operation<ClientInput, ClientOutput>[] = [
   { ...call, type: 'ok', input: { type: 'get', key: 'a' }, output: 1, returnAt: 1 },
 ];
 
-describe('the ledger of applied writes', () => {
-  test('is right when acknowledged writes were applied once, and those of unknown outcome once or never', () => {
+describe('checkLedger', () => {
+  test('accepts acknowledged writes that were applied once, and unknown writes that were applied at most once', () => {
     for (const ledger of [
       [[0, 1]],
       [
@@ -28,17 +28,17 @@ describe('the ledger of applied writes', () => {
     }
   });
 
-  test('tells a write that was acknowledged and lost', () => {
+  test('detects a lost acknowledged write', () => {
     const found = checkLedger(operations, []);
     assert.deepEqual(found.lost, [0]);
     assert.match(describeLedger(found).join(), /1 writes were acknowledged and lost: operations 0/);
   });
 
-  test('tells a write that was applied twice', () => {
+  test('detects a write that was applied twice', () => {
     assert.deepEqual(checkLedger(operations, [[0, 2]]).appliedTwice, [0]);
   });
 
-  test('tells a write that was applied although the client was told that it failed', () => {
+  test('detects an applied write that was reported as failed', () => {
     assert.deepEqual(
       checkLedger(operations, [
         [0, 1],
@@ -48,7 +48,7 @@ describe('the ledger of applied writes', () => {
     );
   });
 
-  test('tells what nobody asked for', () => {
+  test('detects a write that was never issued', () => {
     assert.deepEqual(
       checkLedger(operations, [
         [0, 1],

@@ -6,7 +6,7 @@ import { CLEAR, type Line, LineTable, linesAmong, linesBetween } from '../../cha
 
 const FIVE = [3, 1, 0, 4, 2].map((place) => new Member(place));
 
-/** Which places the first one reaches and is reached by, over lines that are not cut. */
+/** Returns the slots that `from` can send to and receive from when these links are cut. */
 function open(lines: readonly Line[], from: number): { readonly sends: number[]; readonly hears: number[] } {
   const isCut = (line: Line): boolean => lines.some(({ from: a, to: b }) => a === line.from && b === line.to);
   const others = [0, 1, 2, 3, 4].filter((place) => place !== from);
@@ -16,8 +16,8 @@ function open(lines: readonly Line[], from: number): { readonly sends: number[];
   };
 }
 
-describe('the lines between nodes', () => {
-  test('impairments add up, and each is taken back by itself', () => {
+describe('links between nodes', () => {
+  test('combines overlapping impairments, and removes each independently', () => {
     const table = new LineTable();
     const line = { from: 0, to: 1 };
     const takeBackDelay = table.add([line], { delayMs: 50 });
@@ -30,7 +30,7 @@ describe('the lines between nodes', () => {
     assert.deepEqual(table.of(line), CLEAR);
   });
 
-  test('lines go in both directions, and never from a node to itself', () => {
+  test('lists links in both directions, and none from a node to itself', () => {
     assert.deepEqual(linesAmong([0, 1]), [
       { from: 0, to: 1 },
       { from: 1, to: 0 },
@@ -41,19 +41,19 @@ describe('the lines between nodes', () => {
     ]);
   });
 
-  test('a leader that is cut off reaches nobody; a deaf one is heard, a mute one hears', () => {
+  test('cuts both directions for `leader`, inbound links for `deaf` and outbound links for `mute`', () => {
     assert.deepEqual(open(cutOf('leader', FIVE).lines, 3), { sends: [], hears: [] });
     assert.deepEqual(open(cutOf('deaf', FIVE).lines, 3), { sends: [0, 1, 2, 4], hears: [] });
     assert.deepEqual(open(cutOf('mute', FIVE).lines, 3), { sends: [], hears: [0, 1, 2, 4] });
   });
 
-  test('a cut in halves leaves three nodes and two', () => {
+  test('splits five nodes into three and two for `halves`', () => {
     const { lines } = cutOf('halves', FIVE);
     assert.deepEqual(open(lines, 3), { sends: [0, 1], hears: [0, 1] });
     assert.deepEqual(open(lines, 4), { sends: [2], hears: [2] });
   });
 
-  test('a bridge reaches all, and nobody else does', () => {
+  test('lets only one node reach all others for `bridge`', () => {
     const { lines } = cutOf('bridge', FIVE);
     assert.deepEqual(open(lines, 3).sends, [0, 1, 2, 4]);
     for (const place of [0, 1, 2, 4]) {
@@ -61,7 +61,7 @@ describe('the lines between nodes', () => {
     }
   });
 
-  test('in a ring each node reaches two others', () => {
+  test('lets each node reach two others for `ring`', () => {
     const { lines } = cutOf('ring', FIVE);
     for (const place of [0, 1, 2, 3, 4]) {
       const { sends, hears } = open(lines, place);

@@ -13,7 +13,7 @@ async function withNode(run: (node: NodeBehindProxy) => Promise<void>): Promise<
   }
 }
 
-/** Longer than anything takes to arrive over a clear line: three times there and back. */
+/** Makes three round trips as another node, which gives undelayed bytes enough time to arrive. */
 async function roundTrips(node: NodeBehindProxy, nodeId: number): Promise<void> {
   const other = await node.connect(nodeId);
   for (const text of ['one', 'two', 'three']) {
@@ -22,8 +22,8 @@ async function roundTrips(node: NodeBehindProxy, nodeId: number): Promise<void> 
   }
 }
 
-describe('a proxy between nodes', { timeout: 30_000 }, () => {
-  test('carries bytes in both directions over a clear line', async () => {
+describe('LinkProxy', { timeout: 30_000 }, () => {
+  test('forwards bytes in both directions on an unimpaired link', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       peer.send('hello');
@@ -32,7 +32,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a line that is cut is silent, keeps what was sent, and does not touch the lines of others', async () => {
+  test('holds back bytes on a cut link until it heals, without affecting other links', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       peer.send('before');
@@ -46,7 +46,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a line can be cut in one direction: the node hears, and is not heard', async () => {
+  test('cuts a link in one direction only', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       node.setLines(1, {}, { isCut: true });
@@ -57,7 +57,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('the third node at a place is behind the same line as the first', async () => {
+  test('applies the condition of a slot to later nodes in that slot', async () => {
     await withNode(async (node) => {
       node.setLines(1, { isCut: true });
       await node.connect(22);
@@ -67,7 +67,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a slow line delays each way, in order', async () => {
+  test('delays both directions and preserves order', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       peer.send('ready');
@@ -82,7 +82,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a connection stalls and goes on', async () => {
+  test('resumes a connection after a stall', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       peer.send('ready');
@@ -99,7 +99,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('a connection is reset', async () => {
+  test('resets a connection', async () => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       node.setLines(1, { resetsPerMinute: 600 });
@@ -109,7 +109,7 @@ describe('a proxy between nodes', { timeout: 30_000 }, () => {
     });
   });
 
-  test('the question of a node that does not say who it is gets through', async () => {
+  test('forwards a handshake that does not identify its sender', async () => {
     await withNode(async (node) => {
       node.setLines(1, { isCut: true });
       const stranger = await node.begin('POST /raft/handshake HTTP/1.1\r\ncontent-length: 0\r\n\r\n');

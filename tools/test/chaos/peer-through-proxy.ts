@@ -6,10 +6,10 @@ import { LinkProxy } from '../../chaos/network/link-proxy.ts';
 
 const HOST = '127.0.0.1';
 
-/** Sends back what it gets, or takes requests, behind a proxy at place 0. */
+/** An echo server behind a proxy in slot 0. */
 export class NodeBehindProxy {
   readonly proxy: LinkProxy = new LinkProxy({ place: 0, random: () => 0 });
-  /** All that ever arrived, over all connections. */
+  /** Everything received so far, on all connections. */
   received = '';
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
@@ -29,22 +29,22 @@ export class NodeBehindProxy {
     this.#server.listen(0, HOST);
     await once(this.#server, 'listening');
     this.#port = await this.proxy.listen({ host: HOST, port: 0 });
-    // It listens on a port.
+    // Safe: the server listens on a TCP port.
     const { port } = this.#server.address() as AddressInfo;
     this.proxy.setTarget({ host: HOST, port });
   }
 
-  /** The condition of the line from the node of that place, and back; the others are clear. */
+  /** Sets the conditions of the links from and to this slot. All other links become unimpaired. */
   setLines(place: number, inbound: Partial<LineCondition>, outbound: Partial<LineCondition> = {}): void {
     this.proxy.setLines(new Map([[place, { ...CLEAR, ...inbound }]]), new Map([[place, { ...CLEAR, ...outbound }]]));
   }
 
-  /** A connection of that node, which has said who it is. */
+  /** Opens a connection that identifies itself as this node. */
   async connect(nodeId: number): Promise<Peer> {
     return await this.begin(`GET /raft/stream HTTP/1.1\r\nX-Zlayer-From: ${nodeId}\r\nUpgrade: test\r\n\r\n`);
   }
 
-  /** A connection that begins with this text. */
+  /** Opens a connection and sends this text. */
   async begin(text: string): Promise<Peer> {
     const socket = connect(this.#port, HOST);
     this.#keep(socket);
@@ -83,7 +83,7 @@ export class Peer {
     this.socket.write(text);
   }
 
-  /** Resolves when that text has come back. */
+  /** Resolves when this text has been echoed. */
   async hears(text: string): Promise<void> {
     while (!this.heard.includes(text)) {
       await once(this.socket, 'data');

@@ -55,7 +55,7 @@ function result(changes: Partial<ChaosResult> = {}): ChaosResult {
   };
 }
 
-/** Every tag that is opened is closed, in order; void elements and the doctype aside. */
+/** Asserts that all tags are closed in order, except for void elements and the doctype. */
 function assertBalanced(html: string): void {
   const open: string[] = [];
   for (const [, isEnd, name = '', isVoid] of html.matchAll(/<(\/?)([a-z][a-z0-9]*)\b[^>]*?(\/?)>/gi)) {
@@ -72,7 +72,7 @@ function assertBalanced(html: string): void {
 }
 
 describe('the report of a run', () => {
-  test('is a page that stands alone: balanced, escaped, without references to other hosts', () => {
+  test('renders a self-contained page with balanced tags and escaped text', () => {
     const html = renderReport(result());
     assertBalanced(html);
     assert.doesNotMatch(html, /https?:/);
@@ -81,14 +81,14 @@ describe('the report of a run', () => {
     assert.doesNotMatch(html, /NaN|undefined|Infinity/);
   });
 
-  test('shows verdict, numbers, command and a row for each nemesis', () => {
+  test('shows the verdict, the counts, the command and a row for each nemesis', () => {
     const html = renderReport(result());
-    assert.match(html, /<h1>Nothing was lost, and every answer was right<\/h1>/);
+    assert.match(html, /<h1>All checks passed<\/h1>/);
     for (const text of [
       'linearizable',
       '1,234 ok',
       '5 failed, 6 unknown',
-      'all equal',
+      'identical',
       '321 ms',
       'npm run chaos -- --seed 5',
     ]) {
@@ -98,10 +98,10 @@ describe('the report of a run', () => {
       html,
       /<th>kill <span.*?<td>1<\/td><td>1,234<\/td>.*?<td>870 ms<\/td><td>870 ms<\/td><td>870 ms<\/td>/,
     );
-    assert.match(html, /<title>no success for 870 ms<\/title>/);
+    assert.match(html, /<title>outage of 870 ms<\/title>/);
   });
 
-  test('a violation is the headline, with its findings and its picture', () => {
+  test('shows a violation in the headline, with its findings and a link to its timeline', () => {
     const html = renderReport(
       result({
         outcome: 'violation',
@@ -122,13 +122,13 @@ describe('the report of a run', () => {
       }),
     );
     assertBalanced(html);
-    assert.match(html, /<header class="bad">\s*<h1>A promise was broken<\/h1>/);
+    assert.match(html, /<header class="bad">\s*<h1>Safety violation<\/h1>/);
     assert.match(html, /1 writes were &lt;lost&gt;/);
     assert.match(html, /href="violation.html"/);
-    assert.match(html, /different/);
+    assert.match(html, /diverged/);
   });
 
-  test('a run that broke early has a page, too', () => {
+  test('renders a run that crashed early', () => {
     const html = renderReport(
       result({
         outcome: 'crash',
@@ -146,12 +146,12 @@ describe('the report of a run', () => {
     assert.match(html, /never/);
   });
 
-  test('what could not be tested is said', () => {
+  test('lists the nemeses that were skipped', () => {
     const html = renderReport(result({ leftOut: [{ nemesis: 'clock', why: 'libfaketime is not installed' }] }));
     assert.match(html, /Not tested.*libfaketime is not installed/s);
   });
 
-  test('is written as a page and as JSON, and printed as a table', () => {
+  test('writes HTML and JSON files, and prints a table', () => {
     const directory = mkdtempSync(join(tmpdir(), 'zlayer-report-'));
     try {
       writeReport(directory, result());
@@ -164,10 +164,10 @@ describe('the report of a run', () => {
     assert.match(reportTable(result()), /^kill +1 +1234 +5 +6 +870 +870 +870$/m);
     assert.match(reportTable(result()), /^pause +0 +0 +0 +0 +- +- +-$/m);
     const findings = [{ outcome: 'liveness', text: 'no node leads' }] as const;
-    assert.match(reportTable(result({ findings })), /LIVENESS: no node leads\nagain: npm run chaos/);
+    assert.match(reportTable(result({ findings })), /LIVENESS: no node leads\nreplay: npm run chaos/);
   });
 
-  test('axes have round numbers, and reach the highest value', () => {
+  test('chooses round axis ticks that cover the maximum', () => {
     assert.deepEqual(roundTicks(190, 4), [0, 50, 100, 150, 200]);
     assert.deepEqual(roundTicks(7300, 10), [0, 1000, 2000, 3000, 4000, 5000, 6000, 7000, 8000]);
     assert.deepEqual(roundTicks(10, 5), [0, 2, 4, 6, 8, 10]);

@@ -12,8 +12,8 @@ const options = fc.record({
   nemeses,
 });
 
-describe('the schedule of faults', () => {
-  test('is the same for the same seed, and another one for another seed', () => {
+describe('the fault schedule', () => {
+  test('is the same for the same seed, and differs for another seed', () => {
     fc.assert(
       fc.property(options, (given) => {
         assert.deepEqual(makeSchedule(given), makeSchedule(given));
@@ -23,7 +23,7 @@ describe('the schedule of faults', () => {
     );
   });
 
-  test('is in order of time, within the time given, and every fault names all places once', () => {
+  test('is sorted by time, stays within the duration, and lists every slot once per fault', () => {
     fc.assert(
       fc.property(options, (given) => {
         let lastMs = 0;
@@ -43,7 +43,7 @@ describe('the schedule of faults', () => {
     );
   });
 
-  test('has every variant of a kind before one comes again', () => {
+  test('uses every variant of a nemesis before repeating one', () => {
     for (const nemesis of DEFAULT_FAULTS) {
       const { variants } = FAULTS[nemesis];
       const faults = makeSchedule({ seed: 7, seconds: 600, nodes: 5, nemeses: [nemesis] });
@@ -55,7 +55,7 @@ describe('the schedule of faults', () => {
     }
   });
 
-  test('faults of one kind do not overlap', () => {
+  test('never overlaps two faults of one nemesis', () => {
     fc.assert(
       fc.property(options, (given) => {
         const ends = new Map<FaultName, number>();
@@ -67,7 +67,7 @@ describe('the schedule of faults', () => {
     );
   });
 
-  test('a fault is described by its time, its kind and the nodes in order', () => {
+  test('describes a fault by its time, nemesis and victim order', () => {
     const line = describeFault({
       nemesis: 'kill',
       atMs: 12_345,

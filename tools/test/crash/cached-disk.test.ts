@@ -6,7 +6,7 @@ import { CachedDisk } from '../../crash/power/cached-disk.ts';
 const SECTORS = 16;
 const filled = (value: number): Uint8Array => new Uint8Array(512 * SECTORS).fill(value);
 
-test('a power cut leaves what was flushed, any sectors of what was not, and nothing that came later', () => {
+test('keeps flushed sectors and a subset of unflushed ones after a power cut, and drops later writes', () => {
   const losses = new Set<number>();
   for (let seed = 1; seed <= 20; seed += 1) {
     const disk = new CachedDisk();

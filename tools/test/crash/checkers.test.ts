@@ -1,4 +1,4 @@
-/** What the crash tests must notice, shown to their checkers without killing anybody. */
+/** Feeds violations to the crash checkers, without killing a process. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -30,8 +30,8 @@ function checks(checker: CrashChecker, directory: string, reports: readonly Repo
   return checker.check({ directory, seed: SEED, reports });
 }
 
-describe('the checker of the log', () => {
-  /** What a process would have reported of its first writes, the last of which is no lazy one. */
+describe('the log checker', () => {
+  /** Performs the first writes of the plan and returns their reports. The last write is not a lazy one. */
   async function written(directory: string): Promise<Report[]> {
     const opened = await openLog(directory);
     const plan = new LogPlan(SEED);
@@ -50,7 +50,7 @@ describe('the checker of the log', () => {
     return reports;
   }
 
-  test('takes what a killed process may leave', async (t) => {
+  test('accepts a log that matches the reports', async (t) => {
     const directory = newDirectory(t);
     const reports = await written(directory);
     const checker = logCrashes.createChecker();
@@ -58,7 +58,7 @@ describe('the checker of the log', () => {
     await checks(checker, directory, []);
   });
 
-  test('notices an acknowledged write that is lost', async (t) => {
+  test('detects a lost acknowledged write', async (t) => {
     const directory = newDirectory(t);
     const reports = await written(directory);
     const [number, next] = [reports.at(-1)?.number ?? 0, new LogPlan(SEED)];
@@ -75,7 +75,7 @@ describe('the checker of the log', () => {
     await assert.rejects(checks(logCrashes.createChecker(), directory, lost), /writes were acknowledged/);
   });
 
-  test('notices what nobody wrote', async (t) => {
+  test('detects writes that were never issued', async (t) => {
     const directory = newDirectory(t);
     const reports = await written(directory);
     await assert.rejects(
@@ -84,7 +84,7 @@ describe('the checker of the log', () => {
     );
   });
 
-  test('notices promises that resolve out of order', async (t) => {
+  test('detects promises that resolve out of order', async (t) => {
     const directory = newDirectory(t);
     const reports = await written(directory);
     const done = reports.filter(({ name }) => name.startsWith('done'));
@@ -99,7 +99,7 @@ describe('the checker of the log', () => {
     );
   });
 
-  test('notices a store that was made anew', async (t) => {
+  test('detects a store that was recreated', async (t) => {
     const directory = newDirectory(t);
     const checker = logCrashes.createChecker();
     await checks(checker, directory, []);
@@ -113,7 +113,7 @@ describe('the checker of the log', () => {
   });
 });
 
-describe('the checker of snapshots', () => {
+describe('the snapshot checker', () => {
   async function published(directory: string, count: number): Promise<Report[]> {
     const store = new FileSnapshotStore({ directory: join(directory, 'snapshots') });
     await store.open(LOG_IDENTITY);
@@ -129,37 +129,37 @@ describe('the checker of snapshots', () => {
     return reports;
   }
 
-  test('takes what a killed process may leave', async (t) => {
+  test('accepts the newest snapshot whether or not it was acknowledged', async (t) => {
     const directory = newDirectory(t);
     const reports = await published(directory, 3);
     await checks(snapshotCrashes.createChecker(), directory, reports);
     await checks(snapshotCrashes.createChecker(), directory, reports.slice(0, -1));
   });
 
-  test('notices a published snapshot that is lost, and one that nobody published', async (t) => {
+  test('detects a lost snapshot, and a snapshot that was never published', async (t) => {
     const directory = newDirectory(t);
     const reports = await published(directory, 3);
     const more = [...reports, { name: 'call publish', number: 4 }, { name: 'done publish', number: 4 }];
-    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, more), /the newest snapshot is 3; 4 was/);
+    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, more), /the newest snapshot is 3; expected 4 to 4/);
     const fewer = reports.slice(0, 4);
-    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, fewer), /the newest snapshot is 3; 2 was/);
+    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, fewer), /the newest snapshot is 3; expected 2 to 2/);
   });
 
-  test('notices other bytes', async (t) => {
+  test('detects a corrupt snapshot', async (t) => {
     const directory = newDirectory(t);
     const reports = await published(directory, 3);
     const path = join(directory, 'snapshots', '0000000000000003.snapshot');
     const bytes = readFileSync(path);
     bytes[bytes.byteLength >> 1] = (bytes[bytes.byteLength >> 1] ?? 0) ^ 1;
     writeFileSync(path, bytes);
-    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, reports), /damage/);
+    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, reports), { code: 'CORRUPTION' });
   });
 });
 
-describe('the account of proposals', () => {
+describe('LedgerAccount', () => {
   const FIRST = IDS_PER_PROCESS;
 
-  /** The given ids were called, the first `done` of them acknowledged. */
+  /** Returns an account in which `ids` were issued and the first `done` of them acknowledged. */
   function account(ids: readonly number[], done: number): LedgerAccount {
     const made = new LedgerAccount();
     made.add([
@@ -180,23 +180,23 @@ describe('the account of proposals', () => {
 
   const [a, b, c] = [FIRST + 1, FIRST + 2, FIRST + 3];
 
-  test('takes what was acknowledged, with or without more of what was called', () => {
+  test('accepts the acknowledged proposals, with or without those in flight', () => {
     assert.deepEqual(account([a, b, c], 2).check(rows([a, b])), { acknowledged: 2, unacknowledged: 0 });
     assert.deepEqual(account([a, b, c], 2).check(rows([a, b, c])), { acknowledged: 2, unacknowledged: 1 });
   });
 
-  test('notices what is lost, also when it was there once', () => {
+  test('detects a lost proposal, including an unacknowledged one that survived an earlier crash', () => {
     assert.throws(() => account([a, b], 2).check(rows([a])), /is lost/);
     const made = account([a, b], 1);
     made.check(rows([a, b]));
     assert.throws(() => made.check(rows([a])), /is lost/);
   });
 
-  test('notices what was invented, came twice, came out of order, has a gap before it or other bytes', () => {
-    assert.throws(() => account([a], 1).check(rows([a, b])), /nobody made/);
+  test('detects phantom, duplicated, reordered, skipped and altered proposals', () => {
+    assert.throws(() => account([a], 1).check(rows([a, b])), /never issued/);
     assert.throws(() => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, times: 2 }))), /2 times/);
-    assert.throws(() => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, index: 9 }))), /came before/);
-    assert.throws(() => account([a, b, c], 1).check(rows([a, c])), /not the one before it/);
-    assert.throws(() => account([a], 1).check(rows([a], (_, row) => ({ ...row, checksum: 0 }))), /other bytes/);
+    assert.throws(() => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, index: 9 }))), /precedes an earlier proposal/);
+    assert.throws(() => account([a, b, c], 1).check(rows([a, c])), /its predecessor was not/);
+    assert.throws(() => account([a], 1).check(rows([a], (_, row) => ({ ...row, checksum: 0 }))), /different payload/);
   });
 });

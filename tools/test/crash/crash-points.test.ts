@@ -1,4 +1,4 @@
-/** Each workload of `tools/crash/main.ts`, killed a few times. */
+/** Runs each workload of `tools/crash/main.ts` with a few kills. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logCrashes } from '../../crash/log/log-crashes.ts';
@@ -8,7 +8,7 @@ import { snapshotCrashes } from '../../crash/snapshots/snapshot-crashes.ts';
 import { type CrashRunOptions, runCrashPoints } from '../../crash/support/crash-run.ts';
 
 interface Killed extends Omit<CrashRunOptions, 'fromSeed'> {
-  /** As otherwise the kills came too early to show anything. */
+  /** With fewer acknowledged writes, the kills came too early to test anything. */
   readonly acknowledgedMin: number;
 }
 
@@ -16,19 +16,19 @@ function testKills(name: string, { acknowledgedMin, ...options }: Killed): void 
   test(name, async (t) => {
     const { points, acknowledged } = await runCrashPoints({ ...options, fromSeed: 1 });
     assert.equal(points, options.points);
-    assert.ok(acknowledged > acknowledgedMin, `only ${acknowledged} were acknowledged before the kills`);
+    assert.ok(acknowledged > acknowledgedMin, `only ${acknowledged} writes were acknowledged before the kills`);
     t.diagnostic(`${points} kills, ${acknowledged} acknowledged, all found`);
   });
 }
 
-testKills('D-30 a log whose process is killed at any moment keeps what it acknowledged, in order, and no more', {
+testKills('D-30 a log store recovers a prefix of its writes, including all acknowledged ones, after SIGKILL', {
   workload: logCrashes,
   points: 25,
   reach: 0.2,
   acknowledgedMin: 1000,
 });
 
-testKills('D-30 a snapshot store that is killed at any moment has the last snapshot it published, or a newer one', {
+testKills('D-30 a snapshot store recovers its last published snapshot, or a newer one, after SIGKILL', {
   workload: snapshotCrashes,
   points: 25,
   reach: 0.3,
@@ -40,13 +40,13 @@ for (const [kind, where] of [
   ['disk', 'with its state on disk'],
   ['synced', 'with its state on disk and snapshots on demand'],
 ] as const) {
-  testKills(`D-30 a node ${where} that is killed at any moment has every acknowledged proposal`, {
+  testKills(`D-30 a node ${where} recovers every acknowledged proposal after SIGKILL`, {
     workload: nodeCrashes(kind),
     points: 10,
     reach: 0.5,
     acknowledgedMin: 200,
   });
-  testKills(`a learner ${where}, killed while it takes snapshots, holds what it said it holds, and catches up`, {
+  testKills(`a learner ${where} keeps its acknowledged entries and catches up after SIGKILL during snapshot installs`, {
     workload: installCrashes(kind),
     points: 8,
     reach: 0.4,

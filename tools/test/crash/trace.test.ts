@@ -7,7 +7,7 @@ import { diskAfter } from '../../crash/trace/traced-disk.ts';
 
 const DATA = '/d/1.log';
 
-/** As `strace -xx` shows it. */
+/** Escapes a string as `strace -xx` does. */
 function hex(text: string): string {
   return [...Buffer.from(text)].map((byte) => `\\x${byte.toString(16).padStart(2, '0')}`).join('');
 }
@@ -30,8 +30,8 @@ function report(text: string): string {
 
 const OPENED = [open(5, DATA, 'O_RDWR|O_CREAT'), open(6, DATA, 'O_RDWR|O_DSYNC')];
 
-describe('a trace', () => {
-  test('is read with calls that end in another line, positions that were sought, and calls that failed or never ended', () => {
+describe('readTrace', () => {
+  test('parses resumed, failed and unfinished calls, and tracks file offsets', () => {
     const calls = readTrace(
       [
         ...OPENED,
@@ -59,12 +59,12 @@ describe('a trace', () => {
         ['f', 30, true, 7, Number.POSITIVE_INFINITY],
       ],
     );
-    assert.throws(() => readTrace(`7 msync(0x7, 4096, MS_SYNC) = 0`), /not understood/);
-    assert.throws(() => readTrace(`7 pwrite64(5<${hex(DATA)}>, "${hex('a')}"..., 2, 0) = 2`), /greater -s/);
+    assert.throws(() => readTrace(`7 msync(0x7, 4096, MS_SYNC) = 0`), /unsupported system call/);
+    assert.throws(() => readTrace(`7 pwrite64(5<${hex(DATA)}>, "${hex('a')}"..., 2, 0) = 2`), /increase its -s option/);
   });
 });
 
-describe('a power cut', () => {
+describe('a simulated power cut', () => {
   const calls = readTrace(
     [
       ...OPENED,
@@ -84,19 +84,19 @@ describe('a power cut', () => {
     return found;
   };
 
-  test('leaves what was synced, and perhaps what was not', async () => {
+  test('keeps synced data, and may keep unsynced data', async () => {
     assert.deepEqual(await contents(4), new Set(['first']));
     assert.deepEqual(await contents(5), new Set(['first', 'firstsecond']));
     assert.deepEqual(await contents(6), new Set(['xirstsecond']));
   });
 
-  test('may leave nothing before the sync, or where a disk ignores it', async () => {
+  test('may lose all data before the first sync, or if the disk ignores syncs', async () => {
     assert.deepEqual(await contents(3), new Set(['', 'first']));
     assert.ok((await contents(6, false)).has('nothing'));
   });
 });
 
-describe('the order of syncs', () => {
+describe('checkPublishOrder', () => {
   const file = '/d/1.unfinished';
   const publication = [
     open(7, file, 'O_RDWR|O_CREAT'),
@@ -109,14 +109,14 @@ describe('the order of syncs', () => {
   const without = (position: number): string[] =>
     checkPublishOrder(readTrace(publication.toSpliced(position, 1).join('\n')), 'done publish').violations.slice();
 
-  test('is right when a snapshot is synced, named, and its name is synced, before it is told', () => {
+  test('accepts the order: sync file, rename, sync directory, acknowledge', () => {
     const { counts, violations } = checkPublishOrder(readTrace(publication.join('\n')), 'done publish');
     assert.deepEqual(violations, []);
-    assert.deepEqual(counts, { publications: 1, 'acknowledgements of them': 1 });
+    assert.deepEqual(counts, { publications: 1, acknowledgements: 1 });
   });
 
-  test('is wrong when one of the syncs is missing', () => {
-    assert.match(without(2).join(), /got its name at line 2, before it was synced/);
-    assert.match(without(4).join(), /whose name was not synced/);
+  test('reports a violation if either sync is missing', () => {
+    assert.match(without(2).join(), /was renamed at line 2, before it was synced/);
+    assert.match(without(4).join(), /before its directory was synced/);
   });
 });

@@ -1,4 +1,4 @@
-/** Three whole nodes on one virtual clock, each with a disk that can fail, and an account of what they acknowledged. */
+/** Three complete nodes on one virtual clock, each with a disk that can fail, and a record of acknowledged writes. */
 import assert from 'node:assert/strict';
 import { ConsensusError, FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
@@ -34,18 +34,18 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   electionTimeoutMaxMs: 600,
   proposeTimeoutMs: 5000,
   rpcTimeoutMs: 500,
-  // Snapshots are built when a test says so.
+  // Snapshots are built only when a test triggers them.
   snapshotLogsSinceLast: 0,
   maxInSnapshotLogToKeep: 0,
 });
 
-/** Longer than any node waits for anything. */
+/** Longer than any timeout of a node. */
 const LIMIT_MS = 60_000;
 
 export class FaultCluster {
   readonly time: FakeTime = new FakeTime();
   readonly hub: MemHub;
-  /** Requests whose proposer was told that they are applied. */
+  /** The requests whose proposal resolved. */
   readonly acknowledged: string[] = [];
   readonly #config: Partial<ConsensusConfig>;
   readonly #random: SeededRandom;
@@ -58,7 +58,7 @@ export class FaultCluster {
     this.hub = new MemHub({ timers: this.time, random: this.#random });
   }
 
-  /** Forms the cluster as the documentation says; node 1 leads. */
+  /** Bootstraps node 1, which becomes leader, and adds the others as voters. */
   async form(): Promise<void> {
     const { node } = await this.start(FIRST_ID, new FaultDisk());
     await this.run(node.bootstrap());
@@ -72,7 +72,7 @@ export class FaultCluster {
   member(id: NodeId): FaultMember {
     const member = this.#members.get(id);
     if (member === undefined) {
-      throw new Error(`there is no node ${id}`);
+      throw new Error(`unknown node ${id}`);
     }
     return member;
   }
@@ -81,7 +81,7 @@ export class FaultCluster {
     return [...this.#members.values()].filter(({ node }) => node.metrics().stopped === null);
   }
 
-  /** Starts a process over this disk. @throws what the node throws */
+  /** Starts a node on this disk. Rejects with the node's error if it fails to start. */
   async start(id: NodeId, disk: FaultDisk): Promise<FaultMember> {
     const machine: Machine = new MemStateMachine<string[], string, number>({
       initialState: () => [],
@@ -99,7 +99,7 @@ export class FaultCluster {
     return member;
   }
 
-  /** Ends the process as a power failure does: what it had under way never ends, and nobody waits for it. */
+  /** Simulates a power failure: I/O in flight never completes, and the shutdown is not awaited. */
   async powerFails({ id, node, disk }: FaultMember): Promise<void> {
     this.hub.isolate(addressOf(id));
     disk.powerFails(this.#random);
@@ -108,7 +108,7 @@ export class FaultCluster {
     this.hub.heal(addressOf(id));
   }
 
-  /** Somebody who leads, once there is one among these. */
+  /** Waits until one of these nodes is leader, and returns it. */
   async leader(among: readonly NodeId[] = [...this.#members.keys()]): Promise<FaultMember> {
     const find = (): FaultMember | undefined =>
       among.map((id) => this.member(id)).find(({ node }) => node.metrics().stopped === null && node.isLeader());
@@ -134,7 +134,7 @@ export class FaultCluster {
     return [...this.#members.values()].filter((member) => member !== leader);
   }
 
-  /** Proposes to this node, without waiting for the outcome; an acknowledgement is noted whenever it comes. */
+  /** Proposes on this node without waiting. The request is added to `acknowledged` if the proposal resolves. */
   propose({ node }: FaultMember, payloadBytes: number = 10): Watched<number> {
     this.#requestCount += 1;
     const request = `${this.#requestCount}:${'x'.repeat(payloadBytes)}`;
@@ -146,28 +146,28 @@ export class FaultCluster {
     return watch(proposed);
   }
 
-  /** Writes that must succeed. */
+  /** Performs `count` writes, which must succeed. */
   async write(count: number, among?: readonly NodeId[]): Promise<void> {
     for (let left = count; left > 0; left -= 1) {
       const proposed = this.propose(await this.leader(among));
       await this.time.until(() => proposed.status() !== 'pending', LIMIT_MS);
-      assert.equal(proposed.status(), 'fulfilled', 'the cluster does not take writes');
+      assert.equal(proposed.status(), 'fulfilled', 'the cluster does not accept writes');
     }
   }
 
-  /** Lets time pass until the promise settles. */
+  /** Advances time until the promise settles. */
   async run<T>(promise: Promise<T>): Promise<T> {
     const watched = watch(promise);
     await this.time.until(() => watched.status() !== 'pending', LIMIT_MS);
     return await promise;
   }
 
-  /** All nodes run and hold the same. */
+  /** Waits until all nodes are running and have applied the same entries. */
   async settle(): Promise<void> {
     await this.time.until(() => this.#areEven(), LIMIT_MS);
   }
 
-  /** Takes the node out and puts a new one, with an empty disk, in its place. */
+  /** Removes the node, and adds it again with an empty disk. */
   async replace(id: NodeId): Promise<void> {
     const old = this.member(id);
     const others = this.others(old);
@@ -179,7 +179,7 @@ export class FaultCluster {
     await this.run(leader.addVoter(id, addressOf(id)));
   }
 
-  /** Acknowledged requests that some node does not hold, or holds twice. */
+  /** Returns the acknowledged requests that some node has not applied exactly once. */
   lost(): readonly string[] {
     return this.acknowledged.filter((request) =>
       [...this.#members.values()].some(({ machine }) => machine.state.filter((held) => held === request).length !== 1),
@@ -216,7 +216,7 @@ function addressOf(id: NodeId): string {
   return `n${id}:1`;
 }
 
-/** The messages of an error and of its causes; a fatal one only repeats its cause. */
+/** Formats an error and its causes with their codes. Skips `FatalError`, which only repeats its cause. */
 export function causesOf(error: unknown): string {
   const causes: string[] = [];
   for (let next = error; next instanceof Error; next = next.cause) {

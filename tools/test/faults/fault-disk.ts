@@ -1,4 +1,4 @@
-/** The disk of one node, which can be made to fail in every way a disk can. It outlives the node's processes. */
+/** The disk of one node, with fault injection. It survives restarts of the node. */
 
 import type { Random, Timers } from '../../../packages/consensus/src/ports/clock.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
@@ -18,10 +18,10 @@ import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-
 const SNAPSHOTS = '/node/snapshots';
 const LOG = '/node/log';
 
-/** Small, so that a small snapshot has several. */
+/** Small, so that even a small snapshot has several blocks. */
 const BLOCK_BYTES = 512;
 
-/** `commit`: a write to the log reaches the disk. All others are those of snapshots. */
+/** `commit` is a sync of the log. All other calls are operations of the snapshot store. */
 export type DiskCall = DiskOperation['type'] | 'commit';
 
 interface Rule {
@@ -33,13 +33,13 @@ interface Rule {
 export class FaultDisk implements DiskFaults {
   fileSystem: MemFileSystem = new MemFileSystem({ faults: this });
   #rule: Rule | null = null;
-  /** Before the log was damaged. */
+  /** The last index of the log before it was corrupted. */
   #heldIndex: number | null = null;
   #release: () => void = () => undefined;
   #ruleCount = 0;
   #hitCount = 0;
 
-  /** Did every kind of fault that was set meet an operation? */
+  /** True if every configured fault was triggered by at least one operation. */
   get wasHit(): boolean {
     return this.#hitCount >= this.#ruleCount;
   }
@@ -56,7 +56,7 @@ export class FaultDisk implements DiskFaults {
     return rule.before(operation);
   }
 
-  /** From now on. With `isShort` a write leaves half of its bytes behind. */
+  /** Fails all further calls of this kind. With `isShort`, a write stores half of its bytes first. */
   fail(call: DiskCall, code: 'EIO' | 'ENOSPC', { isShort = false }: { readonly isShort?: boolean } = {}): void {
     const before = (operation: DiskOperation): DiskFault => ({
       error: systemError(code, operation),
@@ -65,7 +65,7 @@ export class FaultDisk implements DiskFaults {
     this.#setRule({ call, before, isHit: false });
   }
 
-  /** Such operations don't end, until the disk is well again or the process dies. */
+  /** Blocks all further calls of this kind until `heal` is called. */
   hang(call: DiskCall): void {
     const { promise, resolve } = Promise.withResolvers<null>();
     this.#release = () => resolve(null);
@@ -77,7 +77,7 @@ export class FaultDisk implements DiskFaults {
     this.#release();
   }
 
-  /** What a process opens. */
+  /** Creates the stores for a new node process. */
   openStores(timers: Timers): { readonly logStore: FileLogStore; readonly snapshotStore: FileSnapshotStore } {
     const { fileSystem } = this;
     return {
@@ -86,13 +86,13 @@ export class FaultDisk implements DiskFaults {
     };
   }
 
-  /** Cuts the process off; of what was not synced `random` picks what is left. The disk is well again. */
+  /** Simulates a power failure and clears the faults. `random` chooses which unsynced data survives. */
   powerFails(random: Random): void {
     this.fileSystem = this.fileSystem.crash(random);
     this.heal();
   }
 
-  /** `index`: of the entry, counted from the end of the log. */
+  /** @param index The entry to corrupt, relative to the last index of the log. */
   async damageLog(part: LogStoreCorruption['part'], type: LogStoreCorruption['type'], index = -2): Promise<void> {
     this.#heldIndex = await this.heldIndex();
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
@@ -108,7 +108,7 @@ export class FaultDisk implements DiskFaults {
     }
   }
 
-  /** Turns a bit in the middle of the newest snapshot. */
+  /** Flips a bit in the middle of the newest snapshot. */
   flipSnapshot(): void {
     const path = this.snapshotPaths.at(-1);
     if (path === undefined) {
@@ -117,7 +117,7 @@ export class FaultDisk implements DiskFaults {
     this.fileSystem.flipBit(path, this.fileSystem.fileBytes(path).byteLength * 4);
   }
 
-  /** Of the last entry that was written, or covered by what was purged. */
+  /** Returns the last log index on disk, which is the purge point if the log is empty. */
   async heldIndex(): Promise<number> {
     const found = this.#heldIndex === null ? await new LogRecovery(this.fileSystem, LOG).recover() : null;
     return this.#heldIndex ?? found?.image.bounds.last.index ?? 0;
@@ -132,13 +132,13 @@ export class FaultDisk implements DiskFaults {
     return this.fileSystem.filePaths().filter((path) => path.endsWith('.snapshot'));
   }
 
-  /** Was a damaged snapshot set aside? */
+  /** True if a corrupt snapshot was quarantined. */
   get hasDamagedSnapshot(): boolean {
     return this.fileSystem.filePaths().some((path) => path.endsWith('.damaged'));
   }
 }
 
-/** What is written ahead is nobody's promise. */
+/** Ignores syncs of the preallocated segment, since no acknowledgement depends on them. */
 function callOf({ type, path }: DiskOperation): DiskCall | null {
   if (!path.startsWith(LOG)) {
     return type;

@@ -1,4 +1,4 @@
-/** One fault, what is expected of the node that meets it, and what came of it. */
+/** Runs one disk fault against a node of a cluster, and checks how the node reacts. */
 import assert from 'node:assert/strict';
 import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
 import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
@@ -7,18 +7,18 @@ import { causesOf, FaultCluster, type FaultMember } from './fault-cluster.ts';
 export type FaultRole = 'leader' | 'follower';
 
 /**
- * - `stops`: for good, with an error that names the cause.
- * - `steps down`: it runs on, but does not lead any more.
- * - `goes on`: as what it was.
- * - `starts again`, `does not start`: after its process ended.
- * - `is refused`: it starts, but the others don't take it for the node it was.
+ * - `stops`: the node stops permanently, with an error that names the cause.
+ * - `steps down`: the node keeps running, but is no longer leader.
+ * - `continues`: the node keeps its role.
+ * - `restarts`, `does not start`: the result of starting the node after its process ended.
+ * - `is rejected`: the node starts, but its peers reject its identity.
  */
 export type FaultOutcome = 'stops' | 'steps down' | 'goes on' | 'starts again' | 'does not start' | 'is refused';
 
-/** What a scenario saw itself; what it leaves out is seen on the node. */
+/** What a scenario observed itself. Omitted fields are read from the node. */
 export interface FaultSeen {
   readonly outcome?: FaultOutcome;
-  /** That the node met, and did not stop for. */
+  /** An error that the node's metrics do not show. */
   readonly error?: unknown;
 }
 
@@ -27,12 +27,12 @@ export interface FaultScenario {
   readonly roles: readonly FaultRole[];
   readonly config?: Partial<ConsensusConfig>;
   readonly expected: FaultOutcome | Readonly<Record<FaultRole, FaultOutcome>>;
-  /** What the error must name; `null` when there is none. */
+  /** The pattern that the error must match, or `null` if no error is expected. */
   readonly cause: RegExp | null;
-  /** Chance decides what is left: so it is tried as often. Default 1. */
+  /** The number of seeds to try, for faults with a random result. Default: 1. */
   readonly repeats?: number;
   provoke(cluster: FaultCluster, victim: FaultMember): Promise<FaultSeen>;
-  /** What brings the node back: its disk being well again, a new start, or another node in its place. */
+  /** What the node needs after its disk is healed: nothing, a restart, or replacement by a new node. */
   readonly repair: 'none' | 'restart' | 'replace';
 }
 
@@ -46,8 +46,8 @@ export interface FaultRow {
 }
 
 /**
- * Lets one node of three meet the fault, and checks what it did; that nothing was acknowledged in its name which it does
- * not hold; that the others carry on; and that after the repair all three hold everything that was acknowledged.
+ * Injects the fault into one node of three. Checks the node's reaction, that its disk has every entry it acknowledged,
+ * that the others keep accepting writes, and that all nodes have every acknowledged write after the repair.
  * @throws AssertionError
  */
 export async function runFaultScenario(scenario: FaultScenario, role: FaultRole): Promise<FaultRow> {
@@ -62,7 +62,7 @@ export async function runFaultScenario(scenario: FaultScenario, role: FaultRole)
   return { fault: scenario.fault, role, did, repair: scenario.repair, acknowledged, lost: 0 };
 }
 
-/** Resolves with what the node did. */
+/** Resolves with a description of the node's reaction. */
 async function runOnce(scenario: FaultScenario, role: FaultRole, cluster: FaultCluster): Promise<string> {
   await cluster.form();
   await cluster.write(5);
@@ -70,11 +70,11 @@ async function runOnce(scenario: FaultScenario, role: FaultRole, cluster: FaultC
   const victim = role === 'leader' ? leader : cluster.followersOf(leader)[0];
   assert.ok(victim !== undefined);
   const seen = await scenario.provoke(cluster, victim);
-  assert.ok(victim.disk.wasHit, 'the fault met no operation');
+  assert.ok(victim.disk.wasHit, 'no operation triggered the fault');
   const outcome = seen.outcome ?? outcomeOf(victim, role);
   const cause = causesOf(seen.error ?? fatalErrorOf(victim));
   const expected = typeof scenario.expected === 'string' ? scenario.expected : scenario.expected[role];
-  assert.equal(outcome, expected, `it ${outcome}: ${cause}`);
+  assert.equal(outcome, expected, `the node ${outcome}: ${cause}`);
   assert.match(cause, scenario.cause ?? /^$/);
   await checkAcknowledgements(cluster, victim);
   const isOut = outcome !== 'goes on' && outcome !== 'starts again';
@@ -104,11 +104,11 @@ function fatalErrorOf({ node }: FaultMember): FatalError | null {
   return stopped instanceof FatalError ? stopped : null;
 }
 
-/** What its leader believes that the node holds must be on the node's disk. */
+/** Checks that the node's disk has every entry up to its match index on the leader. */
 async function checkAcknowledgements(cluster: FaultCluster, { id, disk }: FaultMember): Promise<void> {
   const heldIndex = await disk.heldIndex();
   for (const { node } of cluster.running) {
     const matchIndex = node.metrics().replication?.get(id)?.matchIndex ?? 0;
-    assert.ok(matchIndex <= heldIndex, `node ${id} was believed to hold ${matchIndex}, but holds ${heldIndex}`);
+    assert.ok(matchIndex <= heldIndex, `node ${id} has match index ${matchIndex}, but its log ends at ${heldIndex}`);
   }
 }

@@ -4,7 +4,7 @@ import { FaultCluster } from './fault-cluster.ts';
 import { runFaultScenario } from './fault-scenario.ts';
 import { FAULT_SCENARIOS, fieldsOf } from './fault-table.ts';
 
-test('a write that some node lost, or applied twice, is noticed', async () => {
+test('detects a write that a node lost or applied twice', async () => {
   const cluster = new FaultCluster();
   await cluster.form();
   await cluster.write(2);
@@ -17,7 +17,7 @@ test('a write that some node lost, or applied twice, is noticed', async () => {
   await cluster.close();
 });
 
-describe('a node of three whose disk fails', () => {
+describe('a disk fault on one node of three', () => {
   for (const scenario of FAULT_SCENARIOS) {
     for (const role of scenario.roles) {
       test(`${role}: ${scenario.fault}`, async (t) => {

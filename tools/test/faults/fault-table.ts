@@ -1,4 +1,4 @@
-/** All faults, and how what came of them is shown. */
+/** All disk fault scenarios, and the table row that shows the result of one. */
 import type { FaultRow, FaultScenario } from './fault-scenario.ts';
 import { LOG_SCENARIOS } from './log-scenarios.ts';
 import { SNAPSHOT_SCENARIOS } from './snapshot-scenarios.ts';

@@ -1,4 +1,4 @@
-/** What can happen to the disk of a log. */
+/** Disk faults that affect the log. */
 import type { FaultCluster, FaultMember } from './fault-cluster.ts';
 import { FaultDisk } from './fault-disk.ts';
 import type { FaultScenario, FaultSeen } from './fault-scenario.ts';
@@ -10,7 +10,7 @@ const LONG_MS = 2000;
 
 const NOTHING_SEEN: FaultSeen = {};
 
-/** A write that meets the fault on a node's disk. */
+/** Proposes a write to trigger the fault, and waits for the reaction. */
 async function writeMeeting(cluster: FaultCluster): Promise<FaultSeen> {
   cluster.propose(await cluster.leader());
   await cluster.time.advance(LONG_MS);
@@ -31,7 +31,7 @@ function failingCommit(code: 'EIO' | 'ENOSPC', text: string): FaultScenario {
   };
 }
 
-/** The power fails; then the node is started again over its disk, or over the one that `damage` makes of it. */
+/** Cuts the power, then restarts the node on the disk that `corrupt` returns. */
 export async function restart(
   cluster: FaultCluster,
   victim: FaultMember,
@@ -52,7 +52,7 @@ export async function restart(
 
 function damagedAtStart(fault: string, damage: (disk: FaultDisk) => Promise<void>): FaultScenario {
   return {
-    fault: `${fault}, found at the next start`,
+    fault: `${fault}, detected at the next start`,
     roles: BOTH,
     expected: 'does not start',
     cause: /CORRUPTION .*is corrupt or missing, and entry \d+ may be lost/,
@@ -80,7 +80,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     },
   },
   {
-    fault: 'log: a commit fails that should make a vote durable',
+    fault: 'log: the commit of a vote fails',
     roles: ['follower'],
     expected: 'stops',
     cause: /STORAGE .*EIO/,
@@ -109,7 +109,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     },
   },
   {
-    fault: 'log: a bit of an entry flips, read back for a follower that lags',
+    fault: 'log: a bit of an entry flips, detected when it is read for a lagging follower',
     roles: ['leader'],
     config: { logCacheBytes: 1 },
     expected: 'stops',
@@ -128,10 +128,10 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     },
   },
   damagedAtStart('log: a bit of an entry flips', (disk) => disk.damageLog('entry', 'flip')),
-  damagedAtStart('log: what was written with an entry is gone', (disk) => disk.damageLog('entry', 'remove')),
+  damagedAtStart('log: the batch that contains an entry is missing', (disk) => disk.damageLog('entry', 'remove')),
   damagedAtStart('log: a bit of the identity flips', (disk) => disk.damageLog('identity', 'flip')),
   {
-    fault: 'log and snapshots are gone: an empty disk under a known id',
+    fault: 'log and snapshots are lost: a known node ID starts on an empty disk',
     roles: BOTH,
     expected: 'is refused',
     cause: /PEER_REFUSED .*its data was lost or replaced/,

@@ -1,4 +1,4 @@
-/** Whole nodes whose disks lose acknowledged entries, and whose wall clocks jump. */
+/** Complete nodes whose disks lose acknowledged entries, or whose wall clocks jump. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';

@@ -1,4 +1,4 @@
-/** What can happen to the disk of the snapshots. */
+/** Disk faults that affect snapshots. */
 import type { FaultCluster, FaultMember } from './fault-cluster.ts';
 import { type DiskCall, FaultDisk } from './fault-disk.ts';
 import type { FaultScenario, FaultSeen } from './fault-scenario.ts';
@@ -10,7 +10,7 @@ const LONG_MS = 2000;
 /** Enough for several blocks. */
 const REQUEST_BYTES = 300;
 
-/** Starts a snapshot of the node's own state; resolves with the error. */
+/** Builds a snapshot. Resolves with the error, or with `null` on success. */
 async function build(cluster: FaultCluster, { node }: FaultMember): Promise<unknown> {
   return await cluster.run(
     node.raft
@@ -38,7 +38,7 @@ interface BuildFault {
 
 function failingBuild(fault: string, { call, code, isShort = false }: BuildFault): FaultScenario {
   return {
-    fault: `own snapshot: ${fault}`,
+    fault: `local snapshot: ${fault}`,
     roles: BOTH,
     expected: 'stops',
     cause: new RegExp(code),
@@ -48,14 +48,14 @@ function failingBuild(fault: string, { call, code, isShort = false }: BuildFault
       victim.disk.fail(call, code, { isShort });
       const error = await build(cluster, victim);
       if (error === null) {
-        throw new Error('a snapshot was built on a disk that fails');
+        throw new Error('the snapshot was built despite the disk fault');
       }
       return {};
     },
   };
 }
 
-/** Lets a follower fall behind, so that it must take a snapshot over this fault. */
+/** Makes a follower fall behind the purge point, calls `begin` to set the fault, and lets it install a snapshot. */
 async function installOver(cluster: FaultCluster, victim: FaultMember, begin: () => void): Promise<void> {
   const leader = await cluster.leader();
   cluster.isolate(victim);
@@ -84,7 +84,7 @@ function failingInstall(fault: string, call: DiskCall): FaultScenario {
 function powerFailure(call: DiskCall): FaultScenario[] {
   return [
     {
-      fault: `own snapshot: the power fails during '${call}'`,
+      fault: `local snapshot: the power fails during '${call}'`,
       roles: BOTH,
       expected: 'starts again',
       cause: null,
@@ -120,13 +120,13 @@ function powerFailure(call: DiskCall): FaultScenario[] {
 
 export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
   failingBuild('a write fails (EIO)', { call: 'write', code: 'EIO' }),
-  failingBuild('a write is cut short (EIO)', { call: 'write', code: 'EIO', isShort: true }),
+  failingBuild('a write is partial (EIO)', { call: 'write', code: 'EIO', isShort: true }),
   failingBuild('the disk is full (ENOSPC)', { call: 'write', code: 'ENOSPC', isShort: true }),
   failingBuild('a sync fails', { call: 'sync', code: 'EIO' }),
-  failingBuild('the renaming fails', { call: 'rename', code: 'EIO' }),
-  failingBuild('the sync of the directory fails', { call: 'sync-directory', code: 'EIO' }),
+  failingBuild('the rename fails', { call: 'rename', code: 'EIO' }),
+  failingBuild('the directory sync fails', { call: 'sync-directory', code: 'EIO' }),
   {
-    fault: 'own snapshot: a sync hangs for longer than an election timeout',
+    fault: 'local snapshot: a sync hangs for longer than an election timeout',
     roles: BOTH,
     expected: 'goes on',
     cause: null,
@@ -144,11 +144,11 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
   },
   failingInstall('a write fails', 'write'),
   failingInstall('a sync fails', 'sync'),
-  failingInstall('the renaming fails', 'rename'),
-  failingInstall('the sync of the directory fails', 'sync-directory'),
+  failingInstall('the rename fails', 'rename'),
+  failingInstall('the directory sync fails', 'sync-directory'),
   ...(['write', 'sync', 'rename', 'sync-directory'] as const).flatMap(powerFailure),
   {
-    fault: 'a bit of the stored snapshot flips, read for a new learner',
+    fault: 'stored snapshot: a bit flips, detected when it is read for a new learner',
     roles: ['leader'],
     expected: 'goes on',
     cause: null,
@@ -160,13 +160,13 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
       await cluster.start(4, new FaultDisk());
       await cluster.run(victim.node.addLearner(4, 'n4:1'));
       if (!victim.disk.hasDamagedSnapshot) {
-        throw new Error('nobody noticed that the snapshot is damaged');
+        throw new Error('the corrupt snapshot was not quarantined');
       }
       return {};
     },
   },
   {
-    fault: 'a bit of the stored snapshot flips, found at the next start; the log was cut behind it',
+    fault: 'stored snapshot: a bit flips, detected at the next start; the log is purged up to the snapshot',
     roles: BOTH,
     expected: 'does not start',
     cause: /CORRUPTION/,
@@ -182,7 +182,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
     },
   },
   {
-    fault: 'a bit of the stored snapshot flips, found at the next start; the log reaches back to the one before',
+    fault: 'stored snapshot: a bit flips, detected at the next start; the log reaches back to the previous snapshot',
     roles: BOTH,
     config: { maxInSnapshotLogToKeep: 1000 },
     expected: 'starts again',
@@ -198,7 +198,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
         return disk;
       });
       if (!victim.disk.hasDamagedSnapshot) {
-        throw new Error('nobody noticed that the snapshot is damaged');
+        throw new Error('the corrupt snapshot was not quarantined');
       }
       return seen;
     },

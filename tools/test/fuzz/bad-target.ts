@@ -1,7 +1,7 @@
-/** A target of which some frames go wrong, each in its own way. */
+/** A fuzz target that fails after a few frames. */
 import { Finding, type FuzzTarget } from '../../fuzz/run/target.ts';
 
-/** The frame that is tried last, by what is wrong with it. */
+/** The seed selects the kind of failure. */
 export const BAD_SEEDS = { throws: 1, hangs: 2, hoards: 3 } as const;
 
 const GOOD_FRAMES = 5;
@@ -15,7 +15,7 @@ export const target: FuzzTarget = {
         return 'refused';
       }
       if (seed === BAD_SEEDS.throws) {
-        throw new Finding('taken for something else', Uint8Array.of(1, 2, 3));
+        throw new Finding('decoded incorrectly', Uint8Array.of(1, 2, 3));
       }
       const hoard: number[][] = [];
       while (seed !== BAD_SEEDS.hangs) {

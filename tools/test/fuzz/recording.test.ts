@@ -10,22 +10,22 @@ import { recordCluster } from '../../fuzz/recording/record-cluster.ts';
 import type { FormatName, Recording } from '../../fuzz/recording/recording.ts';
 import { Finding } from '../../fuzz/run/target.ts';
 
-describe('what is recorded of a cluster', () => {
+describe('the recording of a cluster', () => {
   let recording: Recording;
   before(async () => {
     recording = await recordCluster(1);
   });
 
-  test('has all types of messages; one comes only inside of an answer', () => {
+  test('contains every message type, with snapshot-response only inside a peer response', () => {
     const sorts = [...recording.sorts.keys()];
     const missing = Object.keys(MESSAGE_TYPES).filter((type) => !sorts.includes(`message/${type}`));
     assert.deepEqual(missing, ['snapshot-response']);
     assert.ok(sorts.includes('peer response/snapshot ok'));
   });
 
-  test('is understood as it is, and its checksums are those that a repair computes', () => {
+  test('contains only samples that decode, and that checksum repair leaves unchanged', () => {
     for (const [name, format] of Object.entries(FORMATS)) {
-      // A cast: these are the names of the formats.
+      // Safe: the keys of `FORMATS` are the format names.
       const samples = recording.of(name as FormatName);
       assert.ok(samples.length > 0, name);
       for (const sample of samples) {
@@ -37,7 +37,7 @@ describe('what is recorded of a cluster', () => {
     }
   });
 
-  test('has files with the checksums that a repair computes', () => {
+  test('contains files whose header checksum the repair restores', () => {
     const files = recording.disks.flatMap((disk) => [...disk.files]);
     for (const [ending, repair] of [
       ['.snapshot', repairSnapshotFile],
@@ -55,7 +55,7 @@ describe('what is recorded of a cluster', () => {
   });
 });
 
-test('bytes that are overlooked, and errors that are not documented, are found', () => {
+test('reports a decoder that ignores bytes or throws an undocumented error', () => {
   const format = FORMATS['log entry'];
   const bytes = Uint8Array.of(1, 2, 3);
   const lax = { ...format, read: () => [] };
