@@ -2,33 +2,31 @@
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import { runCommand } from '../shared/command.ts';
-import { sweepNow, watchOver } from './cleanup/cleaner.ts';
-import { ownMark, workDirectory } from './cleanup/run-mark.ts';
-import { sweepDeadRuns } from './cleanup/sweep.ts';
+import { ownRunId, workDirectory } from './cleanup/run-id.ts';
+import { startWatcher, sweepDeadRuns, sweepNow } from './cleanup/sweep.ts';
 import { type ChaosArguments, type Command, parseArguments } from './cli/arguments.ts';
 import { EXIT_CODES } from './cli/exit-codes.ts';
-import { describeFault, makeSchedule } from './nemesis/schedule.ts';
-import { reportTable } from './report/console-table.ts';
-import { writeReport } from './report/write-report.ts';
+import { describeFault, makeSchedule } from './nemesis/fault.ts';
+import { reportTable, writeReport } from './report/output.ts';
 import { ChaosRun } from './run/chaos-run.ts';
-import { surveyEnvironment } from './run/environment.ts';
+import { probeEnvironment } from './run/environment.ts';
 import { summarise } from './run/summary.ts';
-import { keepData, openWorkplace } from './run/workplace.ts';
+import { keepData, openWorkspace } from './run/workspace.ts';
 import { Launcher } from './support/launch.ts';
 
-const mark = ownMark();
+const runId = ownRunId();
 let launcher: Launcher | null = null;
-const say = (line: string): void => console.error(line);
+const print = (line: string): void => console.error(line);
 
-/** Whatever is under way: nothing new comes to be while the sweep runs, and then this process is gone. */
+/** Cleans up synchronously and exits, so that work in flight cannot create new resources. */
 function interrupt(): void {
-  say('interrupted: cleaning up');
+  print('interrupted: cleaning up');
   cleanUp();
   process.exit(EXIT_CODES.interrupted);
 }
 
-/** An error that nobody expects. Without this, Node.js would end with the code of a wrong usage. */
-function breakDown(error: unknown): void {
+/** Without this handler Node.js would exit with 1, which means a usage error. */
+function onUncaughtException(error: unknown): void {
   console.error(error);
   cleanUp();
   process.exit(EXIT_CODES.crash);
@@ -36,35 +34,35 @@ function breakDown(error: unknown): void {
 
 function cleanUp(): void {
   launcher?.killAll();
-  if (!sweepNow(mark)) {
-    say('something could not be removed: npm run chaos -- --clean tries again');
+  if (!sweepNow(runId)) {
+    print('cleanup is incomplete; run npm run chaos -- --clean to retry');
   }
 }
 
 async function runChaos(args: ChaosArguments): Promise<number> {
   for (const removed of await sweepDeadRuns()) {
-    say(`left by a run that was killed, and removed: ${removed}`);
+    print(`removed a leftover of a killed run: ${removed}`);
   }
-  const environment = await surveyEnvironment(args, workDirectory(mark));
-  const { networkKind, nemeses, leftOut } = environment;
-  for (const { nemesis, why } of leftOut) {
-    say(`NOT TESTED: ${nemesis}: ${why}`);
+  const environment = await probeEnvironment(args, workDirectory(runId));
+  const { networkKind, nemeses, skipped } = environment;
+  for (const { nemesis, reason } of skipped) {
+    print(`NOT TESTED: ${nemesis}: ${reason}`);
   }
-  say(`seed ${args.seed}, nemeses: ${nemeses.join(', ') || 'none'}; network: ${networkKind}, state: ${args.state}`);
+  print(`seed ${args.seed}, nemeses: ${nemeses.join(', ') || 'none'}; network: ${networkKind}, state: ${args.state}`);
   const startedAt = new Date();
-  launcher = await Launcher.open(mark);
-  const workplace = await openWorkplace(args, environment, { mark, launcher });
-  const run = new ChaosRun({ args, environment, workplace, mark, say });
+  launcher = await Launcher.open(runId);
+  const workspace = await openWorkspace(args, environment, { runId, launcher });
+  const run = new ChaosRun({ args, environment, workspace, runId, print });
   const record = await run.run();
-  const proxyCounts = await workplace.network.counts();
+  const proxyCounts = await workspace.network.counts();
   const { historyFile } = run;
   const result = summarise({ args, environment, record, historyFile, startedAt, proxyCounts });
   if (result.outcome !== 'ok' || args.isKeepingData) {
-    keepData(workplace);
+    keepData(workspace);
   }
-  writeReport(workplace.reportDirectory, result);
-  say(reportTable(result));
-  say(`report: ${join(workplace.reportDirectory, 'report.html')}`);
+  writeReport(workspace.reportDirectory, result);
+  print(reportTable(result));
+  print(`report: ${join(workspace.reportDirectory, 'report.html')}`);
   if (args.isJson) {
     console.log(JSON.stringify(result, null, 2));
   }
@@ -75,8 +73,8 @@ async function runSwept(args: ChaosArguments): Promise<number> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, interrupt);
   }
-  process.on('uncaughtException', breakDown);
-  watchOver(mark);
+  process.on('uncaughtException', onUncaughtException);
+  startWatcher(runId);
   try {
     return await runChaos(args);
   } finally {
@@ -89,10 +87,10 @@ async function execute(command: Command): Promise<number> {
     case 'clean': {
       const removed = await sweepDeadRuns();
       for (const line of removed) {
-        say(`removed: ${line}`);
+        print(`removed: ${line}`);
       }
       if (removed.length === 0) {
-        say('there was nothing to remove');
+        print('nothing to remove');
       }
       return EXIT_CODES.ok;
     }

@@ -1,4 +1,4 @@
-/** `npm run crash`: kills processes that write to real files, at seeded moments, and checks what each of them left. */
+/** `npm run crash`: kills processes at seeded points while they write to real files, and checks those files. */
 import { Option } from 'commander';
 import { createCommand, decimal, integer, runCommand } from '../shared/command.ts';
 import { formatRow } from '../shared/table.ts';
@@ -19,7 +19,7 @@ interface Options {
   readonly trace?: true;
 }
 
-const HEADINGS = ['workload', 'points', 'acknowledged, all found', 'found though not acknowledged', 'seconds'];
+const HEADINGS = ['workload', 'points', 'acknowledged, recovered', 'unacknowledged, recovered', 'seconds'];
 const WIDTHS = HEADINGS.map((heading) => Math.max(heading.length, 14));
 
 await runCommand(async (argv) => {
@@ -50,7 +50,7 @@ await runCommand(async (argv) => {
   for (const each of chosen) {
     failures += (await isSafe(each, options)) ? 0 : 1;
   }
-  console.log(failures === 0 ? 'nothing was lost' : `${failures} of ${chosen.length} workloads failed`);
+  console.log(failures === 0 ? 'no data was lost' : `${failures} of ${chosen.length} workloads failed`);
   return failures === 0 ? 0 : 1;
 });
 
@@ -61,7 +61,9 @@ async function isSafe(
   const startedMs = performance.now();
   const onPoint: CrashRunOptions['onPoint'] = (killPoint, { acknowledged, unacknowledged }) => {
     if (isTraced) {
-      console.log(`${describeKillPoint(killPoint)}: ${acknowledged} acknowledged, ${unacknowledged} more`);
+      console.log(
+        `${describeKillPoint(killPoint)}: recovered ${acknowledged} acknowledged, ${unacknowledged} unacknowledged`,
+      );
     }
   };
   try {
@@ -70,7 +72,7 @@ async function isSafe(
     const counts = [totals.points, totals.acknowledged, totals.unacknowledged].map(String);
     console.log(formatRow([workload.name, ...counts, seconds], WIDTHS));
     if (options.isPowerCut === true) {
-      console.log(`    ${String(totals.tornPoints).padStart(5)} of all lost sectors that the disk had been given`);
+      console.log(`    ${String(totals.tornPoints).padStart(5)} kills lost unflushed sectors`);
     }
     for (const [name, count] of [...totals.pointsByName].sort()) {
       console.log(`    ${String(count).padStart(5)} ${name}`);

@@ -5,7 +5,7 @@
  */
 import { program } from 'commander';
 import { integer } from '../shared/command.ts';
-import { cutPower } from './trace/cut-log.ts';
+import { cutPower } from './trace/power-cuts.ts';
 import { checkPublishOrder, type SyncOrder } from './trace/sync-order.ts';
 import { canTrace, runTraced } from './trace/traced-run.ts';
 

@@ -1,7 +1,7 @@
 /** The command line of the fuzzer. */
 import { Option } from 'commander';
 import { createCommand, decimal, integer } from '../shared/command.ts';
-import type { FuzzJob } from './run/fuzz-job.ts';
+import type { FuzzJob } from './run/target.ts';
 import { TARGET_NAMES, type TargetName } from './targets.ts';
 
 const SECONDS = 10;

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: hostile bytes for everything that reads bytes. See docs/internals/fuzzing.md. */
+/** `npm run fuzz`: feeds mutated bytes to every decoder. See docs/internals/fuzzing.md. */
 import { runCommand } from '../shared/command.ts';
 import { formatRow } from '../shared/table.ts';
 import { parseArguments } from './fuzz-arguments.ts';
@@ -6,7 +6,7 @@ import { runTarget, type TargetResult } from './run/run-target.ts';
 import { TARGETS } from './targets.ts';
 
 const EXIT_FOUND = 2;
-const HEADINGS = ['target', 'refused', 'taken', 'seconds', 'MiB at most'];
+const HEADINGS = ['target', 'rejected', 'accepted', 'seconds', 'peak MiB'];
 const WIDTHS = [7, 10, 10, 7, 11];
 
 await runCommand(async (argv) => {
@@ -19,13 +19,13 @@ await runCommand(async (argv) => {
     if (result.finding !== null) {
       const { frame, message } = result.finding;
       console.error(`frame ${frame} of ${target}, seed ${options.seed}: ${message}`);
-      console.error(`  again: npm run fuzz -- --target ${target} --seed ${options.seed} --from ${frame} --frames 1`);
+      console.error(`  replay: npm run fuzz -- --target ${target} --seed ${options.seed} --from ${frame} --frames 1`);
       exitCode = EXIT_FOUND;
     }
   }
   return exitCode;
 });
 
-function countsOf({ refused, taken, seconds, memoryMib }: TargetResult): readonly string[] {
-  return [refused, taken, Math.round(seconds), memoryMib].map(String);
+function countsOf({ rejected, accepted, seconds, memoryMib }: TargetResult): readonly string[] {
+  return [rejected, accepted, Math.round(seconds), memoryMib].map(String);
 }

@@ -5,17 +5,17 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { leftoversOf, sweepRun } from './sweep.ts';
 
-const [mark = '', wait] = process.argv.slice(2);
+const [runId = '', wait] = process.argv.slice(2);
 
 /** The delay before checking again, since a resource may have been under construction during the sweep. */
-const AGAIN_MS = 100;
+const RECHECK_MS = 100;
 const ROUNDS_MAX = 20;
 
 async function sweepAll(): Promise<void> {
   for (let round = 0; round < ROUNDS_MAX; round += 1) {
-    await sweepRun(mark);
-    await delay(AGAIN_MS);
-    if (leftoversOf(mark).length === 0) {
+    await sweepRun(runId);
+    await delay(RECHECK_MS);
+    if (leftoversOf(runId).length === 0) {
       return;
     }
   }

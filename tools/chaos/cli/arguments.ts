@@ -9,19 +9,19 @@ export type WorkloadChoice = 'keys' | 'locks';
 
 export interface ChaosArguments {
   readonly seconds: number;
-  /** Empty: none, as a base line. */
+  /** Empty for a baseline run without faults. */
   readonly nemeses: readonly FaultName[];
-  /** Named one by one: one that can't run here is an error then, and left out with a notice otherwise. */
+  /** True if the nemeses were listed explicitly. An unavailable one is then an error instead of being skipped. */
   readonly isNamed: boolean;
   readonly seed: number;
   readonly nodes: number;
   readonly clients: number;
-  /** Operations per second that the clients aim at, together. */
+  /** The target rate of all clients combined. */
   readonly ratePerSecond: number;
   readonly state: StateChoice;
   readonly workload: WorkloadChoice;
   readonly network: NetworkChoice;
-  /** How long the healed cluster may take until all of it serves. */
+  /** The time allowed for the cluster to recover after the last fault. */
   readonly healSeconds: number;
   readonly reportDirectory: string;
   readonly isJson: boolean;
@@ -131,17 +131,15 @@ function parseNemeses(list: string, nodes: number): readonly FaultName[] {
   const unknown = names.filter((name) => !(name in FAULTS));
   if (unknown.length > 0) {
     throw new UsageError(
-      `no such nemesis: ${unknown.map((name) => `'${name}'`).join(', ')}; there are ${Object.keys(FAULTS).join(', ')}, all, none`,
+      `unknown nemesis ${unknown.map((name) => `'${name}'`).join(', ')}; choose from ${Object.keys(FAULTS).join(', ')}, all, none`,
     );
   }
-  // Names of the table, as was checked just now.
+  // Safe: every name is a key of `FAULTS` (checked above).
   const known = [...new Set(names)] as FaultName[];
   for (const name of known) {
     const { minNodes } = FAULTS[name];
     if (minNodes > nodes) {
-      throw new UsageError(
-        `--nemesis ${name} needs --nodes ${minNodes} or more: of ${nodes} it would leave no cluster`,
-      );
+      throw new UsageError(`--nemesis ${name} needs --nodes ${minNodes} or more, got ${nodes}`);
     }
   }
   return known;

@@ -1,7 +1,6 @@
 /** Sends one operation to a node over HTTP, and classifies the outcome. */
 import { type Agent, type IncomingMessage, request } from 'node:http';
-import type { ClientTarget } from './client-commands.ts';
-import type { ClientOutput, OperationAnswer, OperationRequest } from './operation.ts';
+import type { ClientOutput, ClientTarget, OperationRequest, OperationResponse } from './protocol.ts';
 
 /** Longer than the node's own timeout, so that the node usually reports the outcome itself. */
 const CALL_MS = 3000;
@@ -50,13 +49,13 @@ export async function callNode(
       settle({ type: wasConnected ? 'unknown' : 'failed', code: error.code ?? error.message });
     });
     call.once('response', (response) => {
-      readAnswer(response).then(settle, () => settle({ type: 'unknown', code: 'RESPONSE_CUT' }));
+      readResponse(response).then(settle, () => settle({ type: 'unknown', code: 'RESPONSE_CUT' }));
     });
     call.end(JSON.stringify(operation));
   });
 }
 
-async function readAnswer(response: IncomingMessage): Promise<CallOutcome> {
+async function readResponse(response: IncomingMessage): Promise<CallOutcome> {
   const chunks: Buffer[] = [];
   for await (const chunk of response as AsyncIterable<Buffer>) {
     chunks.push(chunk);
@@ -65,7 +64,7 @@ async function readAnswer(response: IncomingMessage): Promise<CallOutcome> {
   if (response.statusCode === 404) {
     return { type: 'failed', code: 'ANOTHER_PROCESS' };
   }
-  const answer = JSON.parse(Buffer.concat(chunks).toString('utf8')) as OperationAnswer;
+  const answer = JSON.parse(Buffer.concat(chunks).toString('utf8')) as OperationResponse;
   if (answer.type === 'ok') {
     return { type: 'ok', output: answer.output };
   }

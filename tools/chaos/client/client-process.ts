@@ -1,9 +1,10 @@
 /** The process that runs all clients of the `keys` workload. */
-import { type ClientCommands, type ClientTarget } from './client-commands.ts';
+
+import { serveRpc } from '../../shared/rpc.ts';
+import { monotonicMs } from '../support/monotonic.ts';
 import { Clients } from './clients.ts';
 import { HistoryFile } from './history-file.ts';
-import { monotonicMs } from '../support/monotonic.ts';
-import { serveRpc } from '../../shared/rpc.ts';
+import type { ClientCommands, ClientTarget } from './protocol.ts';
 
 const targets = new Map<number, ClientTarget>();
 let clients: Clients | null = null;
@@ -24,7 +25,7 @@ serveRpc<ClientCommands>({
     return { originMs };
   },
   async target(target) {
-    targets.set(target.place, target);
+    targets.set(target.slot, target);
     return null;
   },
   counts: async () => working().counts,
@@ -33,8 +34,8 @@ serveRpc<ClientCommands>({
     history?.flush();
     return working().counts;
   },
-  async 'read-all'({ place }) {
-    const result = await working().readAll(place);
+  async 'read-all'({ slot }) {
+    const result = await working().readAll(slot);
     history?.flush();
     return result;
   },

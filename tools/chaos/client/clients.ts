@@ -3,9 +3,9 @@ import { Agent } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { type CallOutcome, callNode } from './call-node.ts';
-import type { ClientSetup, ClientTarget, OperationCounts } from './client-commands.ts';
 import type { HistoryFile } from './history-file.ts';
-import { type ClientInput, type ClientOutput, isRead, type OperationRequest, type ReadLevel } from './operation.ts';
+import type { ClientSetup, ClientTarget, OperationCounts } from './protocol.ts';
+import { type ClientInput, type ClientOutput, isRead, type OperationRequest, type ReadLevel } from './protocol.ts';
 import { Workload } from './workload.ts';
 
 /** The probability of switching nodes after a success. After a failure, a client always switches. */
@@ -47,10 +47,10 @@ export class Clients {
   }
 
   /** Lists every key that was ever written, through the node in this slot. */
-  async readAll(place: number): Promise<{ readonly lists: number; readonly problem: string | null }> {
+  async readAll(slot: number): Promise<{ readonly lists: number; readonly problem: string | null }> {
     const { prefixes } = this.#workload;
     for (const prefix of prefixes) {
-      const problem = await this.#readFinally(place, prefix);
+      const problem = await this.#readFinally(slot, prefix);
       if (problem !== null) {
         return { lists: prefixes.length, problem };
       }
@@ -59,15 +59,15 @@ export class Clients {
   }
 
   /** Retries a list until it succeeds. Each attempt is a separate operation in the history. */
-  async #readFinally(place: number, prefix: string): Promise<string | null> {
+  async #readFinally(slot: number, prefix: string): Promise<string | null> {
     let problem = 'unknown node';
     for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt += 1) {
-      const target = this.#targets.get(place);
+      const target = this.#targets.get(slot);
       if (target === undefined) {
         return problem;
       }
       const input: ClientInput = { type: 'list', prefix };
-      const outcome = await this.#perform(`final ${place + 1}`, target, { input, level: 'linearizable' });
+      const outcome = await this.#perform(`final ${slot + 1}`, target, { input, level: 'linearizable' });
       if (outcome.type === 'ok') {
         return null;
       }
@@ -81,15 +81,15 @@ export class Clients {
     const { seed, clients, ratePerSecond } = this.#setup;
     const random = new SeededRandom(seed).fork(`client ${client}`);
     const meanMs = (clients * 1000) / ratePerSecond;
-    let place = client;
+    let slot = client;
     let nextMs = performance.now() + random.next() * meanMs;
     while (!this.#isStopping) {
       // A delayed client does not catch up on missed operations, so an outage is not followed by a burst.
       nextMs = Math.max(nextMs, performance.now() - meanMs);
       await delay(Math.max(0, nextMs - performance.now()));
       nextMs += 2 * random.next() * meanMs;
-      const places = [...this.#targets.keys()];
-      const target = this.#targets.get(places[place % places.length] ?? 0);
+      const slots = [...this.#targets.keys()];
+      const target = this.#targets.get(slots[slot % slots.length] ?? 0);
       if (target === undefined) {
         continue;
       }
@@ -98,7 +98,7 @@ export class Clients {
         await delay(FAILURE_PAUSE_MS);
       }
       if (outcome.type !== 'ok' || random.chance(MOVE_CHANCE)) {
-        place += random.integer(1, places.length);
+        slot += random.integer(1, slots.length);
       }
     }
   }

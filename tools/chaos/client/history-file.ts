@@ -1,7 +1,7 @@
 /** Writes the history of the clients to a file, for the checker. */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing';
-import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
+import type { ClientInput, ClientOutput, ReadLevel } from './protocol.ts';
 
 /** Diagnostic fields that are added to an event. The checker ignores them. */
 export interface EventNotes {

@@ -1,6 +1,6 @@
 /** Generates client operations from the seed. */
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { ClientInput, ClientOutput, ReadLevel } from './operation.ts';
+import type { ClientInput, ClientOutput, ReadLevel } from './protocol.ts';
 
 /** The keys of a group. They are listed together, so the checker must treat them as one partition. */
 const KEYS = ['a', 'b', 'c', 'd'];
@@ -9,7 +9,7 @@ const KEYS = ['a', 'b', 'c', 'd'];
 const OPERATIONS_PER_GROUP = 300;
 
 /** The probability of listing an older group, which would reveal a lost write. */
-const LOOK_BACK = 0.03;
+const OLD_GROUP_CHANCE = 0.03;
 
 const LEASE_SHARE = 0.3;
 
@@ -39,7 +39,7 @@ export class Workload {
     const group = Math.floor(this.#drawn / OPERATIONS_PER_GROUP);
     this.#drawn += 1;
     const level = random.chance(LEASE_SHARE) ? 'lease' : 'linearizable';
-    if (group > 0 && random.chance(LOOK_BACK)) {
+    if (group > 0 && random.chance(OLD_GROUP_CHANCE)) {
       return { input: { type: 'list', prefix: prefixOf(random.integer(0, group - 1)) }, level };
     }
     return { input: this.#draw(prefixOf(group)), level };

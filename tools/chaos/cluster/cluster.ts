@@ -6,9 +6,43 @@ import type { ConsensusConfig } from 'zlayer-consensus';
 import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { ClusterNetwork } from '../network/cluster-network.ts';
 import type { Launcher } from '../support/launch.ts';
-import { Member } from './member.ts';
 import type { NodeCommands, NodeStatus, NodeStopped } from './node-commands.ts';
 import { NodeHandle } from './node-handle.ts';
+
+/** The ID distance between successive nodes in a slot: node 23 is the third node in the third slot. */
+const GENERATION = 10;
+
+/** One slot of the cluster: the node that occupies it, its process, and the faults that affect it. */
+export class Member {
+  /** Zero-based. */
+  readonly slot: number;
+  /** Changes when the node is replaced. */
+  nodeId: number;
+  /** `null` while no process is running. */
+  handle: NodeHandle | null = null;
+  isPaused = false;
+  /** True while a nemesis has the exclusive right to start, stop or pause the process. */
+  isClaimed = false;
+  /** True if the harness stopped the node or filled its disk, so that a stop is not a finding. */
+  isStopExpected = false;
+  /** The reason why the node stopped on its own, or `null` if it has not since its last start. */
+  stopped: string | null = null;
+
+  constructor(slot: number) {
+    this.slot = slot;
+    this.nodeId = slot + 1;
+  }
+
+  /** Returns the ID for a node that replaces this one. */
+  nextNodeId(): number {
+    return this.nodeId + GENERATION;
+  }
+
+  /** True if the node can respond to commands. */
+  get isUp(): boolean {
+    return this.handle?.isRunning === true && !this.isPaused && this.stopped === null;
+  }
+}
 
 /** The timeouts are short enough for many elections per minute, and long enough for a busy machine. */
 const NODE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
@@ -40,11 +74,11 @@ export interface ClusterOptions {
   readonly isStateOnDisk: boolean;
   readonly workload: WorkloadChoice;
   /** Returns extra environment variables for the process in a slot, for example to fake its clock. */
-  readonly environmentOf: (place: number) => Readonly<Record<string, string>>;
+  readonly environmentOf: (slot: number) => Readonly<Record<string, string>>;
   /** Called whenever a node process has started, since its port or node ID may have changed. */
   readonly onMoved: (member: Member) => void;
   /** Called when a node stops unexpectedly. */
-  readonly onBroken: (member: Member, message: string) => void;
+  readonly onUnexpectedStop: (member: Member, message: string) => void;
 }
 
 export interface MemberStatus extends NodeStatus {
@@ -57,7 +91,7 @@ export class Cluster {
 
   constructor(options: ClusterOptions) {
     this.#options = options;
-    this.members = Array.from({ length: options.nodes }, (_, place) => new Member(place));
+    this.members = Array.from({ length: options.nodes }, (_, slot) => new Member(slot));
   }
 
   /** Starts all nodes and bootstraps the cluster. */
@@ -67,23 +101,23 @@ export class Cluster {
     await Promise.all(this.members.map(({ handle }) => handle?.call('form', { peers })));
   }
 
-  directoryOf({ place, nodeId }: Member): string {
-    return join(this.placeDirectory(place), `node-${nodeId}`);
+  directoryOf({ slot, nodeId }: Member): string {
+    return join(this.slotDirectory(slot), `node-${nodeId}`);
   }
 
-  placeDirectory(place: number): string {
-    return join(this.#options.dataDirectory, `place-${place + 1}`);
+  slotDirectory(slot: number): string {
+    return join(this.#options.dataDirectory, `slot-${slot + 1}`);
   }
 
-  addressOf({ place }: Member): string {
-    return this.#options.network.place(place).peerAddress;
+  addressOf({ slot }: Member): string {
+    return this.#options.network.slot(slot).peerAddress;
   }
 
   /** Starts the process of a member on its existing data. Resolves when the node is listening. */
   async start(member: Member): Promise<void> {
     const { network, launcher, run, logDirectory, isStateOnDisk, workload, environmentOf } = this.#options;
-    const { place, nodeId } = member;
-    const where = network.place(place);
+    const { slot, nodeId } = member;
+    const where = network.slot(slot);
     const directory = this.directoryOf(member);
     await mkdir(directory, { recursive: true });
     member.stopped = null;
@@ -92,7 +126,7 @@ export class Cluster {
       launcher,
       launch: {
         namespace: where.namespace,
-        environment: environmentOf(place),
+        environment: environmentOf(slot),
         logFile: join(logDirectory, `node-${nodeId}.log`),
       },
       setup: {
@@ -104,12 +138,12 @@ export class Cluster {
         config: NODE_CONFIG,
         run,
       },
-      onStopped: (news) => this.#onStopped(member, news),
+      onStopped: (notification) => this.#onStopped(member, notification),
       onExit: (code, signal) => this.#onExit(member, code, signal),
     });
     member.handle = handle;
     member.isPaused = false;
-    await network.arrive(place, handle.peerPort);
+    await network.setPeerPort(slot, handle.peerPort);
     this.#options.onMoved(member);
   }
 
@@ -186,7 +220,7 @@ export class Cluster {
   #onStopped(member: Member, { code, message }: NodeStopped): void {
     member.stopped = `${code}: ${message}`;
     if (!member.isStopExpected) {
-      this.#options.onBroken(member, member.stopped);
+      this.#options.onUnexpectedStop(member, member.stopped);
     }
   }
 
@@ -195,6 +229,6 @@ export class Cluster {
       return;
     }
     member.stopped = `the process exited with ${signal ?? `code ${String(code)}`}`;
-    this.#options.onBroken(member, member.stopped);
+    this.#options.onUnexpectedStop(member, member.stopped);
   }
 }

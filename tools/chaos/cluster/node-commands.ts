@@ -1,6 +1,6 @@
 /** The commands that a node process accepts, and their responses. */
-import { type ConsensusConfig } from 'zlayer-consensus';
-import { type WorkloadChoice } from '../cli/arguments.ts';
+import type { ConsensusConfig } from 'zlayer-consensus';
+import type { WorkloadChoice } from '../cli/arguments.ts';
 
 export interface NodeSetup {
   readonly nodeId: number;

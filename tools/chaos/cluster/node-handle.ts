@@ -1,20 +1,20 @@
 /** The harness's handle to a node process. */
-import { type ChildProcess } from 'node:child_process';
-import { type LaunchOptions, type Launcher } from '../support/launch.ts';
-import { type NodeCommands, type NodeSetup, type NodeStopped } from './node-commands.ts';
+import type { ChildProcess } from 'node:child_process';
 import { RpcClient } from '../../shared/rpc.ts';
+import type { Launcher, LaunchOptions } from '../support/launch.ts';
+import type { NodeCommands, NodeSetup, NodeStopped } from './node-commands.ts';
 
 /** Includes opening and verifying the storage on a busy machine. */
 const START_MS = 30_000;
 const STOP_MS = 10_000;
-const ANSWER_MS = 12_000;
+const COMMAND_TIMEOUT_MS = 12_000;
 
 export interface NodeHandleOptions {
   readonly launcher: Launcher;
   readonly launch: Omit<LaunchOptions, 'module'>;
   readonly setup: NodeSetup;
   /** Called when the node stops with an error. Its process keeps running. */
-  readonly onStopped: (news: NodeStopped) => void;
+  readonly onStopped: (notification: NodeStopped) => void;
   /** Called when the process exits for any reason. */
   readonly onExit: (code: number | null, signal: string | null) => void;
 }
@@ -30,14 +30,14 @@ export class NodeHandle {
   /** @throws RpcError if the node fails to start; its process is then killed */
   static async start({ launcher, launch, setup, onStopped, onExit }: NodeHandleOptions): Promise<NodeHandle> {
     const child = launcher.launch({ ...launch, module: 'cluster/node-process.ts' });
-    const asker = new RpcClient<NodeCommands>(child, (news) => onStopped(news as NodeStopped));
+    const rpc = new RpcClient<NodeCommands>(child, (notification) => onStopped(notification as NodeStopped));
     try {
-      const ports = await asker.call('start', setup, START_MS);
+      const ports = await rpc.call('start', setup, START_MS);
       child.once('exit', onExit);
       if (child.exitCode !== null || child.signalCode !== null) {
         onExit(child.exitCode, child.signalCode);
       }
-      return new NodeHandle(child, asker, { ...setup, ...ports });
+      return new NodeHandle(child, rpc, { ...setup, ...ports });
     } catch (error) {
       child.kill('SIGKILL');
       throw error;
@@ -46,11 +46,11 @@ export class NodeHandle {
 
   private constructor(
     child: ChildProcess,
-    asker: RpcClient<NodeCommands>,
+    rpc: RpcClient<NodeCommands>,
     { nodeId, peerAddress, peerPort, clientPort }: NodeSetup,
   ) {
     this.#child = child;
-    this.#rpc = asker;
+    this.#rpc = rpc;
     this.nodeId = nodeId;
     this.peerAddress = peerAddress;
     this.peerPort = peerPort;
@@ -64,7 +64,7 @@ export class NodeHandle {
   async call<Name extends keyof NodeCommands>(
     command: Name,
     params: NodeCommands[Name]['params'],
-    timeoutMs: number = ANSWER_MS,
+    timeoutMs: number = COMMAND_TIMEOUT_MS,
   ): Promise<NodeCommands[Name]['result']> {
     return await this.#rpc.call(command, params, timeoutMs);
   }

@@ -62,8 +62,8 @@ async function watch(node: Replica['node']): Promise<void> {
       continue;
     }
     const code = ConsensusError.is(event.error) ? event.error.code : '';
-    const news: NodeStopped = { type: 'stopped', code, message: explain(event.error) };
-    notifyParent(news);
+    const notification: NodeStopped = { type: 'stopped', code, message: explain(event.error) };
+    notifyParent(notification);
   }
 }
 
@@ -147,8 +147,8 @@ serveRpc<NodeCommands>({
     return { readIndex: index };
   },
   async digest() {
-    const { node, look } = running();
-    return { appliedIndex: node.metrics().lastApplied.index, ...look() };
+    const { node, digest } = running();
+    return { appliedIndex: node.metrics().lastApplied.index, ...digest() };
   },
   ledger: async () => running().ledger(),
 });

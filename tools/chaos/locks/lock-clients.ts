@@ -4,16 +4,16 @@ import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type HeldLock, KeysClient } from 'zlayer-coordination';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { NOT_APPLIED } from '../client/call-node.ts';
-import type { ClientSetup, OperationCounts } from '../client/client-commands.ts';
 import type { HistoryFile, RecordedOperation } from '../client/history-file.ts';
-import { GUARDED, type LockInput, seenIn, textOf } from './lock-operation.ts';
+import type { ClientSetup, OperationCounts } from '../client/protocol.ts';
+import { GUARDED, type LockInput, seenIn, textOf } from './lock-history.ts';
 
 const WRITES_MAX = 10;
 const PAUSE_MS_MAX = 50;
 const TTL_MS = [1500, 3000] as const;
 
 /** The probability that a holder disconnects without releasing. The others must wait for its lease to expire. */
-const DEATH_CHANCE = 0.05;
+const CRASH_CHANCE = 0.05;
 
 /** The probability that a client writes again after releasing the lock, when another client may hold it. */
 const LATE_CHANCE = 0.3;
@@ -97,13 +97,13 @@ export class LockClients {
     const { signal } = this.#stopping;
     let keys = this.#connect();
     while (!signal.aborted) {
-      const isDying = random.chance(DEATH_CHANCE);
+      const willCrash = random.chance(CRASH_CHANCE);
       let last: HeldLock | null = null;
       try {
         await keys.lock(GUARDED, { ttlMs: random.integer(...TTL_MS), signal }, async (held) => {
           last = held;
           await this.#hold(name, keys, held, random);
-          if (isDying) {
+          if (willCrash) {
             await keys.client.close();
           }
           this.#release(held);
@@ -112,7 +112,7 @@ export class LockClients {
         // The lock was lost or never acquired. Under injected faults, any error is expected here.
         await delay(FAILURE_PAUSE_MS);
       }
-      if (isDying) {
+      if (willCrash) {
         keys = this.#connect();
       }
       if (last !== null && random.chance(LATE_CHANCE)) {
@@ -153,10 +153,10 @@ export class LockClients {
       this.#end(write, 'ok', {});
     } catch (error) {
       const code = error instanceof CoordinationError || ConsensusError.is(error) ? error.code : 'UNEXPECTED';
-      const isRefused =
+      const isRejected =
         error instanceof CoordinationError ||
         (ConsensusError.is(error) && (error.retry === 'safe' || NOT_APPLIED.has(error.code)));
-      this.#end(write, isRefused ? 'failed' : 'unknown', { code });
+      this.#end(write, isRejected ? 'failed' : 'unknown', { code });
     }
   }
 

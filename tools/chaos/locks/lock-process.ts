@@ -1,10 +1,11 @@
 /** The process that runs all clients of the `locks` workload. */
-import { type ClientCommands } from '../client/client-commands.ts';
-import { HistoryFile } from '../client/history-file.ts';
-import { LockClients } from './lock-clients.ts';
-import { type LockInput } from './lock-operation.ts';
-import { monotonicMs } from '../support/monotonic.ts';
+
 import { serveRpc } from '../../shared/rpc.ts';
+import { HistoryFile } from '../client/history-file.ts';
+import type { ClientCommands } from '../client/protocol.ts';
+import { monotonicMs } from '../support/monotonic.ts';
+import { LockClients } from './lock-clients.ts';
+import type { LockInput } from './lock-history.ts';
 
 let clients: LockClients | null = null;
 let history: HistoryFile<LockInput, null> | null = null;

@@ -2,11 +2,9 @@
 import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Cluster } from '../cluster/cluster.ts';
-import type { Member } from '../cluster/member.ts';
+import type { Cluster, Member } from '../cluster/cluster.ts';
+import { claimVictims, type Nemesis, names } from './nemesis.ts';
 import { endAll } from './process-faults.ts';
-import { claimVictims } from './victims.ts';
-import { type Nemesis, names } from './world.ts';
 
 const FILLER = 'filler';
 const BLOCK_BYTES = [1024 * 1024, 4096, 1];
@@ -33,19 +31,19 @@ export const diskFull: Nemesis = async (fault, { cluster }) => {
   ].filter((part) => part !== '');
   return {
     what: `fill the disk of ${names(victims)}: ${outcome.join(', ')}`,
-    end: () => endAll(victims, (victim) => makeRoomAndRestart(cluster, victim)),
+    end: () => endAll(victims, (victim) => freeSpaceAndRestart(cluster, victim)),
   };
 };
 
 /** Recovers the node as an operator would. */
-async function makeRoomAndRestart(cluster: Cluster, victim: Member): Promise<void> {
+async function freeSpaceAndRestart(cluster: Cluster, victim: Member): Promise<void> {
   await rm(fillerOf(cluster, victim), { force: true });
   await cluster.kill(victim);
   await cluster.start(victim);
 }
 
-function fillerOf(cluster: Cluster, { place }: Member): string {
-  return join(cluster.placeDirectory(place), FILLER);
+function fillerOf(cluster: Cluster, { slot }: Member): string {
+  return join(cluster.slotDirectory(slot), FILLER);
 }
 
 /** Writes to the file until not even one more byte fits on the disk. */

@@ -3,9 +3,8 @@ import process from 'node:process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { recordCluster } from '../../fuzz/recording/record-cluster.ts';
-import { attack } from '../../fuzz/sockets/attack.ts';
+import { attack, requestHandshake } from '../../fuzz/sockets/attack.ts';
 import { hostileFrames } from '../../fuzz/sockets/hostile-frames.ts';
-import { askIntroduction } from '../../fuzz/sockets/hostile-line.ts';
 
 /** The number of frames per stream. The largest value is a flood. */
 const COUNTS = [1, 10, 10, 2000];
@@ -24,7 +23,7 @@ for (;;) {
   const target = { addr: random.pick(addresses), authToken };
   const bytes = hostileFrames(recording, random, random.pick(COUNTS));
   try {
-    const outcome = await attack({ target, introduction: await askIntroduction(target) }, bytes, random);
+    const outcome = await attack({ target, handshake: await requestHandshake(target) }, bytes, random);
     console.log(`${target.addr}: ${bytes.byteLength} bytes ${outcome}`);
   } catch (error) {
     console.log(String(error));

@@ -1,11 +1,9 @@
 /** Replaces, demotes and promotes members, and transfers leadership. */
 import { rm } from 'node:fs/promises';
 import { RpcError } from '../../shared/rpc.ts';
-import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
-import type { Member } from '../cluster/member.ts';
+import type { Cluster, Member, MemberStatus } from '../cluster/cluster.ts';
 import type { PlannedFault } from './fault.ts';
-import { inOrder } from './victims.ts';
-import { type Nemesis, names, type OngoingFault } from './world.ts';
+import { inOrder, type Nemesis, names, type OngoingFault } from './nemesis.ts';
 
 const LEADER_MS = 5000;
 

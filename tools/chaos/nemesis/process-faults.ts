@@ -1,8 +1,6 @@
 /** Kills, pauses and restarts node processes. */
-import { type Cluster } from '../cluster/cluster.ts';
-import { type Member } from '../cluster/member.ts';
-import { type Nemesis, names } from './world.ts';
-import { claimVictims, inOrder, release } from './victims.ts';
+import type { Cluster, Member } from '../cluster/cluster.ts';
+import { claimVictims, inOrder, type Nemesis, names, release } from './nemesis.ts';
 
 /** How long to wait for a restarted node to serve. A node that never recovers is reported by the heal phase. */
 const SERVES_MS = 10_000;

@@ -1,8 +1,8 @@
 /** The interface of the network between the nodes: their addresses, and fault injection on their links. */
-import type { Line, LineCondition } from './line.ts';
+import type { Link, LinkCondition } from './link.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
 
-export interface NodePlace {
+export interface SlotAddresses {
   /** The network namespace of the node's process, or `null` for that of the harness. */
   readonly namespace: string | null;
   /** The address that peers connect to. */
@@ -19,13 +19,13 @@ export interface ClusterNetwork {
   readonly kind: 'namespaces' | 'loopback';
   /** The network namespace of the client process. */
   readonly clientNamespace: string | null;
-  place(place: number): NodePlace;
+  slot(slot: number): SlotAddresses;
   /** Registers the port on which the node in this slot now listens for peers. */
-  arrive(place: number, peerPort: number): Promise<void>;
+  setPeerPort(slot: number, peerPort: number): Promise<void>;
   /** Adds an impairment to these links. Resolves with a function that removes it. */
-  impair(lines: readonly Line[], condition: Partial<LineCondition>): Promise<() => Promise<void>>;
+  impair(links: readonly Link[], condition: Partial<LinkCondition>): Promise<() => Promise<void>>;
   /** Disconnects a node; on loopback, clients still reach it. Resolves with a function that reconnects it. */
-  unplug(place: number): Promise<() => Promise<void>>;
+  unplug(slot: number): Promise<() => Promise<void>>;
   /** Returns the proxy statistics, or `null` if there are no proxies. */
   counts(): Promise<LinkProxyCounts | null>;
 }

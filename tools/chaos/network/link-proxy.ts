@@ -1,7 +1,110 @@
 /** A TCP proxy in front of one node. It applies the condition of each link to the connections from that peer. */
+
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
-import { CLEAR, type LineCondition } from './line.ts';
-import { Pump } from './pump.ts';
+import { CLEAR, type LinkCondition } from './link.ts';
+
+/** Above this many queued bytes the sender is paused, as with a full socket buffer. */
+const HELD_BYTES_MAX = 256 * 1024;
+
+export interface PumpOptions {
+  readonly from: Socket;
+  readonly to: Socket;
+  readonly condition: () => LinkCondition;
+  /** Returns a number in [0, 1). */
+  readonly random: () => number;
+}
+
+interface Chunk {
+  readonly dueMs: number;
+  readonly bytes: Buffer;
+}
+
+/** Forwards bytes from one socket to another in order, with the delay and stalls of the link. */
+class Pump {
+  readonly #options: PumpOptions;
+  readonly #held: Chunk[] = [];
+  #heldBytes = 0;
+  #lastDueMs = 0;
+  #stalledUntilMs = 0;
+  #end: 'open' | 'ended' | 'broken' = 'open';
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(options: PumpOptions) {
+    this.#options = options;
+    const { from, to } = options;
+    from.on('data', (bytes: Buffer) => this.push(bytes));
+    from.on('end', () => this.#finish('ended'));
+    from.on('close', (hadError) => this.#finish(hadError ? 'broken' : 'ended'));
+    to.on('drain', () => this.flush());
+  }
+
+  push(bytes: Buffer): void {
+    if (this.#options.to.destroyed) {
+      return;
+    }
+    const { delayMs, jitterMs } = this.#options.condition();
+    this.#lastDueMs = Math.max(this.#lastDueMs, performance.now() + delayMs + jitterMs * this.#options.random());
+    this.#held.push({ dueMs: this.#lastDueMs, bytes });
+    this.#heldBytes += bytes.byteLength;
+    if (this.#heldBytes > HELD_BYTES_MAX) {
+      this.#options.from.pause();
+    }
+    this.flush();
+  }
+
+  stall(ms: number): void {
+    this.#stalledUntilMs = performance.now() + ms;
+  }
+
+  /** Forwards the chunks that are due. Call it whenever the condition of the link changes. */
+  flush(): void {
+    if (this.#timer !== null) {
+      clearTimeout(this.#timer);
+    }
+    this.#timer = null;
+    const { from, to, condition } = this.#options;
+    if (condition().isCut || to.writableNeedDrain || to.destroyed) {
+      return;
+    }
+    const nowMs = performance.now();
+    for (let chunk = this.#held[0]; chunk !== undefined; chunk = this.#held[0]) {
+      const dueMs = Math.max(chunk.dueMs, this.#stalledUntilMs);
+      if (dueMs > nowMs) {
+        this.#timer = setTimeout(() => this.flush(), dueMs - nowMs);
+        return;
+      }
+      this.#held.shift();
+      this.#heldBytes -= chunk.bytes.byteLength;
+      if (!to.write(chunk.bytes)) {
+        return;
+      }
+    }
+    if (from.isPaused()) {
+      from.resume();
+    }
+    if (this.#end === 'ended') {
+      to.end();
+    } else if (this.#end === 'broken') {
+      to.destroy();
+    }
+  }
+
+  /** Forwards the close after all queued bytes. A cut link delays the close too. */
+  #finish(end: 'ended' | 'broken'): void {
+    if (this.#end !== 'broken') {
+      this.#end = end;
+    }
+    this.flush();
+  }
+
+  close(): void {
+    if (this.#timer !== null) {
+      clearTimeout(this.#timer);
+    }
+    this.#timer = null;
+    this.#held.length = 0;
+  }
+}
 
 export interface Endpoint {
   readonly host: string;
@@ -10,7 +113,7 @@ export interface Endpoint {
 
 export interface LinkProxyOptions {
   /** The slot of the node behind the proxy. */
-  readonly place: number;
+  readonly slot: number;
   /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
@@ -40,7 +143,7 @@ const STALL_MS = [200, 2500] as const;
 const NODE_ID_MAX = 1_000_000;
 
 /** Returns the slot of a node, or `null` for a client. Successive nodes in a slot have IDs 10 apart. */
-function placeOfNode(nodeId: number): number | null {
+function slotOfNode(nodeId: number): number | null {
   return nodeId > NODE_ID_MAX ? null : (nodeId - 1) % 10;
 }
 
@@ -56,8 +159,8 @@ export class LinkProxy {
   readonly #server: Server;
   readonly #connections = new Set<Connection>();
   readonly #sockets = new Set<Socket>();
-  #inbound: ReadonlyMap<number, LineCondition> = new Map();
-  #outbound: ReadonlyMap<number, LineCondition> = new Map();
+  #inbound: ReadonlyMap<number, LinkCondition> = new Map();
+  #outbound: ReadonlyMap<number, LinkCondition> = new Map();
   #target: Endpoint | null = null;
   #chance: NodeJS.Timeout | null = null;
   #counts: LinkProxyCounts = { connections: 0, stalls: 0, resets: 0 };
@@ -77,7 +180,7 @@ export class LinkProxy {
       this.#server.once('error', reject);
       this.#server.listen(port, host, resolve);
     });
-    this.#chance = setInterval(() => this.#tryLuck(), CHANCE_MS);
+    this.#chance = setInterval(() => this.#injectRandomFaults(), CHANCE_MS);
     // Safe: the server listens on a TCP port.
     return (this.#server.address() as AddressInfo).port;
   }
@@ -88,7 +191,7 @@ export class LinkProxy {
   }
 
   /** Sets the conditions of the links to and from the node, by peer slot. Omitted links are unimpaired. */
-  setLines(inbound: ReadonlyMap<number, LineCondition>, outbound: ReadonlyMap<number, LineCondition>): void {
+  setLinks(inbound: ReadonlyMap<number, LinkCondition>, outbound: ReadonlyMap<number, LinkCondition>): void {
     this.#inbound = inbound;
     this.#outbound = outbound;
     for (const { pumps } of this.#connections) {
@@ -110,12 +213,12 @@ export class LinkProxy {
 
   /** Buffers the first request head, which identifies the sender. */
   #accept(socket: Socket): void {
-    this.#keep(socket);
+    this.#track(socket);
     let head = Buffer.alloc(0);
     const onData = (chunk: Buffer): void => {
       head = Buffer.concat([head, chunk]);
-      const isWhole = head.includes('\r\n\r\n');
-      if (!isWhole && head.byteLength < HEAD_BYTES_MAX) {
+      const isComplete = head.includes('\r\n\r\n');
+      if (!isComplete && head.byteLength < HEAD_BYTES_MAX) {
         return;
       }
       socket.off('data', onData);
@@ -131,11 +234,11 @@ export class LinkProxy {
       return;
     }
     const target = connect({ ...this.#target, allowHalfOpen: true });
-    this.#keep(target);
+    this.#track(target);
     const { random } = this.#options;
     const from = senderIn(head);
-    const inbound = (): LineCondition => this.#inboundOf(connection);
-    const outbound = (): LineCondition => this.#outboundOf(connection);
+    const inbound = (): LinkCondition => this.#inboundOf(connection);
+    const outbound = (): LinkCondition => this.#outboundOf(connection);
     const pumps = [
       new Pump({ from: socket, to: target, condition: inbound, random }),
       new Pump({ from: target, to: socket, condition: outbound, random }),
@@ -163,21 +266,21 @@ export class LinkProxy {
     }
   }
 
-  #inboundOf({ from }: Connection): LineCondition {
+  #inboundOf({ from }: Connection): LinkCondition {
     return (from === null ? undefined : this.#inbound.get(from)) ?? CLEAR;
   }
 
-  #outboundOf({ from }: Connection): LineCondition {
+  #outboundOf({ from }: Connection): LinkCondition {
     return (from === null ? undefined : this.#outbound.get(from)) ?? CLEAR;
   }
 
-  #keep(socket: Socket): void {
+  #track(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on('error', () => undefined);
     socket.once('close', () => this.#sockets.delete(socket));
   }
 
-  #tryLuck(): void {
+  #injectRandomFaults(): void {
     const { random } = this.#options;
     for (const connection of this.#connections) {
       const { pumps, sockets } = connection;
@@ -202,5 +305,5 @@ export class LinkProxy {
 
 function senderIn(bytes: Buffer): number | null {
   const [, sender] = SENDER.exec(bytes.toString('latin1')) ?? [];
-  return sender === undefined ? null : placeOfNode(Number(sender));
+  return sender === undefined ? null : slotOfNode(Number(sender));
 }

@@ -1,6 +1,6 @@
 /** Runs all nodes on 127.0.0.1, each behind a proxy. Requires no privileges. */
-import type { ClusterNetwork, NodePlace } from './cluster-network.ts';
-import { type Line, type LineCondition, LineTable, linesBetween } from './line.ts';
+import type { ClusterNetwork, SlotAddresses } from './cluster-network.ts';
+import { type Link, type LinkCondition, LinkTable, linksBetween } from './link.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
 import { Proxies, type ProxiesOptions } from './proxies.ts';
 
@@ -11,11 +11,11 @@ export class LoopbackNetwork implements ClusterNetwork {
   readonly clientNamespace = null;
   readonly #nodes: number;
   readonly #proxies: Proxies;
-  readonly #table = new LineTable();
+  readonly #table = new LinkTable();
 
   static async open(nodes: number, options: ProxiesOptions): Promise<LoopbackNetwork> {
-    const setups = Array.from({ length: nodes }, (_, place) => ({
-      place,
+    const setups = Array.from({ length: nodes }, (_, slot) => ({
+      slot,
       endpoint: { host: HOST, port: 0 },
       namespace: null,
     }));
@@ -27,10 +27,10 @@ export class LoopbackNetwork implements ClusterNetwork {
     this.#proxies = proxies;
   }
 
-  place(place: number): NodePlace {
+  slot(slot: number): SlotAddresses {
     return {
       namespace: null,
-      peerAddress: `${HOST}:${this.#proxies.portAt(place)}`,
+      peerAddress: `${HOST}:${this.#proxies.portAt(slot)}`,
       peerHost: HOST,
       peerPort: 0,
       clientHost: HOST,
@@ -38,12 +38,12 @@ export class LoopbackNetwork implements ClusterNetwork {
     };
   }
 
-  async arrive(place: number, peerPort: number): Promise<void> {
-    await this.#proxies.setTarget(place, { host: HOST, port: peerPort });
+  async setPeerPort(slot: number, peerPort: number): Promise<void> {
+    await this.#proxies.setTarget(slot, { host: HOST, port: peerPort });
   }
 
-  async impair(lines: readonly Line[], condition: Partial<LineCondition>): Promise<() => Promise<void>> {
-    const remove = this.#table.add(lines, condition);
+  async impair(links: readonly Link[], condition: Partial<LinkCondition>): Promise<() => Promise<void>> {
+    const remove = this.#table.add(links, condition);
     await this.#proxies.apply(this.#table);
     return async () => {
       remove();
@@ -51,9 +51,9 @@ export class LoopbackNetwork implements ClusterNetwork {
     };
   }
 
-  async unplug(place: number): Promise<() => Promise<void>> {
+  async unplug(slot: number): Promise<() => Promise<void>> {
     const all = Array.from({ length: this.#nodes }, (_, other) => other);
-    return await this.impair(linesBetween([place], all), { isCut: true });
+    return await this.impair(linksBetween([slot], all), { isCut: true });
   }
 
   async counts(): Promise<LinkProxyCounts> {

@@ -2,18 +2,18 @@
  * Gives each node, and the clients, a network namespace, and connects them with a bridge. Requires root on Linux.
  *
  * ```text
- *   zlayer-chaos-MARK-switch:  bridge ── port1 ┄┄ eth0  zlayer-chaos-MARK-1        10.200.0.1
- *                                     ── port2 ┄┄ eth0  zlayer-chaos-MARK-2        10.200.0.2   ...
- *                                     ── port100 ┄┄ eth0  zlayer-chaos-MARK-clients  10.200.0.100
+ *   zlayer-chaos-RUN-switch:  bridge ── port1 ┄┄ eth0  zlayer-chaos-MARK-1        10.200.0.1
+ *                                     ── port2 ┄┄ eth0  zlayer-chaos-RUN-2        10.200.0.2   ...
+ *                                     ── port100 ┄┄ eth0  zlayer-chaos-RUN-clients  10.200.0.100
  * ```
  *
  * The host's namespace is not modified. To cut a link, the sender's neighbour table gets an unused MAC address for the
  * receiver, so packets are dropped and neither end is notified.
  */
-import { PREFIX, type RunMark } from '../cleanup/run-mark.ts';
-import { canRun, runProgram } from '../support/run-program.ts';
-import type { ClusterNetwork, NodePlace } from './cluster-network.ts';
-import { type Line, type LineCondition, LineTable, linesAmong } from './line.ts';
+import { PREFIX, type RunId } from '../cleanup/run-id.ts';
+import { canRun, runProgram } from '../support/launch.ts';
+import type { ClusterNetwork, SlotAddresses } from './cluster-network.ts';
+import { type Link, type LinkCondition, LinkTable, linksAmong } from './link.ts';
 import type { LinkProxyCounts } from './link-proxy.ts';
 import { Proxies, type ProxiesOptions } from './proxies.ts';
 
@@ -24,7 +24,7 @@ const CLIENT_PORT = 7100;
 const CLIENTS = 99;
 
 export interface NamespaceNetworkOptions extends ProxiesOptions {
-  readonly mark: RunMark;
+  readonly runId: RunId;
   readonly nodes: number;
   /** Proxies are needed to delay links and stall connections. Cutting links works without them. */
   readonly hasProxies: boolean;
@@ -60,7 +60,7 @@ export async function namespaceProblem(): Promise<string | null> {
 export class NamespaceNetwork implements ClusterNetwork {
   readonly kind = 'namespaces';
   readonly #options: NamespaceNetworkOptions;
-  readonly #table = new LineTable();
+  readonly #table = new LinkTable();
   /** For each slot, the slots that it currently cannot send to. */
   readonly #cut = new Map<number, ReadonlySet<number>>();
   #proxies: Proxies | null = null;
@@ -80,10 +80,10 @@ export class NamespaceNetwork implements ClusterNetwork {
     return this.#name('clients');
   }
 
-  place(place: number): NodePlace {
-    const host = addressOf(place);
+  slot(slot: number): SlotAddresses {
+    const host = addressOf(slot);
     return {
-      namespace: this.#name(String(place + 1)),
+      namespace: this.#name(String(slot + 1)),
       peerAddress: `${host}:${PEER_PORT}`,
       ...(this.#proxies === null
         ? { peerHost: host, peerPort: PEER_PORT }
@@ -93,12 +93,12 @@ export class NamespaceNetwork implements ClusterNetwork {
     };
   }
 
-  async arrive(place: number, peerPort: number): Promise<void> {
-    await this.#proxies?.setTarget(place, { host: '127.0.0.1', port: peerPort });
+  async setPeerPort(slot: number, peerPort: number): Promise<void> {
+    await this.#proxies?.setTarget(slot, { host: '127.0.0.1', port: peerPort });
   }
 
-  async impair(lines: readonly Line[], condition: Partial<LineCondition>): Promise<() => Promise<void>> {
-    const remove = this.#table.add(lines, condition);
+  async impair(links: readonly Link[], condition: Partial<LinkCondition>): Promise<() => Promise<void>> {
+    const remove = this.#table.add(links, condition);
     await this.#apply();
     return async () => {
       remove();
@@ -106,9 +106,9 @@ export class NamespaceNetwork implements ClusterNetwork {
     };
   }
 
-  async unplug(place: number): Promise<() => Promise<void>> {
+  async unplug(slot: number): Promise<() => Promise<void>> {
     const set = async (state: 'up' | 'down'): Promise<void> => {
-      await runProgram('ip', ['-n', this.#name('switch'), 'link', 'set', portOf(place), state]);
+      await runProgram('ip', ['-n', this.#name('switch'), 'link', 'set', portOf(slot), state]);
     };
     await set('down');
     return () => set('up');
@@ -126,30 +126,30 @@ export class NamespaceNetwork implements ClusterNetwork {
   }
 
   async #applyNow(): Promise<void> {
-    const places = this.#places();
+    const slots = this.#slots();
     await Promise.all(
-      places.map(async (from) => {
-        const wanted = new Set(places.filter((to) => to !== from && this.#table.of({ from, to }).isCut));
+      slots.map(async (from) => {
+        const wanted = new Set(slots.filter((to) => to !== from && this.#table.of({ from, to }).isCut));
         const present = this.#cut.get(from) ?? new Set<number>();
-        const changed = places.filter((to) => wanted.has(to) !== present.has(to));
+        const changed = slots.filter((to) => wanted.has(to) !== present.has(to));
         if (changed.length === 0) {
           return;
         }
-        const script = changed.map((to) => neighbour(to, wanted.has(to) ? NOBODY : hardwareOf(to)));
+        const script = changed.map((to) => neighbour(to, wanted.has(to) ? UNUSED_MAC : macOf(to)));
         await this.#batch(String(from + 1), script);
         this.#cut.set(from, wanted);
       }),
     );
     // Links are already cut in the neighbour tables, so the proxies apply only the other impairments.
-    const softened = new LineTable();
-    for (const line of linesAmong(places)) {
-      softened.add([line], { ...this.#table.of(line), isCut: false });
+    const softened = new LinkTable();
+    for (const link of linksAmong(slots)) {
+      softened.add([link], { ...this.#table.of(link), isCut: false });
     }
     await this.#proxies?.apply(softened);
   }
 
   async #build(): Promise<void> {
-    const ends = [...this.#places(), CLIENTS];
+    const ends = [...this.#slots(), CLIENTS];
     await runProgram('ip', ['netns', 'add', this.#name('switch')]);
     for (const end of ends) {
       await runProgram('ip', ['netns', 'add', this.#name(endName(end))]);
@@ -166,38 +166,38 @@ export class NamespaceNetwork implements ClusterNetwork {
     for (const end of ends) {
       await this.#batch(endName(end), [
         'link set lo up',
-        `link set eth0 address ${hardwareOf(end)}`,
+        `link set eth0 address ${macOf(end)}`,
         'link set eth0 up',
         `address add ${addressOf(end)}/24 dev eth0`,
-        ...ends.filter((other) => other !== end).map((other) => neighbour(other, hardwareOf(other))),
+        ...ends.filter((other) => other !== end).map((other) => neighbour(other, macOf(other))),
       ]);
     }
     if (!this.#options.hasProxies) {
       return;
     }
-    const setups = this.#places().map((place) => ({
-      place,
-      endpoint: { host: addressOf(place), port: PEER_PORT },
-      namespace: this.#name(String(place + 1)),
+    const setups = this.#slots().map((slot) => ({
+      slot,
+      endpoint: { host: addressOf(slot), port: PEER_PORT },
+      namespace: this.#name(String(slot + 1)),
     }));
     this.#proxies = await Proxies.open(setups, this.#options);
   }
 
-  async #batch(name: string, lines: readonly string[]): Promise<void> {
-    await runProgram('ip', ['-n', this.#name(name), '-batch', '-'], `${lines.join('\n')}\n`);
+  async #batch(name: string, commands: readonly string[]): Promise<void> {
+    await runProgram('ip', ['-n', this.#name(name), '-batch', '-'], `${commands.join('\n')}\n`);
   }
 
-  #places(): readonly number[] {
-    return Array.from({ length: this.#options.nodes }, (_, place) => place);
+  #slots(): readonly number[] {
+    return Array.from({ length: this.#options.nodes }, (_, slot) => slot);
   }
 
   #name(what: string): string {
-    return `${PREFIX}${this.#options.mark}-${what}`;
+    return `${PREFIX}${this.#options.runId}-${what}`;
   }
 }
 
 /** A MAC address that no interface has. */
-const NOBODY = '02:00:00:00:00:ff';
+const UNUSED_MAC = '02:00:00:00:00:ff';
 
 function endName(end: number): string {
   return end === CLIENTS ? 'clients' : String(end + 1);
@@ -211,11 +211,11 @@ function addressOf(end: number): string {
   return `10.200.0.${end + 1}`;
 }
 
-function hardwareOf(end: number): string {
+function macOf(end: number): string {
   return `02:00:00:00:00:${(end + 1).toString(16).padStart(2, '0')}`;
 }
 
 /** The entry is permanent, so that ARP neither repairs a cut link nor reveals it to the sender. */
-function neighbour(end: number, hardware: string): string {
-  return `neighbour replace ${addressOf(end)} lladdr ${hardware} dev eth0 nud permanent`;
+function neighbour(end: number, mac: string): string {
+  return `neighbour replace ${addressOf(end)} lladdr ${mac} dev eth0 nud permanent`;
 }

@@ -1,14 +1,29 @@
 /** The harness's handle to the proxies of all nodes, and the commands that a proxy process accepts. */
-import { type Endpoint, type LinkProxyCounts } from './link-proxy.ts';
-import { type LaunchOptions, type Launcher } from '../support/launch.ts';
-import { type LineCondition, type LineTable } from './line.ts';
-import { type LineConditions, type ProxyCommands } from './proxy-commands.ts';
 import { RpcClient } from '../../shared/rpc.ts';
+import type { Launcher, LaunchOptions } from '../support/launch.ts';
+import type { LinkCondition, LinkTable } from './link.ts';
+import type { Endpoint, LinkProxyCounts } from './link-proxy.ts';
 
-const ANSWER_MS = 10_000;
+export type LinkConditions = readonly (readonly [number, LinkCondition])[];
+
+export type ProxyCommands = {
+  /** Opens the proxy for a slot, and returns its port. */
+  readonly open: {
+    readonly params: { readonly slot: number; readonly endpoint: Endpoint; readonly seed: number };
+    readonly result: number;
+  };
+  readonly target: { readonly params: { readonly slot: number; readonly endpoint: Endpoint }; readonly result: null };
+  readonly links: {
+    readonly params: { readonly slot: number; readonly inbound: LinkConditions; readonly outbound: LinkConditions };
+    readonly result: null;
+  };
+  readonly counts: { readonly params: null; readonly result: LinkProxyCounts };
+};
+
+const COMMAND_TIMEOUT_MS = 10_000;
 
 export interface ProxySetup {
-  readonly place: number;
+  readonly slot: number;
   /** The listen address of the proxy. */
   readonly endpoint: Endpoint;
   readonly namespace: string | null;
@@ -33,11 +48,14 @@ export class Proxies {
   static async open(setups: readonly ProxySetup[], { launcher, logFile, seed }: ProxiesOptions): Promise<Proxies> {
     const processes = new Map<string | null, RpcClient<ProxyCommands>>();
     const proxies = new Map<number, ProxyAt>();
-    for (const { place, endpoint, namespace } of setups) {
+    for (const { slot, endpoint, namespace } of setups) {
       const options: LaunchOptions = { module: 'network/proxy-process.ts', namespace, logFile };
-      const asker = processes.get(namespace) ?? new RpcClient<ProxyCommands>(launcher.launch(options));
-      processes.set(namespace, asker);
-      proxies.set(place, { process: asker, port: await asker.call('open', { place, endpoint, seed }, ANSWER_MS) });
+      const rpc = processes.get(namespace) ?? new RpcClient<ProxyCommands>(launcher.launch(options));
+      processes.set(namespace, rpc);
+      proxies.set(slot, {
+        process: rpc,
+        port: await rpc.call('open', { slot, endpoint, seed }, COMMAND_TIMEOUT_MS),
+      });
     }
     return new Proxies(proxies, [...processes.values()]);
   }
@@ -47,31 +65,31 @@ export class Proxies {
     this.#processes = processes;
   }
 
-  portAt(place: number): number {
-    return this.#at(place).port;
+  portAt(slot: number): number {
+    return this.#at(slot).port;
   }
 
-  async setTarget(place: number, endpoint: Endpoint): Promise<void> {
-    await this.#at(place).process.call('target', { place, endpoint }, ANSWER_MS);
+  async setTarget(slot: number, endpoint: Endpoint): Promise<void> {
+    await this.#at(slot).process.call('target', { slot, endpoint }, COMMAND_TIMEOUT_MS);
   }
 
   /** Sets every link to its condition in the table. */
-  async apply(table: LineTable): Promise<void> {
-    const places = [...this.#proxies.keys()];
+  async apply(table: LinkTable): Promise<void> {
+    const slots = [...this.#proxies.keys()];
     await Promise.all(
-      places.map(async (place) => {
-        const peers = places.filter((peer) => peer !== place);
-        const conditions = (of: (peer: number) => LineCondition): LineConditions =>
+      slots.map(async (slot) => {
+        const peers = slots.filter((peer) => peer !== slot);
+        const conditions = (of: (peer: number) => LinkCondition): LinkConditions =>
           peers.map((peer) => [peer, of(peer)] as const);
-        const inbound = conditions((peer) => table.of({ from: peer, to: place }));
-        const outbound = conditions((peer) => table.of({ from: place, to: peer }));
-        await this.#at(place).process.call('lines', { place, inbound, outbound }, ANSWER_MS);
+        const inbound = conditions((peer) => table.of({ from: peer, to: slot }));
+        const outbound = conditions((peer) => table.of({ from: slot, to: peer }));
+        await this.#at(slot).process.call('links', { slot, inbound, outbound }, COMMAND_TIMEOUT_MS);
       }),
     );
   }
 
   async counts(): Promise<LinkProxyCounts> {
-    const all = await Promise.all(this.#processes.map((process) => process.call('counts', null, ANSWER_MS)));
+    const all = await Promise.all(this.#processes.map((process) => process.call('counts', null, COMMAND_TIMEOUT_MS)));
     const zero: LinkProxyCounts = { connections: 0, stalls: 0, resets: 0 };
     return all.reduce(
       (sum, { connections, stalls, resets }) => ({
@@ -83,10 +101,10 @@ export class Proxies {
     );
   }
 
-  #at(place: number): ProxyAt {
-    const proxy = this.#proxies.get(place);
+  #at(slot: number): ProxyAt {
+    const proxy = this.#proxies.get(slot);
     if (proxy === undefined) {
-      throw new RangeError(`no proxy in slot ${place}`);
+      throw new RangeError(`no proxy in slot ${slot}`);
     }
     return proxy;
   }

@@ -3,32 +3,32 @@
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { serveRpc } from '../../shared/rpc.ts';
 import { LinkProxy } from './link-proxy.ts';
-import type { ProxyCommands } from './proxy-commands.ts';
+import type { ProxyCommands } from './proxies.ts';
 
 const proxies = new Map<number, LinkProxy>();
 
-function at(place: number): LinkProxy {
-  const proxy = proxies.get(place);
+function at(slot: number): LinkProxy {
+  const proxy = proxies.get(slot);
   if (proxy === undefined) {
-    throw new Error(`no proxy in slot ${place}`);
+    throw new Error(`no proxy in slot ${slot}`);
   }
   return proxy;
 }
 
 serveRpc<ProxyCommands>({
-  async open({ place, endpoint, seed }) {
-    const random = new SeededRandom(seed).fork(`proxy ${place}`);
-    const proxy = new LinkProxy({ place, random: () => random.next() });
+  async open({ slot, endpoint, seed }) {
+    const random = new SeededRandom(seed).fork(`proxy ${slot}`);
+    const proxy = new LinkProxy({ slot, random: () => random.next() });
     const port = await proxy.listen(endpoint);
-    proxies.set(place, proxy);
+    proxies.set(slot, proxy);
     return port;
   },
-  async target({ place, endpoint }) {
-    at(place).setTarget(endpoint);
+  async target({ slot, endpoint }) {
+    at(slot).setTarget(endpoint);
     return null;
   },
-  async lines({ place, inbound, outbound }) {
-    at(place).setLines(new Map(inbound), new Map(outbound));
+  async links({ slot, inbound, outbound }) {
+    at(slot).setLinks(new Map(inbound), new Map(outbound));
     return null;
   },
   async counts() {

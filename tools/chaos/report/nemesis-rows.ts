@@ -20,15 +20,15 @@ export function nemesisRows({ calls, whole, faults, nemeses }: RowsOptions): rea
     const gapsMs = spans.map((span) => longestGapMs(gaps, span));
     return { nemesis, intervals: spans.length, counts: countIn(calls, spans), gapsMs, gaps: percentilesOf(gapsMs) };
   };
-  const felt = faults.map(({ nemesis, startMs, endMs }) => ({ nemesis, startMs, endMs: endMs + AFTERMATH_MS }));
+  const affected = faults.map(({ nemesis, startMs, endMs }) => ({ nemesis, startMs, endMs: endMs + AFTERMATH_MS }));
   return [
     ...nemeses.map((nemesis) =>
       rowOf(
         nemesis,
-        felt.filter((fault) => fault.nemesis === nemesis),
+        affected.filter((fault) => fault.nemesis === nemesis),
       ),
     ),
-    rowOf('none', quietSpans(felt, whole)),
+    rowOf('none', quietSpans(affected, whole)),
   ];
 }
 

@@ -63,7 +63,7 @@ export interface ChaosResult {
   };
   readonly networkKind: 'namespaces' | 'loopback';
   /** The nemeses that cannot run on this machine, with the reason. */
-  readonly leftOut: readonly { readonly nemesis: FaultName; readonly why: string }[];
+  readonly skipped: readonly { readonly nemesis: FaultName; readonly reason: string }[];
   /** The period in which clients were active. */
   readonly whole: Span;
   /** The fault phase. Clients are also active before and after it. */

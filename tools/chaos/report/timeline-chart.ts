@@ -93,8 +93,8 @@ function bars({ whole, perSecond }: TimelineChartOptions, { x, y }: Scale): stri
       below += value;
       return bar;
     });
-    const said = `${second} s: ${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown`;
-    return `<g><title>${said}</title>${parts.join('')}</g>`;
+    const tooltip = `${second} s: ${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown`;
+    return `<g><title>${tooltip}</title>${parts.join('')}</g>`;
   });
   return drawn.join('');
 }
@@ -119,8 +119,8 @@ function lanes({ faults, nemeses }: TimelineChartOptions, { x }: Scale): string 
         // A character is about 6.6 pixels wide.
         const fits = right - left > fault.variant.length * 6.6 + 8;
         const text = `<text class="in-fault" x="${pixels(left + 4)}" y="${top + 15}">${escapeText(fault.variant)}</text>`;
-        const said = `${fault.what} (${duration(fault.endMs - fault.startMs)})`;
-        return `<g><title>${escapeText(said)}</title>${box}${fits ? text : ''}</g>`;
+        const tooltip = `${fault.what} (${duration(fault.endMs - fault.startMs)})`;
+        return `<g><title>${escapeText(tooltip)}</title>${box}${fits ? text : ''}</g>`;
       });
     const line = `<line class="grid" x1="${LEFT}" x2="${WIDTH - RIGHT}" y1="${top + LANE_HEIGHT}" y2="${top + LANE_HEIGHT}"/>`;
     return `${line}<text class="label end" x="${LEFT - 6}" y="${top + 15}">${nemesis}</text>${boxes.join('')}`;

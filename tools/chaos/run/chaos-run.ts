@@ -2,20 +2,20 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { RpcClient } from '../../shared/rpc.ts';
-import type { RunMark } from '../cleanup/run-mark.ts';
+import type { RunId } from '../cleanup/run-id.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
+import type { Member } from '../cluster/cluster.ts';
 import { Cluster } from '../cluster/cluster.ts';
-import type { Member } from '../cluster/member.ts';
-import { type InflictedFault, runFaults } from '../nemesis/fault-runner.ts';
-import { makeSchedule } from '../nemesis/schedule.ts';
+import { makeSchedule } from '../nemesis/fault.ts';
+import { type InjectedFault, runFaults } from '../nemesis/fault-runner.ts';
 import type { CheckReport, Finding, ReplicaReport } from '../report/result.ts';
 import { monotonicMs } from '../support/monotonic.ts';
 import type { CheckCommands } from './check-process.ts';
 import { ClientsHandle } from './clients-handle.ts';
 import type { Environment } from './environment.ts';
-import { putRight, waitUntilHealed } from './heal.ts';
-import { compareReplicas, describeDifferences } from './replicas.ts';
-import type { Workplace } from './workplace.ts';
+import { restoreProcesses, waitUntilHealed } from './heal.ts';
+import { compareReplicas, describeDifferences } from './state-checks.ts';
+import type { Workspace } from './workspace.ts';
 
 /** How long clients run before the first fault, and again after the cluster has healed. */
 const CALM_MS = 2000;
@@ -24,7 +24,7 @@ const CHECK_MS = 180_000;
 const PROGRESS_MS = 10_000;
 const SERVE_MS = 3000;
 
-const GOOD = { keys: 'linearizable', locks: 'a valid lock history' } as const;
+const EXPECTED_HISTORY = { keys: 'linearizable', locks: 'a valid lock history' } as const;
 
 /** The limit on the peak memory use of a node process. Typical use is a fifth of it. */
 const MEMORY_MAX_MIB = 1024;
@@ -32,9 +32,9 @@ const MEMORY_MAX_MIB = 1024;
 export interface ChaosRunOptions {
   readonly args: ChaosArguments;
   readonly environment: Environment;
-  readonly workplace: Workplace;
-  readonly mark: RunMark;
-  readonly say: (line: string) => void;
+  readonly workspace: Workspace;
+  readonly runId: RunId;
+  readonly print: (line: string) => void;
 }
 
 /** The raw results of a run. Times come from `monotonicMs`. */
@@ -45,7 +45,7 @@ export interface RunRecord {
   readonly faultsStartMs: number;
   readonly faultsEndMs: number;
   readonly endMs: number;
-  readonly faults: readonly InflictedFault[];
+  readonly faults: readonly InjectedFault[];
   readonly healedAfterMs: number | null;
   readonly check: CheckReport | null;
   readonly replicas: readonly ReplicaReport[];
@@ -60,62 +60,62 @@ export class ChaosRun {
   readonly #clients: ClientsHandle;
   readonly #startMs: number = monotonicMs();
   /** Aborted when a node stops unexpectedly, which ends the fault phase early. */
-  readonly #broken = new AbortController();
+  readonly #nodeFailed = new AbortController();
 
   constructor(options: ChaosRunOptions) {
     this.#options = options;
-    const { args, workplace, mark } = options;
-    const { launcher, network, clocks, dataDirectory, reportDirectory } = workplace;
+    const { args, workspace, runId } = options;
+    const { launcher, network, clocks, dataDirectory, reportDirectory } = workspace;
     this.#clients = new ClientsHandle(launcher, args.workload, {
       namespace: network.clientNamespace,
       logFile: join(reportDirectory, 'clients.log'),
     });
     this.#cluster = new Cluster({
       nodes: args.nodes,
-      run: mark,
+      run: runId,
       network,
       launcher,
       dataDirectory,
       logDirectory: reportDirectory,
       isStateOnDisk: args.state === 'disk',
       workload: args.workload,
-      environmentOf: (place) => clocks?.environmentOf(place) ?? {},
+      environmentOf: (slot) => clocks?.environmentOf(slot) ?? {},
       onMoved: (member) => this.#onMoved(member),
-      onBroken: (member, message) => {
+      onUnexpectedStop: (member, message) => {
         this.#find('crash', `node ${member.nodeId} stopped unexpectedly: ${message}`);
-        this.#broken.abort();
+        this.#nodeFailed.abort();
       },
     });
   }
 
   get historyFile(): string {
-    return join(this.#options.workplace.reportDirectory, 'history.jsonl');
+    return join(this.#options.workspace.reportDirectory, 'history.jsonl');
   }
 
   async run(): Promise<RunRecord> {
-    const { args, mark } = this.#options;
+    const { args, runId } = this.#options;
     await this.#cluster.form();
     const originMs = await this.#clients.start({
-      run: mark,
+      run: runId,
       seed: args.seed,
       clients: args.clients,
       ratePerSecond: args.ratePerSecond,
       historyFile: this.historyFile,
       endpoints: this.#cluster.members.map((member) => this.#cluster.addressOf(member)),
     });
-    this.#say(`started ${args.nodes} nodes and ${args.clients} clients`);
+    this.#print(`started ${args.nodes} nodes and ${args.clients} clients`);
     await delay(CALM_MS);
     const faultsStartMs = monotonicMs();
-    const faults = await this.#inflict();
+    const faults = await this.#inject();
     const faultsEndMs = monotonicMs();
     const healedAfterMs = await this.#heal();
     await delay(CALM_MS);
     const counts = await this.#clients.stop();
     const endMs = monotonicMs();
-    this.#say(`${counts.ok} operations ok, ${counts.failed} failed, ${counts.unknown} unknown`);
-    const isWhole = healedAfterMs !== null;
-    const isAllRead = isWhole && (await this.#readAll());
-    const replicas = isWhole ? await this.#compareReplicas() : [];
+    this.#print(`${counts.ok} operations ok, ${counts.failed} failed, ${counts.unknown} unknown`);
+    const isHealed = healedAfterMs !== null;
+    const isAllRead = isHealed && (await this.#readAll());
+    const replicas = isHealed ? await this.#compareReplicas() : [];
     await this.#checkMemory();
     // The ledger of the `locks` workload comes from the watch, so it is complete only if the watch has caught up.
     const ledger = isAllRead || args.workload === 'keys' ? await this.#ledger() : null;
@@ -134,25 +134,25 @@ export class ChaosRun {
     };
   }
 
-  async #inflict(): Promise<readonly InflictedFault[]> {
-    const { args, environment, workplace, mark } = this.#options;
-    const { network, clocks, launcher, reportDirectory } = workplace;
+  async #inject(): Promise<readonly InjectedFault[]> {
+    const { args, environment, workspace, runId } = this.#options;
+    const { network, clocks, launcher, reportDirectory } = workspace;
     const over = AbortSignal.timeout(args.seconds * 1000);
-    const signal = AbortSignal.any([over, this.#broken.signal]);
-    const progress = setInterval(() => void this.#sayProgress(), PROGRESS_MS);
+    const signal = AbortSignal.any([over, this.#nodeFailed.signal]);
+    const progress = setInterval(() => void this.#printProgress(), PROGRESS_MS);
     try {
       const { seed, seconds, nodes } = args;
       const schedule = makeSchedule({ seed, seconds, nodes, nemeses: environment.nemeses });
-      const world = {
+      const context = {
         cluster: this.#cluster,
         network,
         clocks,
         launcher,
         logDirectory: reportDirectory,
-        run: mark,
+        run: runId,
         signal,
       };
-      const { faults, failure } = await runFaults({ schedule, world, say: (line) => this.#say(line) });
+      const { faults, failure } = await runFaults({ schedule, context, print: (line) => this.#print(line) });
       if (failure === null) {
         await untilAborted(signal);
       } else {
@@ -168,12 +168,12 @@ export class ChaosRun {
   async #heal(): Promise<number | null> {
     const { healSeconds } = this.#options.args;
     const startMs = monotonicMs();
-    this.#say('all faults have ended');
+    this.#print('all faults have ended');
     try {
-      await putRight(this.#cluster);
+      await restoreProcesses(this.#cluster);
       await waitUntilHealed(this.#cluster, healSeconds * 1000);
       const tookMs = monotonicMs() - startMs;
-      this.#say(`all nodes are voters and serve reads after ${Math.round(tookMs)} ms`);
+      this.#print(`all nodes are voters and serve reads after ${Math.round(tookMs)} ms`);
       return tookMs;
     } catch (error) {
       this.#find('liveness', firstLineOf(error));
@@ -182,10 +182,10 @@ export class ChaosRun {
   }
 
   async #readAll(): Promise<boolean> {
-    this.#say('reading every key through every node');
+    this.#print('reading every key through every node');
     let isAllRead = true;
-    for (const { place, nodeId } of this.#cluster.members) {
-      const problem = await this.#clients.readAll(place).catch((error: unknown) => messageOf(error));
+    for (const { slot, nodeId } of this.#cluster.members) {
+      const problem = await this.#clients.readAll(slot).catch((error: unknown) => messageOf(error));
       if (problem !== null) {
         isAllRead = false;
         this.#find('liveness', `the final reads through node ${nodeId} failed: ${problem}`);
@@ -233,8 +233,8 @@ export class ChaosRun {
   }
 
   async #check(): Promise<CheckReport | null> {
-    const { launcher, reportDirectory } = this.#options.workplace;
-    this.#say('checking the history');
+    const { launcher, reportDirectory } = this.#options.workspace;
+    this.#print('checking the history');
     const child = launcher.launch({ module: 'run/check-process.ts', logFile: join(reportDirectory, 'checker.log') });
     try {
       const violationFile = join(reportDirectory, 'violation.html');
@@ -243,7 +243,7 @@ export class ChaosRun {
       const check = await new RpcClient<CheckCommands>(child).call('check', given, CHECK_MS * 2);
       if (check.verdict === 'violation') {
         const where = check.violationFile === null ? '' : `: see ${check.violationFile}`;
-        this.#find('violation', `the history is not ${GOOD[workload]} (${check.reason})${where}`);
+        this.#find('violation', `the history is not ${EXPECTED_HISTORY[workload]} (${check.reason})${where}`);
       } else if (check.verdict === 'undecided') {
         this.#find('undecided', `the checker reached its limits: ${check.reason}`);
       }
@@ -256,32 +256,32 @@ export class ChaosRun {
     }
   }
 
-  #onMoved({ place, nodeId, handle }: Member): void {
+  #onMoved({ slot, nodeId, handle }: Member): void {
     if (handle === null) {
       return;
     }
-    const { network } = this.#options.workplace;
-    const target = { place, nodeId, host: network.place(place).clientHost, port: handle.clientPort };
+    const { network } = this.#options.workspace;
+    const target = { slot, nodeId, host: network.slot(slot).clientHost, port: handle.clientPort };
     this.#clients.setTarget(target).catch((error: unknown) => {
       this.#find('crash', `cannot send the address of node ${nodeId} to the clients: ${messageOf(error)}`);
     });
   }
 
-  async #sayProgress(): Promise<void> {
+  async #printProgress(): Promise<void> {
     const counts = await this.#clients.counts().catch(() => null);
     if (counts !== null) {
-      this.#say(`${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown so far`);
+      this.#print(`${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown so far`);
     }
   }
 
   #find(outcome: Finding['outcome'], text: string): void {
     this.#findings.push({ outcome, text });
-    this.#say(`${outcome.toUpperCase()}: ${text}`);
+    this.#print(`${outcome.toUpperCase()}: ${text}`);
   }
 
-  #say(line: string): void {
+  #print(line: string): void {
     const seconds = ((monotonicMs() - this.#startMs) / 1000).toFixed(1);
-    this.#options.say(`${seconds.padStart(7)} s  ${line}`);
+    this.#options.print(`${seconds.padStart(7)} s  ${line}`);
   }
 }
 

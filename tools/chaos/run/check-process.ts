@@ -9,26 +9,26 @@ import {
 } from 'zlayer-consensus-testing';
 import { serveRpc } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
-import type { ClientInput, ClientOutput } from '../client/operation.ts';
-import { checkLocks } from '../locks/check-locks.ts';
-import type { LockInput } from '../locks/lock-operation.ts';
+import type { ClientInput, ClientOutput } from '../client/protocol.ts';
+import type { LockInput } from '../locks/lock-history.ts';
+import { checkLocks } from '../locks/lock-history.ts';
 import type { CheckReport } from '../report/result.ts';
 import { monotonicMs } from '../support/monotonic.ts';
 
-export interface CheckOrder {
+export interface CheckRequest {
   readonly historyFile: string;
   readonly workload: WorkloadChoice;
   readonly violationFile: string;
   readonly limitMs: number;
 }
 
-export type CheckCommands = { readonly check: { readonly params: CheckOrder; readonly result: CheckReport } };
+export type CheckCommands = { readonly check: { readonly params: CheckRequest; readonly result: CheckReport } };
 
 serveRpc<CheckCommands>({
-  check: async (order) => (order.workload === 'locks' ? checkLockHistory(order) : checkKeys(order)),
+  check: async (request) => (request.workload === 'locks' ? checkLockHistory(request) : checkKeys(request)),
 });
 
-function checkKeys({ historyFile, violationFile, limitMs }: CheckOrder): CheckReport {
+function checkKeys({ historyFile, violationFile, limitMs }: CheckRequest): CheckReport {
   const events = parseHistory<ClientInput, ClientOutput>(readFileSync(historyFile, 'utf8'));
   const startMs = monotonicMs();
   const result = checkLinearizability(operationsOf(events), keyValueModel(), {
@@ -45,7 +45,7 @@ function checkKeys({ historyFile, violationFile, limitMs }: CheckOrder): CheckRe
   return { ...report, verdict: 'violation', reason: result.violation.partition, violationFile };
 }
 
-function checkLockHistory({ historyFile }: CheckOrder): CheckReport {
+function checkLockHistory({ historyFile }: CheckRequest): CheckReport {
   const operations = operationsOf(parseHistory<LockInput, null>(readFileSync(historyFile, 'utf8')));
   const startMs = monotonicMs();
   const found = checkLocks(operations);

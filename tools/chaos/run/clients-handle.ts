@@ -2,10 +2,10 @@
 
 import { RpcClient } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
-import type { ClientCommands, ClientSetup, ClientTarget, OperationCounts } from '../client/client-commands.ts';
+import type { ClientCommands, ClientSetup, ClientTarget, OperationCounts } from '../client/protocol.ts';
 import type { Launcher, LaunchOptions } from '../support/launch.ts';
 
-const ANSWER_MS = 10_000;
+const COMMAND_TIMEOUT_MS = 10_000;
 
 /** Operations in flight time out within a few seconds. */
 const STOP_MS = 20_000;
@@ -25,15 +25,15 @@ export class ClientsHandle {
 
   /** Resolves with the `monotonicMs` value that is time 0 in the history. */
   async start(setup: ClientSetup): Promise<number> {
-    return (await this.#rpc.call('start', setup, ANSWER_MS)).originMs;
+    return (await this.#rpc.call('start', setup, COMMAND_TIMEOUT_MS)).originMs;
   }
 
   async setTarget(target: ClientTarget): Promise<void> {
-    await this.#rpc.call('target', target, ANSWER_MS);
+    await this.#rpc.call('target', target, COMMAND_TIMEOUT_MS);
   }
 
   async counts(): Promise<OperationCounts> {
-    return await this.#rpc.call('counts', null, ANSWER_MS);
+    return await this.#rpc.call('counts', null, COMMAND_TIMEOUT_MS);
   }
 
   async stop(): Promise<OperationCounts> {
@@ -41,7 +41,7 @@ export class ClientsHandle {
   }
 
   /** Reads every key through the node in this slot. Resolves with `null`, or with the reason for a failure. */
-  async readAll(place: number): Promise<string | null> {
-    return (await this.#rpc.call('read-all', { place }, READ_ALL_MS)).problem;
+  async readAll(slot: number): Promise<string | null> {
+    return (await this.#rpc.call('read-all', { slot }, READ_ALL_MS)).problem;
   }
 }

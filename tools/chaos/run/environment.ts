@@ -6,17 +6,17 @@ import { UsageError } from '../../shared/command.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import type { FaultName } from '../nemesis/fault.ts';
 import { namespaceProblem } from '../network/namespace-network.ts';
-import { runProgram } from '../support/run-program.ts';
+import { runProgram } from '../support/launch.ts';
 
 export interface Environment {
   readonly networkKind: 'namespaces' | 'loopback';
   readonly nemeses: readonly FaultName[];
-  readonly leftOut: readonly { readonly nemesis: FaultName; readonly why: string }[];
+  readonly skipped: readonly { readonly nemesis: FaultName; readonly reason: string }[];
   /** `null` if libfaketime is not installed. */
   readonly faketimeLibrary: string | null;
 }
 
-const FAKETIME_PLACES = ['/usr/lib/*/faketime', '/usr/lib/faketime', '/usr/local/lib/faketime'];
+const FAKETIME_DIRECTORIES = ['/usr/lib/*/faketime', '/usr/lib/faketime', '/usr/local/lib/faketime'];
 
 /** The remedy for each nemesis that has prerequisites. */
 const ALTERNATIVES: Partial<Record<FaultName, string>> = {
@@ -29,23 +29,23 @@ const ALTERNATIVES: Partial<Record<FaultName, string>> = {
  * @param directory Where a disk may be mounted temporarily.
  * @throws UsageError if an explicitly requested nemesis or network mode is unavailable
  */
-export async function surveyEnvironment(args: ChaosArguments, directory: string): Promise<Environment> {
+export async function probeEnvironment(args: ChaosArguments, directory: string): Promise<Environment> {
   const networkKind = await chooseNetwork(args);
   const faketimeLibrary = findFaketime();
   const problems: Partial<Record<FaultName, string | null>> = {
     'disk-full': args.nemeses.includes('disk-full') ? await diskProblem(directory) : null,
     clock: faketimeLibrary === null ? 'libfaketime is not installed' : null,
   };
-  const leftOut = args.nemeses.flatMap((nemesis) => {
-    const why = problems[nemesis] ?? null;
-    return why === null ? [] : [{ nemesis, why: `${why}; ${ALTERNATIVES[nemesis] ?? ''}` }];
+  const skipped = args.nemeses.flatMap((nemesis) => {
+    const reason = problems[nemesis] ?? null;
+    return reason === null ? [] : [{ nemesis, reason: `${reason}; ${ALTERNATIVES[nemesis] ?? ''}` }];
   });
-  const [first] = leftOut;
+  const [first] = skipped;
   if (first !== undefined && args.isNamed) {
-    throw new UsageError(`--nemesis ${first.nemesis}: ${first.why}`);
+    throw new UsageError(`--nemesis ${first.nemesis}: ${first.reason}`);
   }
-  const nemeses = args.nemeses.filter((name) => leftOut.every(({ nemesis }) => nemesis !== name));
-  return { networkKind, nemeses, leftOut, faketimeLibrary };
+  const nemeses = args.nemeses.filter((name) => skipped.every(({ nemesis }) => nemesis !== name));
+  return { networkKind, nemeses, skipped, faketimeLibrary };
 }
 
 async function chooseNetwork({ network }: ChaosArguments): Promise<'namespaces' | 'loopback'> {
@@ -65,7 +65,7 @@ async function chooseNetwork({ network }: ChaosArguments): Promise<'namespaces' 
 }
 
 function findFaketime(): string | null {
-  return globSync(FAKETIME_PLACES.map((place) => `${place}/libfaketimeMT.so.1`))[0] ?? null;
+  return globSync(FAKETIME_DIRECTORIES.map((directory) => `${directory}/libfaketimeMT.so.1`))[0] ?? null;
 }
 
 /** The disk size of each node when the `disk-full` nemesis is enabled. */
@@ -86,8 +86,8 @@ async function diskProblem(directory: string): Promise<string | null> {
     await runProgram('umount', [path]);
     return null;
   } catch (error) {
-    const said = error instanceof Error ? error.message : String(error);
-    return `cannot mount a tmpfs (${said})`;
+    const detail = error instanceof Error ? error.message : String(error);
+    return `cannot mount a tmpfs (${detail})`;
   } finally {
     await rm(path, { recursive: true, force: true });
   }

@@ -1,14 +1,13 @@
 /** The heal phase: restores all nodes after the faults, and waits until the cluster is fully available. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Cluster, MemberStatus } from '../cluster/cluster.ts';
-import type { Member } from '../cluster/member.ts';
+import type { Cluster, Member, MemberStatus } from '../cluster/cluster.ts';
 import { addVoter } from '../nemesis/membership-faults.ts';
 
 const POLL_MS = 100;
 const SERVE_MS = 2000;
 
 /** Resumes or restarts any process that the faults left paused or stopped. */
-export async function putRight(cluster: Cluster): Promise<void> {
+export async function restoreProcesses(cluster: Cluster): Promise<void> {
   await Promise.all(
     cluster.members.map(async (member) => {
       if (member.isPaused) {
@@ -31,7 +30,7 @@ export async function waitUntilHealed(cluster: Cluster, timeoutMs: number): Prom
   const deadlineMs = performance.now() + timeoutMs;
   let missing = 'not checked';
   while (performance.now() < deadlineMs) {
-    missing = await whatIsMissing(cluster);
+    missing = await healStep(cluster);
     if (missing === '') {
       return;
     }
@@ -41,7 +40,7 @@ export async function waitUntilHealed(cluster: Cluster, timeoutMs: number): Prom
 }
 
 /** Repairs the membership as an operator would. Returns the unmet condition, or '' if the cluster is healed. */
-async function whatIsMissing(cluster: Cluster): Promise<string> {
+async function healStep(cluster: Cluster): Promise<string> {
   try {
     const leader = await cluster.leader();
     if (leader === null) {
@@ -62,10 +61,10 @@ async function whatIsMissing(cluster: Cluster): Promise<string> {
 /** Makes at most one membership change. Returns the problem that it fixed, or '' if there was none. */
 async function repairMembership(cluster: Cluster, leader: MemberStatus): Promise<string> {
   const ids = cluster.members.map(({ nodeId }) => nodeId);
-  const stranger = leader.memberIds.find((id) => !ids.includes(id));
-  if (stranger !== undefined) {
-    await cluster.call(leader.member, 'remove', { nodeId: stranger });
-    return `node ${stranger} was still a member`;
+  const unknownId = leader.memberIds.find((id) => !ids.includes(id));
+  if (unknownId !== undefined) {
+    await cluster.call(leader.member, 'remove', { nodeId: unknownId });
+    return `node ${unknownId} was still a member`;
   }
   const missing = cluster.members.find(({ nodeId }) => !leader.voterIds.includes(nodeId));
   if (missing === undefined) {
@@ -79,7 +78,9 @@ async function serves(cluster: Cluster, member: Member): Promise<void> {
   try {
     await cluster.call(member, 'serve', { timeoutMs: SERVE_MS }, SERVE_MS + 1000);
   } catch (error) {
-    throw new Error(`node ${member.nodeId} cannot serve reads: ${error instanceof Error ? error.message : String(error)}`);
+    throw new Error(
+      `node ${member.nodeId} cannot serve reads: ${error instanceof Error ? error.message : String(error)}`,
+    );
   }
 }
 

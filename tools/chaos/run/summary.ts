@@ -5,15 +5,15 @@ import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { EXIT_CODES, type Outcome } from '../cli/exit-codes.ts';
 import type { EventNotes } from '../client/history-file.ts';
-import type { ClientInput, ClientOutput } from '../client/operation.ts';
-import { isNotice, type LockInput, seenWrites } from '../locks/lock-operation.ts';
+import type { ClientInput, ClientOutput } from '../client/protocol.ts';
+import { isObservation, type LockInput, seenWrites } from '../locks/lock-history.ts';
 import type { LinkProxyCounts } from '../network/link-proxy.ts';
 import { countCalls, countSteps, endedCalls, successGaps } from '../report/availability.ts';
 import { nemesisRows } from '../report/nemesis-rows.ts';
 import type { ChaosResult, Finding, ReportedFault } from '../report/result.ts';
 import type { RunRecord } from './chaos-run.ts';
 import type { Environment } from './environment.ts';
-import { checkLedger, describeLedger } from './ledger-check.ts';
+import { checkLedger, describeLedger } from './state-checks.ts';
 
 /** The minimum election timeout of the nodes. Shorter gaps between successes are not shown as outages. */
 const OUTAGE_MS = 500;
@@ -46,7 +46,7 @@ export function summarise({
     startMs: inHistory(startMs),
     endMs: inHistory(endMs),
   }));
-  const calls = endedCalls(operations.filter(({ input }) => !isNotice(input))).filter(
+  const calls = endedCalls(operations.filter(({ input }) => !isObservation(input))).filter(
     ({ atMs }) => atMs <= whole.endMs,
   );
   const isSeen = record.ledger !== null && args.workload === 'locks';
@@ -55,7 +55,7 @@ export function summarise({
   const ledgerFindings: readonly Finding[] =
     ledger === null ? [] : describeLedger(ledger).map((text) => ({ outcome: 'violation', text }));
   const findings = [...record.findings, ...ledgerFindings];
-  const { nemeses, networkKind, leftOut } = environment;
+  const { nemeses, networkKind, skipped } = environment;
   return {
     outcome: worstOf(findings),
     findings,
@@ -69,7 +69,7 @@ export function summarise({
       loadAverage: loadavg()[0] ?? 0,
     },
     networkKind,
-    leftOut,
+    skipped,
     whole,
     faulty: { startMs: inHistory(record.faultsStartMs), endMs: inHistory(record.faultsEndMs) },
     counts: countCalls(calls),

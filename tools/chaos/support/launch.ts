@@ -4,8 +4,41 @@ import { closeSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
-import { MARK_VARIABLE, type RunMark, workDirectory } from '../cleanup/run-mark.ts';
-import { canRun } from './run-program.ts';
+import { RUN_ID_VARIABLE, type RunId, workDirectory } from '../cleanup/run-id.ts';
+
+/**
+ * Runs a system program, and resolves with its standard output.
+ * @throws Error if the program is missing or fails
+ */
+export async function runProgram(program: string, args: readonly string[], input = ''): Promise<string> {
+  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'pipe'] });
+  const output: Buffer[] = [];
+  const errors: Buffer[] = [];
+  child.stdout.on('data', (chunk: Buffer) => output.push(chunk));
+  child.stderr.on('data', (chunk: Buffer) => errors.push(chunk));
+  // Ignore EPIPE from a program that exits early: its exit code reports the failure.
+  child.stdin.on('error', () => undefined);
+  child.stdin.end(input);
+  const code = await new Promise<number | null>((resolve, reject) => {
+    child.once('error', reject);
+    child.once('close', resolve);
+  });
+  if (code === 0) {
+    return Buffer.concat(output).toString('utf8');
+  }
+  const detail = Buffer.concat(errors).toString('utf8').trim();
+  throw new Error(`${program} ${args.join(' ')} failed with code ${String(code)}: ${detail}`);
+}
+
+/** Runs a system program, and resolves with true if it exits with code 0. */
+export async function canRun(program: string, args: readonly string[]): Promise<boolean> {
+  try {
+    await runProgram(program, args);
+    return true;
+  } catch {
+    return false;
+  }
+}
 
 export interface LaunchOptions {
   /** The path relative to `tools/chaos`, for example `cluster/node-process.ts`. */
@@ -19,25 +52,25 @@ export interface LaunchOptions {
 }
 
 export class Launcher {
-  readonly #mark: RunMark;
+  readonly #runId: RunId;
   /** A command prefix that makes the kernel kill a child, even a paused one, when its parent dies. May be empty. */
-  readonly #deathBond: readonly string[];
+  readonly #killWithParent: readonly string[];
   readonly #children = new Set<ChildProcess>();
 
-  static async open(mark: RunMark): Promise<Launcher> {
-    const bond = ['setpriv', '--pdeathsig', 'KILL'];
-    return new Launcher(mark, (await canRun('setpriv', ['--pdeathsig', 'KILL', 'true'])) ? bond : []);
+  static async open(runId: RunId): Promise<Launcher> {
+    const prefix = ['setpriv', '--pdeathsig', 'KILL'];
+    return new Launcher(runId, (await canRun('setpriv', ['--pdeathsig', 'KILL', 'true'])) ? prefix : []);
   }
 
-  private constructor(mark: RunMark, deathBond: readonly string[]) {
-    this.#mark = mark;
-    this.#deathBond = deathBond;
+  private constructor(runId: RunId, killWithParent: readonly string[]) {
+    this.#runId = runId;
+    this.#killWithParent = killWithParent;
   }
 
   launch({ module, args = [], namespace = null, environment = {}, logFile }: LaunchOptions): ChildProcess {
     const path = fileURLToPath(new URL(`../${module}`, import.meta.url));
     const line = [
-      ...this.#deathBond,
+      ...this.#killWithParent,
       ...(namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`]),
       process.execPath,
       ...SOURCE_FLAGS,
@@ -52,9 +85,9 @@ export class Launcher {
         env: {
           ...process.env,
           // A shared compile cache makes the frequent restarts faster.
-          NODE_COMPILE_CACHE: join(workDirectory(this.#mark), 'compile-cache'),
+          NODE_COMPILE_CACHE: join(workDirectory(this.#runId), 'compile-cache'),
           ...environment,
-          [MARK_VARIABLE]: this.#mark,
+          [RUN_ID_VARIABLE]: this.#runId,
         },
       });
       this.#children.add(child);

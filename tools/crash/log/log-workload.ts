@@ -52,10 +52,10 @@ class Pauses {
   }
 
   async next(): Promise<void> {
-    const pause = this.#random.weighted({ none: 4, turn: 3, all: 2 });
+    const pause = this.#random.weighted({ none: 4, tick: 3, all: 2 });
     if (pause === 'all' || this.#inFlight.length > IN_FLIGHT_MAX) {
       await this.all();
-    } else if (pause === 'turn') {
+    } else if (pause === 'tick') {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }

@@ -6,7 +6,7 @@ import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../sup
 import type { KillTargets } from '../support/kill-point.ts';
 import { startDurableNode, whenLeading } from './durable-node.ts';
 import type { LedgerKind } from './ledger.ts';
-import { LedgerAccount } from './ledger-account.ts';
+import { LedgerAccount } from './ledger.ts';
 
 const KILL_TARGETS: KillTargets = {
   opened: { weight: 1, occurrences: 1 },
@@ -53,7 +53,10 @@ class InstallChecker implements CrashChecker {
     const learner = await startDurableNode({ id: 2, directory: join(directory, 'learner'), kind: this.#kind, hub });
     try {
       const { lastLogIndex } = learner.node.metrics();
-      assert.ok(lastLogIndex >= this.#matched, `the learner acknowledged index ${this.#matched}, but its log ends at ${lastLogIndex}`);
+      assert.ok(
+        lastLogIndex >= this.#matched,
+        `the learner acknowledged index ${this.#matched}, but its log ends at ${lastLogIndex}`,
+      );
       const leader = await startDurableNode({ id: 1, directory: join(directory, 'leader'), kind: this.#kind, hub });
       try {
         if (!leader.node.isInitialized()) {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
-import { reportingFileSystem } from '../support/reporting-file-system.ts';
+import { reportingFileSystem } from '../support/reporter.ts';
 import { FINISHED, type VictimTask } from '../support/victim.ts';
 import { addressOf, type DurableNode, type LedgerNode, startDurableNode, whenLeading } from './durable-node.ts';
 import { type LedgerKind, nextIds } from './ledger.ts';
@@ -78,12 +78,12 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
 /** Reports the learner's match index on the leader whenever it advances. */
 function reportMatch(leader: LedgerNode, reporter: Reporter): void {
   let lastIndex = 0;
-  const look = (): void => {
+  const poll = (): void => {
     const index = leader.metrics().replication?.get(2)?.matchIndex ?? 0;
     if (index > lastIndex) {
       reporter.report('matched', index);
     }
     lastIndex = Math.max(lastIndex, index);
   };
-  setInterval(look, MATCH_INTERVAL_MS);
+  setInterval(poll, MATCH_INTERVAL_MS);
 }

@@ -4,7 +4,7 @@ import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../sup
 import type { KillTargets } from '../support/kill-point.ts';
 import { startDurableNode, whenLeading } from './durable-node.ts';
 import type { LedgerKind } from './ledger.ts';
-import { LedgerAccount } from './ledger-account.ts';
+import { LedgerAccount } from './ledger.ts';
 
 const COMMON_TARGETS: KillTargets = {
   opening: { weight: 1, occurrences: 1 },

@@ -2,7 +2,7 @@
 import { IndeterminateError } from '../../../packages/consensus/src/base/errors.ts';
 import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Reporter } from '../support/reporter.ts';
-import { reportingFileSystem } from '../support/reporting-file-system.ts';
+import { reportingFileSystem } from '../support/reporter.ts';
 import { FINISHED, type VictimTask } from '../support/victim.ts';
 import { type LedgerNode, startDurableNode, whenLeading } from './durable-node.ts';
 import { type LedgerKind, ledgerRequest, nextIds } from './ledger.ts';

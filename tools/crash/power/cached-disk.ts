@@ -10,7 +10,7 @@ export class CachedDisk {
   #flushed: Sectors = new Map();
   readonly #cached: Sectors = new Map();
   /** The sectors that survived the power cut. The disk keeps working until `restart`, so that it can be unmounted. */
-  #left: Sectors | null = null;
+  #survivors: Sectors | null = null;
 
   read(offset: number, length: number): Uint8Array {
     const bytes = new Uint8Array(length);
@@ -36,18 +36,18 @@ export class CachedDisk {
 
   /** Returns the number of lost sectors. Further calls have no effect until `restart`. */
   cutPower(random: SeededRandom): number {
-    if (this.#left !== null) {
+    if (this.#survivors !== null) {
       return 0;
     }
     const keptPercent = random.pick([0, 50, 90]);
     const kept = [...this.#cached].filter(() => random.integer(1, 100) <= keptPercent);
-    this.#left = new Map([...this.#flushed, ...kept]);
+    this.#survivors = new Map([...this.#flushed, ...kept]);
     return this.#cached.size - kept.length;
   }
 
   restart(): void {
-    this.#flushed = this.#left ?? this.#flushed;
+    this.#flushed = this.#survivors ?? this.#flushed;
     this.#cached.clear();
-    this.#left = null;
+    this.#survivors = null;
   }
 }

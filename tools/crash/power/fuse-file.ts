@@ -15,7 +15,7 @@ const FLUSH_MS = 1;
 const OPCODES = { getattr: 3, open: 14, read: 15, write: 16, release: 18, fsync: 20, flush: 25, init: 26 } as const;
 
 /** FORGET, INTERRUPT and BATCH_FORGET take no response. */
-const UNANSWERED: readonly number[] = [2, 36, 42];
+const NO_RESPONSE_OPCODES: readonly number[] = [2, 36, 42];
 
 const REQUEST_HEAD_BYTES = 40;
 const WRITE_HEAD_BYTES = 40;
@@ -28,8 +28,8 @@ const ENOSYS = 38;
 export async function mountAsFile(disk: CachedDisk, path: string): Promise<void> {
   await writeFile(path, '');
   const device = await open('/dev/fuse', 'r+');
-  const words = ['-i', '-t', 'fuse', '-o', 'fd=3,rootmode=100000,user_id=0,group_id=0', 'zlayer-disk', path];
-  const [code] = await once(spawn('mount', words, { stdio: ['ignore', 'inherit', 'inherit', device.fd] }), 'exit');
+  const args = ['-i', '-t', 'fuse', '-o', 'fd=3,rootmode=100000,user_id=0,group_id=0', 'zlayer-disk', path];
+  const [code] = await once(spawn('mount', args, { stdio: ['ignore', 'inherit', 'inherit', device.fd] }), 'exit');
   if (code !== 0) {
     throw new Error(`cannot mount ${path}: this requires root and FUSE support in the kernel`);
   }
@@ -42,8 +42,8 @@ async function serve(disk: CachedDisk, device: FileHandle): Promise<void> {
   const next = () => device.read(buffer, 0, buffer.byteLength, null).catch(() => null);
   for (let read = await next(); read !== null; read = await next()) {
     const opcode = buffer.readUInt32LE(4);
-    if (!UNANSWERED.includes(opcode)) {
-      const body = await answer(disk, opcode, buffer.subarray(REQUEST_HEAD_BYTES, read.bytesRead));
+    if (!NO_RESPONSE_OPCODES.includes(opcode)) {
+      const body = await handleRequest(disk, opcode, buffer.subarray(REQUEST_HEAD_BYTES, read.bytesRead));
       const head = fields(16, { 0: 16 + (body?.byteLength ?? 0), 8: buffer.readBigUInt64LE(8) });
       head.writeInt32LE(body === null ? -ENOSYS : 0, 4);
       writeSync(device.fd, Buffer.concat(body === null ? [head] : [head, body]));
@@ -53,7 +53,7 @@ async function serve(disk: CachedDisk, device: FileHandle): Promise<void> {
 }
 
 /** Returns the response body, or `null` if the operation is not implemented. */
-async function answer(disk: CachedDisk, opcode: number, request: Buffer): Promise<Uint8Array | null> {
+async function handleRequest(disk: CachedDisk, opcode: number, request: Buffer): Promise<Uint8Array | null> {
   switch (opcode) {
     case OPCODES.init:
       return fields(64, { 0: 7, 4: 31, 12: BIG_WRITES, 20: WRITE_BYTES_MAX });

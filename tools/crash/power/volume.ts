@@ -1,9 +1,9 @@
 /** A real file system that can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Requires root. */
 import { type ChildProcess, fork } from 'node:child_process';
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { RpcClient } from '../../shared/rpc.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
-import { join } from 'node:path';
-import { mkdirSync } from 'node:fs';
 
 export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { params: null; result: null }>> & {
   readonly 'cut-power': { readonly params: null; readonly result: number };
@@ -22,8 +22,8 @@ export class Volume {
   constructor(folder: string, seed: number) {
     this.directory = join(folder, 'mounted');
     mkdirSync(this.directory);
-    const words = [join(folder, 'disk'), this.directory, String(seed)];
-    this.#child = fork(new URL('disk-process.ts', import.meta.url), words, { execArgv: [...SOURCE_FLAGS] });
+    const args = [join(folder, 'disk'), this.directory, String(seed)];
+    this.#child = fork(new URL('disk-process.ts', import.meta.url), args, { execArgv: [...SOURCE_FLAGS] });
     this.#rpc = new RpcClient(this.#child);
   }
 

@@ -10,7 +10,7 @@ import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snaps
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
-import { reportingFileSystem } from '../support/reporting-file-system.ts';
+import { reportingFileSystem } from '../support/reporter.ts';
 import { FINISHED, type VictimTask } from '../support/victim.ts';
 import { CRASH_CODEC_ID, crashBytes, crashMeta } from './crash-snapshot.ts';
 
@@ -66,7 +66,7 @@ class SnapshotWriting {
     this.#reporter.report('done publish', number);
     await writer.close({ keep: false });
     if (this.#random.chance(0.3)) {
-      await this.#look();
+      await this.#readLatest();
     }
   }
 
@@ -83,7 +83,7 @@ class SnapshotWriting {
     return next;
   }
 
-  async #look(): Promise<void> {
+  async #readLatest(): Promise<void> {
     await this.#reader?.close();
     this.#reader = await this.#store.latest();
     for await (const chunk of this.#reader?.chunks(0) ?? []) {

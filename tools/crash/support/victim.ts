@@ -30,8 +30,8 @@ export const WORKLOAD_COMMAND: readonly string[] = [process.execPath, ...SOURCE_
 /** Fills the compile cache for later processes, which are killed before they could write it. */
 export function makeCompileCache(directory: string): void {
   const env = { ...process.env, NODE_COMPILE_CACHE: directory };
-  const [program = '', ...words] = WORKLOAD_COMMAND;
-  execFileSync(program, [...words, JSON.stringify(null)], { env });
+  const [program = '', ...args] = WORKLOAD_COMMAND;
+  execFileSync(program, [...args, JSON.stringify(null)], { env });
 }
 
 /**
@@ -44,8 +44,8 @@ export async function runVictim(
   compileCache: string,
   onKill?: () => void,
 ): Promise<readonly Report[]> {
-  const [program = '', ...words] = WORKLOAD_COMMAND;
-  const child = spawn(program, [...words, JSON.stringify(task)], {
+  const [program = '', ...args] = WORKLOAD_COMMAND;
+  const child = spawn(program, [...args, JSON.stringify(task)], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { ...process.env, NODE_COMPILE_CACHE: compileCache },
   });
@@ -78,7 +78,9 @@ export async function runVictim(
         resolve();
       } else {
         reject(
-          new Error(hangs ? hanging(reports) : `the process exited unexpectedly (code ${code}, signal ${signal}):\n${stderr}`),
+          new Error(
+            hangs ? hanging(reports) : `the process exited unexpectedly (code ${code}, signal ${signal}):\n${stderr}`,
+          ),
         );
       }
     });

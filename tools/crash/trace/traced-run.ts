@@ -24,14 +24,14 @@ export function canTrace(): boolean {
 
 /** Runs until the workload kills itself. */
 export function runTraced(workload: string, killName: string, occurrence: number, seed: number): TracedRun {
-  const place = mkdtempSync(join(tmpdir(), 'zlayer-traced-'));
+  const scratch = mkdtempSync(join(tmpdir(), 'zlayer-traced-'));
   try {
     const killPoint = { name: killName, occurrence, delayUs: 0, by: 'self' } as const;
-    const task: VictimTask = { workload, directory: join(place, 'data'), seed, killPoint };
-    const output = join(place, 'trace');
-    const [program = '', ...words] = WORKLOAD_COMMAND;
+    const task: VictimTask = { workload, directory: join(scratch, 'data'), seed, killPoint };
+    const output = join(scratch, 'trace');
+    const [program = '', ...args] = WORKLOAD_COMMAND;
     const flags = ['-f', '-y', '-xx', '-s', String(TEXT_BYTES_MAX), '-e', `trace=${TRACED_CALLS}`, '-o', output];
-    const { status, stderr } = spawnSync(TRACER, [...flags, program, ...words, JSON.stringify(task)], {
+    const { status, stderr } = spawnSync(TRACER, [...flags, program, ...args, JSON.stringify(task)], {
       maxBuffer: 2 ** 28,
     });
     if (status === 0) {
@@ -40,14 +40,14 @@ export function runTraced(workload: string, killName: string, occurrence: number
     const trace = readFileSync(output, 'latin1');
     return { task, calls: readTrace(trace), lineCount: trace.split('\n').length };
   } finally {
-    rmSync(place, { recursive: true });
+    rmSync(scratch, { recursive: true });
   }
 }
 
 /** Returns the reports that the process had written by this line of the trace. */
 export function reportsUpTo({ calls }: TracedRun, line: number): readonly Report[] {
-  const said = calls.filter((call) => isReport(call) && call.endLine <= line);
-  return readReports(said.map((call) => (call.type === 'write' ? call.bytes.toString() : '')).join(''));
+  const written = calls.filter((call) => isReport(call) && call.endLine <= line);
+  return readReports(written.map((call) => (call.type === 'write' ? call.bytes.toString() : '')).join(''));
 }
 
 /** Checks the content too, because threads also write to pipes to wake each other. */

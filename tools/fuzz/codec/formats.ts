@@ -1,6 +1,5 @@
 /** The decoder, encoder and checksum repair of each recorded format, and the property that all formats must have. */
-
-import type { ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
+import { ConsensusError, type ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
@@ -28,34 +27,35 @@ import {
   type MethodName,
 } from '../../../packages/consensus/src/rpc/methods.ts';
 import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-format.ts';
-import { repairCallBody, repairMessage, repairRecords, repairRequest, repairSealed } from '../mutation/repair.ts';
+import { repairCallBody, repairChecksummed, repairMessage, repairRecords, repairRequest } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
+import { Finding, type FrameOutcome } from '../run/target.ts';
 
 export interface Format {
   /** Must reject invalid bytes with an error whose code is `rejectionCode`, and throw nothing else. */
   readonly read: (bytes: Uint8Array) => unknown;
   readonly write: (value: unknown) => Uint8Array;
   readonly repair: (bytes: Uint8Array) => void;
-  readonly refusal: ErrorCode;
+  readonly rejectionCode: ErrorCode;
   /** True if each value has exactly one encoding. Accepted bytes must then encode back to themselves. */
   readonly isCanonical: boolean;
 }
 
-interface TypedFormat<T> extends Omit<Format, 'read' | 'write' | 'repair' | 'refusal' | 'isCanonical'> {
+interface TypedFormat<T> extends Omit<Format, 'read' | 'write' | 'repair' | 'rejectionCode' | 'isCanonical'> {
   readonly read: (bytes: Uint8Array) => T;
   readonly write: (value: T) => Uint8Array;
   readonly repair?: Format['repair'];
-  readonly refusal?: ErrorCode;
+  readonly rejectionCode?: ErrorCode;
   readonly isCanonical?: boolean;
 }
 
 /** Erases the value type, so that all formats fit in one table. Safe: a format only writes values that it has read. */
 function format<T>({ write, ...rest }: TypedFormat<T>): Format {
   const written = write as Format['write'];
-  return { repair: repairSealed, refusal: 'PROTOCOL', isCanonical: true, ...rest, write: written };
+  return { repair: repairChecksummed, rejectionCode: 'PROTOCOL', isCanonical: true, ...rest, write: written };
 }
 
-const damaged = corruptionErrorIn('record');
+const corruption = corruptionErrorIn('record');
 const values = msgpackCodec<unknown, unknown>();
 
 /** The request and the reply of every method in the table. JSON fields may come in any order. */
@@ -88,7 +88,7 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   message: format({ read: decodeMessage, write: writeMessage, repair: repairMessage }),
   envelope: format({ read: decodeEnvelope, write: encodeEnvelope }),
   'local identity': format({ read: decodeLocalIdentity, write: encodeLocalIdentity }),
-  introduction: format({ read: decodeHandshakeResponse, write: encodeHandshakeResponse }),
+  handshake: format({ read: decodeHandshakeResponse, write: encodeHandshakeResponse }),
   'peer request': format({
     read: decodePeerRequest,
     write: (request) => Buffer.concat(encodePeerRequest(request)),
@@ -102,26 +102,26 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
     read: values.decodeRequest,
     write: values.encodeRequest,
     repair: () => undefined,
-    refusal: 'SERIALIZATION',
+    rejectionCode: 'SERIALIZATION',
     isCanonical: false,
   }),
   'response value': format({
     read: values.decodeResponse,
     write: values.encodeResponse,
     repair: () => undefined,
-    refusal: 'SERIALIZATION',
+    rejectionCode: 'SERIALIZATION',
     isCanonical: false,
   }),
   'log entry': format({
     read: (bytes) => decodeEntries(bytes, 1),
     write: (entries) => encodeEntries([...entries]),
     repair: repairRecords,
-    refusal: 'CORRUPTION',
+    rejectionCode: 'CORRUPTION',
   }),
   'log change': format({
-    read: (bytes) => decodeChange(bytes, damaged),
+    read: (bytes) => decodeChange(bytes, corruption),
     write: encodeChange,
-    refusal: 'CORRUPTION',
+    rejectionCode: 'CORRUPTION',
     isCanonical: false,
   }),
 };
@@ -130,4 +130,48 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
 function writeMessage(message: Message): Uint8Array {
   const isAppend = message.type === 'append-request';
   return Buffer.concat(encodeMessage(isAppend ? { ...message, entries: [...message.entries] } : message));
+}
+
+/**
+ * Checks that the bytes are either rejected with the format's error code, or re-encode to themselves, which shows that
+ * the decoder ignored none of them.
+ * @throws Finding otherwise
+ */
+export function tryFormat(name: string, format: Format, bytes: Uint8Array): FrameOutcome {
+  const value = readOrReject(name, format, bytes);
+  if (value === REJECTED) {
+    return 'rejected';
+  }
+  const written = writeAgain(name, format, { value, bytes });
+  // If a value has several encodings, a second round trip must at least be stable.
+  const expected = format.isCanonical ? bytes : writeAgain(name, format, { value: format.read(written), bytes });
+  if (Buffer.compare(written, expected) !== 0) {
+    throw new Finding(`${name}: accepted, but re-encodes to ${Buffer.from(written).toString('hex')}`, bytes);
+  }
+  return 'accepted';
+}
+
+const REJECTED: unique symbol = Symbol('rejected');
+
+function readOrReject(name: string, { read, rejectionCode }: Format, bytes: Uint8Array): unknown {
+  try {
+    return read(bytes);
+  } catch (error) {
+    if (ConsensusError.is(error) && error.code === rejectionCode) {
+      return REJECTED;
+    }
+    throw new Finding(`${name}: rejected with ${String(error)}, expected ${rejectionCode}`, bytes, error);
+  }
+}
+
+function writeAgain(
+  name: string,
+  { write }: Format,
+  { value, bytes }: { readonly value: unknown; readonly bytes: Uint8Array },
+): Uint8Array {
+  try {
+    return write(value);
+  } catch (error) {
+    throw new Finding(`${name}: accepted, but cannot be re-encoded: ${String(error)}`, bytes, error);
+  }
 }

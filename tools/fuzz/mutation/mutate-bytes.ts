@@ -22,7 +22,7 @@ const COUNTERS: readonly bigint[] = [
 const LENGTHS = [0, 1, 2, 0xff, 0xffff, 0x0100_0000, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff];
 
 /** A removed, duplicated or spliced range spans a few fields. */
-const PIECE_BYTES_MAX = 64;
+const RANGE_BYTES_MAX = 64;
 
 const MUTATIONS: readonly Mutation[] = [
   (bytes, random) => {
@@ -48,20 +48,20 @@ const MUTATIONS: readonly Mutation[] = [
   },
   (bytes, random) => bytes.slice(0, random.below(bytes.byteLength + 1)),
   (bytes, random) => {
-    const [start, end] = piece(bytes, random);
+    const [start, end] = randomRange(bytes, random);
     return joined([bytes.subarray(0, start), bytes.subarray(end)]);
   },
   (bytes, random) => {
-    const [start, end] = piece(bytes, random);
+    const [start, end] = randomRange(bytes, random);
     return joined([bytes.subarray(0, end), bytes.subarray(start)]);
   },
   (bytes, random, donor) => {
-    const [start, end] = piece(donor, random);
+    const [start, end] = randomRange(donor, random);
     const at = random.below(bytes.byteLength + 1);
     return joined([bytes.subarray(0, at), donor.subarray(start, end), bytes.subarray(at)]);
   },
   (bytes, random, donor) => {
-    const [start, end] = piece(donor, random);
+    const [start, end] = randomRange(donor, random);
     bytes.set(donor.subarray(start, Math.min(end, bytes.byteLength)), Math.min(start, bytes.byteLength));
     return bytes;
   },
@@ -76,13 +76,13 @@ export function mutateBytes(bytes: Uint8Array, random: SeededRandom, donor: Uint
   return mutated;
 }
 
-function piece({ byteLength }: Uint8Array, random: SeededRandom): readonly [start: number, end: number] {
+function randomRange({ byteLength }: Uint8Array, random: SeededRandom): readonly [start: number, end: number] {
   const start = random.below(byteLength + 1);
-  return [start, Math.min(byteLength, start + random.integer(1, PIECE_BYTES_MAX))];
+  return [start, Math.min(byteLength, start + random.integer(1, RANGE_BYTES_MAX))];
 }
 
-function joined(pieces: readonly Uint8Array[]): Uint8Array {
-  return new Uint8Array(Buffer.concat(pieces));
+function joined(chunks: readonly Uint8Array[]): Uint8Array {
+  return new Uint8Array(Buffer.concat(chunks));
 }
 
 function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {

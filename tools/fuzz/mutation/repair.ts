@@ -10,17 +10,17 @@ const APPEND_REQUEST = 5;
 const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
 /** Repairs a value that has one leading checksum over all its bytes. */
-export function repairSealed(bytes: Uint8Array): void {
+export function repairChecksummed(bytes: Uint8Array): void {
   putCrc(bytes, 0, bytes.subarray(CRC_BYTES));
 }
 
 export function repairMessage(bytes: Uint8Array): void {
   if (bytes[CHECKSUM_HEADER_BYTES] !== APPEND_REQUEST) {
-    repairSealed(bytes);
+    repairChecksummed(bytes);
     return;
   }
   repairRecords(bytes.subarray(APPEND_HEADER_BYTES));
-  repairSealed(bytes.subarray(0, APPEND_HEADER_BYTES));
+  repairChecksummed(bytes.subarray(0, APPEND_HEADER_BYTES));
 }
 
 /** Repairs the body of a call, in which a checksummed snapshot header or message may follow the JSON. */
@@ -32,7 +32,7 @@ export function repairCallBody(bytes: Uint8Array): void {
   const json = Buffer.from(bytes.subarray(4, end)).toString();
   const headerBytes = /^\{"header":(\d+)/.exec(json)?.[1];
   if (headerBytes !== undefined) {
-    repairSealed(bytes.subarray(end, end + Number(headerBytes)));
+    repairChecksummed(bytes.subarray(end, end + Number(headerBytes)));
   } else if (json.includes('"snapshot-settled"')) {
     repairMessage(bytes.subarray(end));
   }
@@ -43,7 +43,7 @@ export function repairRequest(bytes: Uint8Array): void {
     // The method, the timeout, the urgent flag and the length of the body precede the body.
     repairCallBody(bytes.subarray(CHECKSUM_HEADER_BYTES + 4 + readU32(bytes, CHECKSUM_HEADER_BYTES) + 8 + 1 + 4));
   }
-  repairSealed(bytes);
+  repairChecksummed(bytes);
 }
 
 /** Repairs consecutive log records, as far as their length fields allow. */

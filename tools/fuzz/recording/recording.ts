@@ -18,7 +18,7 @@ export type FormatName =
   | 'message'
   | 'envelope'
   | 'local identity'
-  | 'introduction'
+  | 'handshake'
   | 'peer request'
   | 'peer response'
   | `${MethodName} ${'request' | 'reply'}`
@@ -36,8 +36,8 @@ export class Recording {
   readonly disks: RecordedDisk[] = [];
 
   /** @param variant A subdivision of the format, such as the message type. */
-  add(format: FormatName, sort: string, bytes: Uint8Array): void {
-    const key = `${format}/${sort}`;
+  add(format: FormatName, variant: string, bytes: Uint8Array): void {
+    const key = `${format}/${variant}`;
     const count = this.#counts.get(key) ?? 0;
     if (count >= SAMPLES_MAX) {
       return;
@@ -66,7 +66,7 @@ export class Recording {
   }
 
   /** The number of samples, by `format/variant`. */
-  get sorts(): ReadonlyMap<string, number> {
+  get variants(): ReadonlyMap<string, number> {
     return this.#counts;
   }
 }

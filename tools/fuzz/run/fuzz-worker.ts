@@ -2,8 +2,7 @@
 import process from 'node:process';
 import { parentPort, workerData } from 'node:worker_threads';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
-import { Finding, type FuzzTarget, type TryFrame } from './target.ts';
+import { Finding, type FuzzTarget, type FuzzWork, PROGRESS, type TryFrame, type WorkerMessage } from './target.ts';
 
 /** The limit for the whole process. Typical use is a third of it. */
 const MEMORY_MAX_MIB = 1024;
@@ -14,13 +13,13 @@ const STACK_LINES = 30;
 const work = workerData as FuzzWork;
 const { target } = (await import(work.module)) as { readonly target: FuzzTarget };
 
-const tell = (news: FuzzNews): void => parentPort?.postMessage(news);
+const post = (message: WorkerMessage): void => parentPort?.postMessage(message);
 
 const tryFrame = await target.prepare(work.seed);
-tell({ type: 'ready' });
+post({ type: 'ready' });
 // Nearly every frame is rejected, and capturing the stack traces would dominate the run time.
 Error.stackTraceLimit = 0;
-tell({ type: 'done', found: await tryAll(tryFrame, work) });
+post({ type: 'done', found: await tryAll(tryFrame, work) });
 
 async function tryAll(tryOne: TryFrame, { seed, from, frames, seconds, progress }: FuzzWork): Promise<string | null> {
   const endMs = performance.now() + seconds * 1000;

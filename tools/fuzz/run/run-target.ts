@@ -1,10 +1,10 @@
 /** Runs a target in a worker thread, so that hangs and excessive memory use are detected as well as exceptions. */
 import { Worker } from 'node:worker_threads';
-import { type FuzzJob, type FuzzNews, type FuzzWork, PROGRESS } from './fuzz-job.ts';
+import { type FuzzJob, type FuzzWork, PROGRESS, type WorkerMessage } from './target.ts';
 
 export interface TargetResult {
-  readonly refused: number;
-  readonly taken: number;
+  readonly rejected: number;
+  readonly accepted: number;
   readonly seconds: number;
   /** The peak memory use of the process. */
   readonly memoryMib: number;
@@ -22,8 +22,8 @@ export async function runTarget(job: FuzzJob, frameMaxMs: number = FRAME_MAX_MS)
   const startedMs = performance.now();
   const message = await watch({ ...job, progress }, frameMaxMs);
   return {
-    refused: Atomics.load(progress, PROGRESS.refused),
-    taken: Atomics.load(progress, PROGRESS.taken),
+    rejected: Atomics.load(progress, PROGRESS.rejected),
+    accepted: Atomics.load(progress, PROGRESS.accepted),
     seconds: (performance.now() - startedMs) / 1000,
     memoryMib: Atomics.load(progress, PROGRESS.memoryMib),
     finding: message === null ? null : { frame: Atomics.load(progress, PROGRESS.frame), message },
@@ -38,9 +38,9 @@ async function watch(work: FuzzWork, frameMaxMs: number): Promise<string | null>
   });
   let found: string | null = null;
   let timer: NodeJS.Timeout | undefined;
-  worker.on('message', (news: FuzzNews) => {
-    if (news.type === 'done') {
-      found = news.found;
+  worker.on('message', (message: WorkerMessage) => {
+    if (message.type === 'done') {
+      found = message.found;
       // The target may have started nodes, which keep the worker alive.
       void worker.terminate();
       return;

@@ -2,7 +2,7 @@
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 
 /** `rejected`: the input failed with the documented error. `accepted`: it was valid. */
-export type FrameOutcome = 'refused' | 'taken';
+export type FrameOutcome = 'rejected' | 'accepted';
 
 /** Generates one mutated input and tries it. It must draw all its randomness from `random`. */
 export type TryFrame = (random: SeededRandom) => FrameOutcome | Promise<FrameOutcome>;
@@ -20,3 +20,24 @@ export class Finding extends Error {
     super(bytes === null ? problem : `${problem}\n  bytes: ${Buffer.from(bytes).toString('hex')}`, { cause });
   }
 }
+
+export interface FuzzJob {
+  /** URL of a module that exports a `FuzzTarget` as `target`. */
+  readonly module: string;
+  readonly seed: number;
+  /** The number of the first frame. Each frame depends only on the seed and its number. */
+  readonly from: number;
+  /** The maximum number of frames. */
+  readonly frames: number;
+  readonly seconds: number;
+}
+
+/** Indexes into the progress counters. They are in shared memory, so they stay readable if the worker hangs. */
+export const PROGRESS = { frame: 0, rejected: 1, accepted: 2, memoryMib: 3 } as const;
+
+export interface FuzzWork extends FuzzJob {
+  readonly progress: Int32Array;
+}
+
+/** A message from the worker. `found` describes the failure, or is `null` if there was none. */
+export type WorkerMessage = { readonly type: 'ready' } | { readonly type: 'done'; readonly found: string | null };

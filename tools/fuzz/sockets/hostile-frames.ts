@@ -14,22 +14,22 @@ import type { FormatName, Recording } from '../recording/recording.ts';
 type Kind = readonly [type: FrameType, name: FormatName];
 
 /** The frames that a node accepts on an inbound stream. */
-const SOUND: readonly Kind[] = [
+const VALID: readonly Kind[] = [
   ['message', 'message'],
   ['message', 'message'],
   ['request', 'peer request'],
 ];
-const ALL: readonly Kind[] = [...SOUND, ['hello', 'envelope'], ['response', 'peer response']];
+const ALL: readonly Kind[] = [...VALID, ['hello', 'envelope'], ['response', 'peer response']];
 
 /** The fraction of streams that have only valid frames. It is high because the first invalid frame ends a stream. */
-const SOUND_SHARE = 0.8;
+const VALID_SHARE = 0.8;
 
 /** @param count The maximum number of frames. */
 export function hostileFrames(recording: Recording, random: SeededRandom, count: number): Uint8Array {
-  const isSound = random.chance(SOUND_SHARE);
-  const frames = Array.from({ length: count }, () => hostileFrame(recording, random, isSound));
+  const isValid = random.chance(VALID_SHARE);
+  const frames = Array.from({ length: count }, () => hostileFrame(recording, random, isValid));
   const bytes = Buffer.concat(frames.flat());
-  if (bytes.byteLength === 0 || isSound) {
+  if (bytes.byteLength === 0 || isValid) {
     return bytes;
   }
   const broken = mutateBytes(bytes, random, bytes);
@@ -40,13 +40,13 @@ export function hostileFrames(recording: Recording, random: SeededRandom, count:
 }
 
 /** Returns no bytes if the frame would claim leadership, or is undecodable although the stream must be valid. */
-function hostileFrame(recording: Recording, random: SeededRandom, isSound: boolean): readonly Uint8Array[] {
-  const [type, name] = random.pick(isSound ? SOUND : ALL);
+function hostileFrame(recording: Recording, random: SeededRandom, isValid: boolean): readonly Uint8Array[] {
+  const [type, name] = random.pick(isValid ? VALID : ALL);
   const samples = recording.of(name);
   const body = mutateBytes(random.pick(samples), random, random.pick(samples));
   FORMATS[name].repair(body);
-  const isLeftOut = wouldLead(type, body) ?? isSound;
-  return isLeftOut ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body] });
+  const isOmitted = wouldLead(type, body) ?? isValid;
+  return isOmitted ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body] });
 }
 
 /** The first term has a leader that all initial members know, so it cannot be taken over. */
@@ -62,8 +62,8 @@ function wouldLead(type: FrameType, body: Uint8Array): boolean | null {
       const message = decodeMessage(body);
       return message.type === 'append-request' && message.term > FIRST_TERM;
     }
-    const asked = type === 'request' ? decodePeerRequest(body) : null;
-    return asked?.method === 'snapshot' && decodeRequest('snapshot', asked.body).header.offer.term > FIRST_TERM;
+    const request = type === 'request' ? decodePeerRequest(body) : null;
+    return request?.method === 'snapshot' && decodeRequest('snapshot', request.body).header.offer.term > FIRST_TERM;
   } catch {
     return null;
   }

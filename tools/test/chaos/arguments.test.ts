@@ -8,33 +8,33 @@ import { UsageError } from '../../shared/command.ts';
 
 const NEW_SEED = 99;
 
-function parsed(...given: string[]): ChaosArguments {
-  const command = parseArguments(given, NEW_SEED);
+function parsed(...argv: string[]): ChaosArguments {
+  const command = parseArguments(argv, NEW_SEED);
   assert.ok('args' in command);
   return command.args;
 }
 
-function refusal(...given: string[]): string {
+function usageErrorOf(...argv: string[]): string {
   try {
-    parseArguments(given, NEW_SEED);
+    parseArguments(argv, NEW_SEED);
   } catch (error) {
     assert.ok(error instanceof UsageError);
     return error.message;
   }
-  return assert.fail(`${given.join(' ')} was taken`);
+  return assert.fail(`${argv.join(' ')} was accepted`);
 }
 
 describe('the command line of a chaos run', () => {
-  test('without options: all kinds of faults for a minute on five nodes, with a new seed', () => {
+  test('defaults to all nemeses for one minute on five nodes, with a random seed', () => {
     const { seconds, nemeses, isNamed, seed, nodes } = parsed();
     assert.deepEqual({ seconds, isNamed, seed, nodes }, { seconds: 60, isNamed: false, seed: NEW_SEED, nodes: 5 });
     assert.deepEqual(nemeses, DEFAULT_FAULTS);
   });
 
-  test('takes every option', () => {
-    const given =
+  test('parses every option', () => {
+    const argv =
       '--seconds 5 --nemesis kill,pause --seed 4 --nodes 3 --clients 2 --rate 50 --state disk --workload locks --network loopback';
-    const args = parsed(...given.split(' '), '--heal-seconds', '9', '--report', 'out', '--json', '--keep-data');
+    const args = parsed(...argv.split(' '), '--heal-seconds', '9', '--report', 'out', '--json', '--keep-data');
     assert.deepEqual(args, {
       seconds: 5,
       nemeses: ['kill', 'pause'],
@@ -55,30 +55,36 @@ describe('the command line of a chaos run', () => {
     assert.equal(parseArguments(['--plan'], 1).type, 'plan');
   });
 
-  test('says what is wrong, and what there is', () => {
-    assert.match(refusal('--secnds', '5'), /--secnds/);
-    assert.match(refusal('--seconds', '0'), /--seconds.* '0' is invalid. Expected an integer from 1 to 86400/);
-    assert.match(refusal('--seconds', '1.5'), /'1\.5' is invalid/);
-    assert.match(refusal('--nodes', '10'), /from 1 to 9/);
-    assert.match(refusal('--nemesis', 'kill,meteor'), /no such nemesis: 'meteor'; there are kill, pause, partition/);
-    assert.match(refusal('--state', 'tape'), /memory, disk/);
-    assert.match(refusal('--network', 'pigeons'), /auto, namespaces, loopback/);
-    assert.match(refusal('extra'), /too many arguments/);
+  test('explains an invalid value and lists the valid ones', () => {
+    assert.match(usageErrorOf('--secnds', '5'), /--secnds/);
+    assert.match(usageErrorOf('--seconds', '0'), /--seconds.* '0' is invalid. Expected an integer from 1 to 86400/);
+    assert.match(usageErrorOf('--seconds', '1.5'), /'1\.5' is invalid/);
+    assert.match(usageErrorOf('--nodes', '10'), /from 1 to 9/);
+    assert.match(
+      usageErrorOf('--nemesis', 'kill,meteor'),
+      /unknown nemesis 'meteor'; choose from kill, pause, partition/,
+    );
+    assert.match(usageErrorOf('--state', 'tape'), /memory, disk/);
+    assert.match(usageErrorOf('--network', 'pigeons'), /auto, namespaces, loopback/);
+    assert.match(usageErrorOf('extra'), /too many arguments/);
   });
 
-  test('a fault that would leave no cluster is refused by name, and left out of all', () => {
-    assert.match(refusal('--nodes', '2', '--nemesis', 'membership'), /--nemesis membership needs --nodes 3 or more/);
-    assert.match(refusal('--nodes', '1', '--nemesis', 'partition'), /needs --nodes 2 or more/);
+  test('rejects a named nemesis that needs more nodes, and omits it from `all`', () => {
+    assert.match(
+      usageErrorOf('--nodes', '2', '--nemesis', 'membership'),
+      /--nemesis membership needs --nodes 3 or more/,
+    );
+    assert.match(usageErrorOf('--nodes', '1', '--nemesis', 'partition'), /needs --nodes 2 or more/);
     const { nemeses } = parsed('--nodes', '1');
     assert.deepEqual(nemeses, ['kill', 'pause', 'disk-full', 'clock', 'restart', 'hostile']);
   });
 
-  test('none is a base line', () => {
+  test('selects no nemeses for `none`', () => {
     const { nemeses, isNamed } = parsed('--nemesis', 'none');
     assert.deepEqual({ nemeses, isNamed }, { nemeses: [], isNamed: true });
   });
 
-  test('the help names every option, every fault and every exit code', () => {
+  test('lists every option, nemesis and exit code in the help', () => {
     let help = '';
     chaosCommand()
       .configureOutput({ writeOut: (text) => (help += text) })
@@ -94,15 +100,15 @@ describe('the command line of a chaos run', () => {
     }
   });
 
-  test('the command of a report gives the same run again', () => {
-    for (const given of [[], ['--nemesis', 'none'], ['--nemesis', 'kill,clock', '--nodes', '3', '--seed', '8']]) {
-      const args = parsed(...given);
+  test('prints a replay command that parses to the same arguments', () => {
+    for (const argv of [[], ['--nemesis', 'none'], ['--nemesis', 'kill,clock', '--nodes', '3', '--seed', '8']]) {
+      const args = parsed(...argv);
       const [, options = ''] = commandOf(args).split(' -- ');
       assert.deepEqual(parsed(...options.split(' ')), args);
     }
   });
 
-  test('of several findings the one with the lowest exit code counts', () => {
+  test('chooses the finding with the lowest exit code as the outcome', () => {
     assert.equal(worstOf([]), 'ok');
     const found = [
       { outcome: 'liveness', text: '' },

@@ -4,7 +4,7 @@ import { Agent, createServer, type RequestListener, type Server } from 'node:htt
 import type { AddressInfo } from 'node:net';
 import { describe, test } from 'node:test';
 import { type CallOutcome, callNode } from '../../chaos/client/call-node.ts';
-import type { OperationAnswer, OperationRequest } from '../../chaos/client/operation.ts';
+import type { OperationRequest, OperationResponse } from '../../chaos/client/protocol.ts';
 
 const OPERATION: OperationRequest = {
   id: 1,
@@ -23,7 +23,7 @@ async function outcomeOf(handler: RequestListener, timeoutMs = 5000): Promise<Ca
   const { server, port } = await listen(handler);
   const agent = new Agent({ keepAlive: true });
   try {
-    const target = { place: 0, nodeId: 7, host: '127.0.0.1', port };
+    const target = { slot: 0, nodeId: 7, host: '127.0.0.1', port };
     return await callNode(OPERATION, { agent, target, run: '1-2', timeoutMs });
   } finally {
     agent.destroy();
@@ -32,11 +32,11 @@ async function outcomeOf(handler: RequestListener, timeoutMs = 5000): Promise<Ca
   }
 }
 
-async function answered(answer: OperationAnswer): Promise<CallOutcome> {
+async function answered(answer: OperationResponse): Promise<CallOutcome> {
   return await outcomeOf((_, response) => response.end(JSON.stringify(answer)));
 }
 
-function failure(code: string, retry: string): OperationAnswer {
+function failure(code: string, retry: string): OperationResponse {
   return { type: 'error', code, retry, message: '' };
 }
 
@@ -45,7 +45,7 @@ describe('callNode', { timeout: 30_000 }, () => {
     const paths: (string | undefined)[] = [];
     const outcome = await outcomeOf((request, response) => {
       paths.push(request.url);
-      response.end(JSON.stringify({ type: 'ok', output: [['a', 1]] } satisfies OperationAnswer));
+      response.end(JSON.stringify({ type: 'ok', output: [['a', 1]] } satisfies OperationResponse));
     });
     assert.deepEqual(outcome, { type: 'ok', output: [['a', 1]] });
     assert.deepEqual(paths, ['/1-2/7']);
@@ -81,7 +81,7 @@ describe('callNode', { timeout: 30_000 }, () => {
     const { server, port } = await listen(() => undefined);
     server.close();
     await once(server, 'close');
-    const target = { place: 0, nodeId: 7, host: '127.0.0.1', port };
+    const target = { slot: 0, nodeId: 7, host: '127.0.0.1', port };
     const agent = new Agent();
     assert.deepEqual(await callNode(OPERATION, { agent, target, run: '1-2' }), {
       type: 'failed',

@@ -34,7 +34,7 @@ export class ChaosCommand {
   }
 
   /** The stderr lines read so far. */
-  get said(): string {
+  get stderr(): string {
     return this.#lines.join('\n');
   }
 
@@ -43,11 +43,11 @@ export class ChaosCommand {
   }
 
   /** Resolves when the process prints a line to stderr that contains this text. */
-  async says(text: string): Promise<void> {
+  async waitForLine(text: string): Promise<void> {
     for (;;) {
       const { done, value } = await this.#reader.next();
       if (done === true) {
-        throw new Error(`the process exited before it printed '${text}':\n${this.said}`);
+        throw new Error(`the process exited before it printed '${text}':\n${this.stderr}`);
       }
       this.#lines.push(value);
       if (value.includes(text)) {

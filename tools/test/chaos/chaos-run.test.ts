@@ -4,7 +4,7 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
-import { markOf } from '../../chaos/cleanup/run-mark.ts';
+import { runIdOf } from '../../chaos/cleanup/run-id.ts';
 import { leftoversOf } from '../../chaos/cleanup/sweep.ts';
 import type { ChaosResult } from '../../chaos/report/result.ts';
 import { ChaosCommand, withReports } from './chaos-command.ts';
@@ -15,10 +15,10 @@ const SMALL = ['--nodes', '3', '--clients', '4', '--rate', '100', '--seed', '1']
 const LONG = [...SMALL, '--seconds', '120', '--nemesis', 'all'];
 
 /** Waits until the watcher of a killed run has removed all its resources. */
-async function untilNothingIsLeft(mark: string): Promise<void> {
+async function untilNothingIsLeft(runId: string): Promise<void> {
   const deadlineMs = performance.now() + 20_000;
   for await (const _ of setInterval(20)) {
-    const left = leftoversOf(mark);
+    const left = leftoversOf(runId);
     if (left.length === 0) {
       return;
     }
@@ -40,8 +40,8 @@ describe('a chaos run', { timeout: 240_000 }, () => {
         '--report',
         reports,
       ]);
-      const mark = markOf(command.pid);
-      assert.equal(await command.ends(), 0, command.said);
+      const runId = runIdOf(command.pid);
+      assert.equal(await command.ends(), 0, command.stderr);
       const result = JSON.parse(command.output) as ChaosResult;
       assert.equal(result.outcome, 'ok');
       assert.equal(result.check?.verdict, 'linearizable');
@@ -51,33 +51,33 @@ describe('a chaos run', { timeout: 240_000 }, () => {
       assert.equal(new Set(result.replicas.map(({ digest }) => digest)).size, 1);
       assert.ok(result.counts.ok > result.acknowledgedWrites);
       const [folder = ''] = await readdir(reports);
-      for (const file of ['report.html', 'report.json', 'history.jsonl', 'node-1.log', 'data/place-1/node-1']) {
+      for (const file of ['report.html', 'report.json', 'history.jsonl', 'node-1.log', 'data/slot-1/node-1']) {
         assert.ok(existsSync(join(reports, folder, file)), file);
       }
-      assert.deepEqual(leftoversOf(mark), []);
+      assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
   test('cleans up on SIGINT', async () => {
     await withReports(async (reports) => {
       const command = new ChaosCommand([...LONG, '--report', reports]);
-      const mark = markOf(command.pid);
-      await command.says('started 3 nodes');
-      assert.ok(leftoversOf(mark).length > 4, 'the run should have created resources');
+      const runId = runIdOf(command.pid);
+      await command.waitForLine('started 3 nodes');
+      assert.ok(leftoversOf(runId).length > 4, 'the run should have created resources');
       command.process.kill('SIGINT');
       assert.equal(await command.ends(), 130);
-      assert.deepEqual(leftoversOf(mark), []);
+      assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
   test('cleans up on SIGTERM during setup', async () => {
     await withReports(async (reports) => {
       const command = new ChaosCommand([...LONG, '--report', reports]);
-      const mark = markOf(command.pid);
-      await command.says('nemeses:');
+      const runId = runIdOf(command.pid);
+      await command.waitForLine('nemeses:');
       command.process.kill('SIGTERM');
       assert.equal(await command.ends(), 130);
-      assert.deepEqual(leftoversOf(mark), []);
+      assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
@@ -85,20 +85,20 @@ describe('a chaos run', { timeout: 240_000 }, () => {
     await withReports(async (reports) => {
       const options = [...SMALL, '--seconds', '60', '--nemesis', 'pause', '--report', reports];
       const command = new ChaosCommand(options);
-      const mark = markOf(command.pid);
-      await command.says('SIGSTOP');
-      assert.ok(leftoversOf(mark).length > 4, 'the run should have created resources');
+      const runId = runIdOf(command.pid);
+      await command.waitForLine('SIGSTOP');
+      assert.ok(leftoversOf(runId).length > 4, 'the run should have created resources');
       command.process.kill('SIGKILL');
       assert.equal(await command.ends(), null);
-      await untilNothingIsLeft(mark);
-      assert.deepEqual(leftoversOf(mark), []);
+      await untilNothingIsLeft(runId);
+      assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
   test('explains an invalid option and exits with 1', async () => {
     const command = new ChaosCommand(['--nemesis', 'meteor']);
     assert.equal(await command.ends(), 1);
-    assert.match(command.said, /no such nemesis: 'meteor'.*\n\(--help lists all options/);
+    assert.match(command.stderr, /unknown nemesis 'meteor'.*\n\(--help lists all options/);
   });
 
   test('prints the same schedule for the same seed', async () => {

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Operation } from 'zlayer-consensus-testing';
-import { checkLocks } from '../../chaos/locks/check-locks.ts';
-import { type LockInput, seenIn, seenWrites, textOf } from '../../chaos/locks/lock-operation.ts';
+import { checkLocks, type LockInput, seenIn, seenWrites, textOf } from '../../chaos/locks/lock-history.ts';
 
 type LockOperation = Operation<LockInput, null>;
 
@@ -28,7 +27,10 @@ describe('checkLocks', () => {
 
   test('detects overlapping holders, including one that never learns that it lost the lock', () => {
     const early = done('c2 lock', [9, 20], { type: 'hold', token: 8 });
-    assert.match(checkLocks([first, early]).join(), /c2 lock acquired the lock with token 8 while c1 lock held it \(5\)/);
+    assert.match(
+      checkLocks([first, early]).join(),
+      /c2 lock acquired the lock with token 8 while c1 lock held it \(5\)/,
+    );
     const endless: LockOperation = { type: 'unknown', process: 'c1 lock', callAt: 1, input: first.input };
     assert.equal(checkLocks([endless, second]).length, 1);
   });
@@ -40,7 +42,10 @@ describe('checkLocks', () => {
 
   test('detects a write with a stale token, and writes that are applied out of token order', () => {
     const late = done('c1', [12, 13], { type: 'write', token: 5 });
-    assert.match(checkLocks([first, second, late]).join(), /a write with token 5 was accepted after token 8 was granted/);
+    assert.match(
+      checkLocks([first, second, late]).join(),
+      /a write with token 5 was accepted after token 8 was granted/,
+    );
     const seen = [textOf(1, 8), textOf(0, 5)].map((text, index) => done('watch', [index, index + 0.5], seenIn(text)));
     assert.match(checkLocks(seen).join(), /token 5 was applied after token 8/);
     assert.deepEqual(

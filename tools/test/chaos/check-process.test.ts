@@ -5,8 +5,8 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { formatHistory, type HistoryEvent } from 'zlayer-consensus-testing';
-import { ownMark, workDirectory } from '../../chaos/cleanup/run-mark.ts';
-import type { ClientInput, ClientOutput } from '../../chaos/client/operation.ts';
+import { ownRunId, workDirectory } from '../../chaos/cleanup/run-id.ts';
+import type { ClientInput, ClientOutput } from '../../chaos/client/protocol.ts';
 import type { CheckReport } from '../../chaos/report/result.ts';
 import type { CheckCommands } from '../../chaos/run/check-process.ts';
 import { Launcher } from '../../chaos/support/launch.ts';
@@ -28,7 +28,7 @@ function history(seen: number | null): readonly Event[] {
 async function check(events: readonly Event[], directory: string): Promise<CheckReport> {
   const historyFile = join(directory, 'history.jsonl');
   writeFileSync(historyFile, formatHistory(events));
-  const launcher = await Launcher.open(ownMark());
+  const launcher = await Launcher.open(ownRunId());
   const child = launcher.launch({ module: 'run/check-process.ts', logFile: join(directory, 'checker.log') });
   try {
     const violationFile = join(directory, 'violation.html');
@@ -37,7 +37,7 @@ async function check(events: readonly Event[], directory: string): Promise<Check
   } finally {
     child.kill('SIGKILL');
     await once(child, 'exit');
-    await rm(workDirectory(ownMark()), { recursive: true, force: true });
+    await rm(workDirectory(ownRunId()), { recursive: true, force: true });
   }
 }
 

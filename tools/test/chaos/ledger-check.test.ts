@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Operation } from 'zlayer-consensus-testing';
-import type { ClientInput, ClientOutput } from '../../chaos/client/operation.ts';
-import { checkLedger, describeLedger } from '../../chaos/run/ledger-check.ts';
+import type { ClientInput, ClientOutput } from '../../chaos/client/protocol.ts';
+import { checkLedger, describeLedger } from '../../chaos/run/state-checks.ts';
 
 const put: ClientInput = { type: 'put', key: 'a', value: 1 };
 const call = { process: 'c1', callAt: 0 };

@@ -4,11 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { parseArguments } from '../../chaos/cli/arguments.ts';
-import { reportTable } from '../../chaos/report/console-table.ts';
 import { renderReport } from '../../chaos/report/html-report.ts';
 import { roundTicks } from '../../chaos/report/markup.ts';
+import { reportTable, writeReport } from '../../chaos/report/output.ts';
 import type { ChaosResult } from '../../chaos/report/result.ts';
-import { writeReport } from '../../chaos/report/write-report.ts';
 
 function result(changes: Partial<ChaosResult> = {}): ChaosResult {
   const command = parseArguments(['--seed', '5', '--nemesis', 'kill,pause'], 1);
@@ -22,7 +21,7 @@ function result(changes: Partial<ChaosResult> = {}): ChaosResult {
     startedAt: '2030-01-02T03:04:05.678Z',
     machine: { node: 'v24.0.0', cpu: 'a <fast> one', cores: 2, loadAverage: 1.25 },
     networkKind: 'namespaces',
-    leftOut: [],
+    skipped: [],
     whole: { startMs: 0, endMs: 3000 },
     faulty: { startMs: 1000, endMs: 2000 },
     counts,
@@ -147,7 +146,7 @@ describe('the report of a run', () => {
   });
 
   test('lists the nemeses that were skipped', () => {
-    const html = renderReport(result({ leftOut: [{ nemesis: 'clock', why: 'libfaketime is not installed' }] }));
+    const html = renderReport(result({ skipped: [{ nemesis: 'clock', reason: 'libfaketime is not installed' }] }));
     assert.match(html, /Not tested.*libfaketime is not installed/s);
   });
 

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { DEFAULT_FAULTS, FAULTS, type FaultName } from '../../chaos/nemesis/fault.ts';
-import { describeFault, makeSchedule } from '../../chaos/nemesis/schedule.ts';
+import { DEFAULT_FAULTS, describeFault, FAULTS, type FaultName, makeSchedule } from '../../chaos/nemesis/fault.ts';
 
 const nemeses = fc.subarray([...DEFAULT_FAULTS], { minLength: 1 });
 const options = fc.record({
@@ -36,7 +35,7 @@ describe('the fault schedule', () => {
           assert.ok(strength >= 0 && strength <= 1);
           assert.deepEqual(
             order.toSorted((a, b) => a - b),
-            Array.from({ length: given.nodes }, (_, place) => place),
+            Array.from({ length: given.nodes }, (_, slot) => slot),
           );
         }
       }),

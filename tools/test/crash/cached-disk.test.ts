@@ -18,8 +18,8 @@ test('keeps flushed sectors and a subset of unflushed ones after a power cut, an
     disk.write(0, filled(3));
     disk.flush();
     disk.restart();
-    const left = disk.read(0, 512 * SECTORS);
-    const sectorsOf = (value: number): number => left.filter((byte) => byte === value).length / 512;
+    const survivors = disk.read(0, 512 * SECTORS);
+    const sectorsOf = (value: number): number => survivors.filter((byte) => byte === value).length / 512;
     assert.deepEqual([sectorsOf(1), sectorsOf(2)], [lost, SECTORS - lost]);
     losses.add(lost);
   }

@@ -11,8 +11,7 @@ import { issueWrite } from '../../../packages/testing/src/conformance/log-store/
 import { logCrashes } from '../../crash/log/log-crashes.ts';
 import { LogPlan } from '../../crash/log/log-plan.ts';
 import { modelOf, openLog } from '../../crash/log/opened-log.ts';
-import { IDS_PER_PROCESS, type LedgerRow, ledgerRequest } from '../../crash/nodes/ledger.ts';
-import { LedgerAccount } from '../../crash/nodes/ledger-account.ts';
+import { IDS_PER_PROCESS, LedgerAccount, type LedgerRow, ledgerRequest } from '../../crash/nodes/ledger.ts';
 import { CRASH_CODEC_ID, crashBytes, crashMeta } from '../../crash/snapshots/crash-snapshot.ts';
 import { snapshotCrashes } from '../../crash/snapshots/snapshot-crashes.ts';
 import type { CrashChecker } from '../../crash/support/crash-run.ts';
@@ -140,9 +139,15 @@ describe('the snapshot checker', () => {
     const directory = newDirectory(t);
     const reports = await published(directory, 3);
     const more = [...reports, { name: 'call publish', number: 4 }, { name: 'done publish', number: 4 }];
-    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, more), /the newest snapshot is 3; expected 4 to 4/);
+    await assert.rejects(
+      checks(snapshotCrashes.createChecker(), directory, more),
+      /the newest snapshot is 3; expected 4 to 4/,
+    );
     const fewer = reports.slice(0, 4);
-    await assert.rejects(checks(snapshotCrashes.createChecker(), directory, fewer), /the newest snapshot is 3; expected 2 to 2/);
+    await assert.rejects(
+      checks(snapshotCrashes.createChecker(), directory, fewer),
+      /the newest snapshot is 3; expected 2 to 2/,
+    );
   });
 
   test('detects a corrupt snapshot', async (t) => {
@@ -170,12 +175,12 @@ describe('LedgerAccount', () => {
   }
 
   function rows(ids: readonly number[], change: (id: number, row: LedgerRow) => LedgerRow = (_, row) => row) {
-    const sound = (id: number, index: number): LedgerRow => ({
+    const valid = (id: number, index: number): LedgerRow => ({
       checksum: crc32(ledgerRequest(id).payload),
       times: 1,
       index,
     });
-    return new Map(ids.map((id, position) => [id, change(id, sound(id, position + 3))]));
+    return new Map(ids.map((id, position) => [id, change(id, valid(id, position + 3))]));
   }
 
   const [a, b, c] = [FIRST + 1, FIRST + 2, FIRST + 3];
@@ -195,7 +200,10 @@ describe('LedgerAccount', () => {
   test('detects phantom, duplicated, reordered, skipped and altered proposals', () => {
     assert.throws(() => account([a], 1).check(rows([a, b])), /never issued/);
     assert.throws(() => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, times: 2 }))), /2 times/);
-    assert.throws(() => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, index: 9 }))), /precedes an earlier proposal/);
+    assert.throws(
+      () => account([a, b], 1).check(rows([a, b], (_, row) => ({ ...row, index: 9 }))),
+      /precedes an earlier proposal/,
+    );
     assert.throws(() => account([a, b, c], 1).check(rows([a, c])), /its predecessor was not/);
     assert.throws(() => account([a], 1).check(rows([a], (_, row) => ({ ...row, checksum: 0 }))), /different payload/);
   });

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { diskAfter } from '../../crash/trace/power-cuts.ts';
 import { readTrace } from '../../crash/trace/strace-reader.ts';
 import { checkPublishOrder } from '../../crash/trace/sync-order.ts';
-import { diskAfter } from '../../crash/trace/traced-disk.ts';
 
 const DATA = '/d/1.log';
 

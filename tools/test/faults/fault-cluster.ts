@@ -66,7 +66,7 @@ export class FaultCluster {
       await this.start(id, new FaultDisk());
       await this.run(node.addVoter(id, addressOf(id)));
     }
-    await this.time.until(() => this.#areEven());
+    await this.time.until(() => this.#haveConverged());
   }
 
   member(id: NodeId): FaultMember {
@@ -164,7 +164,7 @@ export class FaultCluster {
 
   /** Waits until all nodes are running and have applied the same entries. */
   async settle(): Promise<void> {
-    await this.time.until(() => this.#areEven(), LIMIT_MS);
+    await this.time.until(() => this.#haveConverged(), LIMIT_MS);
   }
 
   /** Removes the node, and adds it again with an empty disk. */
@@ -193,7 +193,7 @@ export class FaultCluster {
     }
   }
 
-  #areEven(): boolean {
+  #haveConverged(): boolean {
     const all = [...this.#members.values()].map(({ node }) => node.metrics());
     const [first] = all;
     return all.every(

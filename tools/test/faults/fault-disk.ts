@@ -93,12 +93,12 @@ export class FaultDisk implements DiskFaults {
   }
 
   /** @param index The entry to corrupt, relative to the last index of the log. */
-  async damageLog(part: LogStoreCorruption['part'], type: LogStoreCorruption['type'], index = -2): Promise<void> {
+  async corruptLog(part: LogStoreCorruption['part'], type: LogStoreCorruption['type'], index = -2): Promise<void> {
     this.#heldIndex = await this.heldIndex();
     const path = this.fileSystem.filePaths().findLast((each) => each.endsWith('.log')) ?? '';
     const bytes = this.fileSystem.fileBytes(path);
-    const damaged = corruptSegment(bytes, { part, index: this.#heldIndex + index, type, seed: 1 });
-    for (const [at, byte] of damaged.entries()) {
+    const corrupted = corruptSegment(bytes, { part, index: this.#heldIndex + index, type, seed: 1 });
+    for (const [at, byte] of corrupted.entries()) {
       const changed = byte ^ (bytes[at] ?? 0);
       for (let bit = 0; bit < 8; bit += 1) {
         if ((changed & (1 << bit)) !== 0) {
@@ -133,7 +133,7 @@ export class FaultDisk implements DiskFaults {
   }
 
   /** True if a corrupt snapshot was quarantined. */
-  get hasDamagedSnapshot(): boolean {
+  get hasQuarantinedSnapshot(): boolean {
     return this.fileSystem.filePaths().some((path) => path.endsWith('.damaged'));
   }
 }

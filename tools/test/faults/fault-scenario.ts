@@ -13,9 +13,9 @@ export type FaultRole = 'leader' | 'follower';
  * - `restarts`, `does not start`: the result of starting the node after its process ended.
  * - `is rejected`: the node starts, but its peers reject its identity.
  */
-export type FaultOutcome = 'stops' | 'steps down' | 'goes on' | 'starts again' | 'does not start' | 'is refused';
+export type FaultOutcome = 'stops' | 'steps down' | 'continues' | 'restarts' | 'does not start' | 'is rejected';
 
-/** What a scenario observed itself. Omitted fields are read from the node. */
+/** The observations of a scenario. Omitted fields are read from the node. */
 export interface FaultSeen {
   readonly outcome?: FaultOutcome;
   /** An error that the node's metrics do not show. */
@@ -32,7 +32,7 @@ export interface FaultScenario {
   /** The number of seeds to try, for faults with a random result. Default: 1. */
   readonly repeats?: number;
   provoke(cluster: FaultCluster, victim: FaultMember): Promise<FaultSeen>;
-  /** What the node needs after its disk is healed: nothing, a restart, or replacement by a new node. */
+  /** The repair that the node needs after its disk is healed: none, a restart, or replacement by a new node. */
   readonly repair: 'none' | 'restart' | 'replace';
 }
 
@@ -77,7 +77,7 @@ async function runOnce(scenario: FaultScenario, role: FaultRole, cluster: FaultC
   assert.equal(outcome, expected, `the node ${outcome}: ${cause}`);
   assert.match(cause, scenario.cause ?? /^$/);
   await checkAcknowledgements(cluster, victim);
-  const isOut = outcome !== 'goes on' && outcome !== 'starts again';
+  const isOut = outcome !== 'continues' && outcome !== 'restarts';
   await cluster.write(3, isOut ? cluster.others(victim) : undefined);
   victim.disk.heal();
   if (scenario.repair === 'restart') {
@@ -96,7 +96,7 @@ function outcomeOf(victim: FaultMember, role: FaultRole): FaultOutcome {
   if (fatalErrorOf(victim) !== null) {
     return 'stops';
   }
-  return role === 'leader' && !victim.node.isLeader() ? 'steps down' : 'goes on';
+  return role === 'leader' && !victim.node.isLeader() ? 'steps down' : 'continues';
 }
 
 function fatalErrorOf({ node }: FaultMember): FatalError | null {

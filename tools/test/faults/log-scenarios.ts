@@ -11,7 +11,7 @@ const LONG_MS = 2000;
 const NOTHING_SEEN: FaultSeen = {};
 
 /** Proposes a write to trigger the fault, and waits for the reaction. */
-async function writeMeeting(cluster: FaultCluster): Promise<FaultSeen> {
+async function triggerWithWrite(cluster: FaultCluster): Promise<FaultSeen> {
   cluster.propose(await cluster.leader());
   await cluster.time.advance(LONG_MS);
   return NOTHING_SEEN;
@@ -26,7 +26,7 @@ function failingCommit(code: 'EIO' | 'ENOSPC', text: string): FaultScenario {
     repair: 'restart',
     provoke: (cluster, victim) => {
       victim.disk.fail('commit', code);
-      return writeMeeting(cluster);
+      return triggerWithWrite(cluster);
     },
   };
 }
@@ -35,10 +35,10 @@ function failingCommit(code: 'EIO' | 'ENOSPC', text: string): FaultScenario {
 export async function restart(
   cluster: FaultCluster,
   victim: FaultMember,
-  damage: (disk: FaultDisk) => FaultDisk | Promise<FaultDisk> = (disk) => disk,
+  corrupt: (disk: FaultDisk) => FaultDisk | Promise<FaultDisk> = (disk) => disk,
 ): Promise<FaultSeen> {
   await cluster.powerFails(victim);
-  const disk = await damage(victim.disk);
+  const disk = await corrupt(victim.disk);
   const error: unknown = await cluster.start(victim.id, disk).then(
     () => null,
     (reason: unknown) => reason,
@@ -47,10 +47,10 @@ export async function restart(
     return { outcome: 'does not start', error };
   }
   await cluster.time.advance(LONG_MS);
-  return { outcome: 'starts again' };
+  return { outcome: 'restarts' };
 }
 
-function damagedAtStart(fault: string, damage: (disk: FaultDisk) => Promise<void>): FaultScenario {
+function corruptAtStart(fault: string, corrupt: (disk: FaultDisk) => Promise<void>): FaultScenario {
   return {
     fault: `${fault}, detected at the next start`,
     roles: BOTH,
@@ -59,7 +59,7 @@ function damagedAtStart(fault: string, damage: (disk: FaultDisk) => Promise<void
     repair: 'replace',
     provoke: (cluster, victim) =>
       restart(cluster, victim, async (disk) => {
-        await damage(disk);
+        await corrupt(disk);
         return disk;
       }),
   };
@@ -71,12 +71,12 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
   {
     fault: 'log: a commit hangs for longer than an election timeout',
     roles: BOTH,
-    expected: { leader: 'steps down', follower: 'goes on' },
+    expected: { leader: 'steps down', follower: 'continues' },
     cause: null,
     repair: 'none',
     provoke: (cluster, victim) => {
       victim.disk.hang('commit');
-      return writeMeeting(cluster);
+      return triggerWithWrite(cluster);
     },
   },
   {
@@ -97,7 +97,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
   {
     fault: 'log: the power fails during a commit',
     roles: BOTH,
-    expected: 'starts again',
+    expected: 'restarts',
     cause: null,
     repair: 'none',
     repeats: 6,
@@ -121,26 +121,26 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
         cluster.isolate(lagging);
       }
       await cluster.write(5);
-      await victim.disk.damageLog('entry', 'flip');
+      await victim.disk.corruptLog('entry', 'flip');
       cluster.heal();
       await cluster.time.advance(LONG_MS);
       return NOTHING_SEEN;
     },
   },
-  damagedAtStart('log: a bit of an entry flips', (disk) => disk.damageLog('entry', 'flip')),
-  damagedAtStart('log: the batch that contains an entry is missing', (disk) => disk.damageLog('entry', 'remove')),
-  damagedAtStart('log: a bit of the identity flips', (disk) => disk.damageLog('identity', 'flip')),
+  corruptAtStart('log: a bit of an entry flips', (disk) => disk.corruptLog('entry', 'flip')),
+  corruptAtStart('log: the batch that contains an entry is missing', (disk) => disk.corruptLog('entry', 'remove')),
+  corruptAtStart('log: a bit of the identity flips', (disk) => disk.corruptLog('identity', 'flip')),
   {
     fault: 'log and snapshots are lost: a known node ID starts on an empty disk',
     roles: BOTH,
-    expected: 'is refused',
+    expected: 'is rejected',
     cause: /PEER_REFUSED .*its data was lost or replaced/,
     repair: 'replace',
     provoke: async (cluster, victim) => {
       await restart(cluster, victim, () => new FaultDisk());
       const leader = await cluster.leader(cluster.others(victim));
       const refused = leader.events.findLast(({ type }) => type === 'peer-refused');
-      return refused?.type === 'peer-refused' ? { outcome: 'is refused', error: refused.error } : NOTHING_SEEN;
+      return refused?.type === 'peer-refused' ? { outcome: 'is rejected', error: refused.error } : NOTHING_SEEN;
     },
   },
 ];

@@ -86,7 +86,7 @@ function powerFailure(call: DiskCall): FaultScenario[] {
     {
       fault: `local snapshot: the power fails during '${call}'`,
       roles: BOTH,
-      expected: 'starts again',
+      expected: 'restarts',
       cause: null,
       repair: 'none',
       repeats: 6,
@@ -106,7 +106,7 @@ function powerFailure(call: DiskCall): FaultScenario[] {
     {
       fault: `received snapshot: the power fails during '${call}'`,
       roles: ['follower'],
-      expected: 'starts again',
+      expected: 'restarts',
       cause: null,
       repair: 'none',
       repeats: 6,
@@ -128,7 +128,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
   {
     fault: 'local snapshot: a sync hangs for longer than an election timeout',
     roles: BOTH,
-    expected: 'goes on',
+    expected: 'continues',
     cause: null,
     repair: 'none',
     provoke: async (cluster, victim) => {
@@ -150,7 +150,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
   {
     fault: 'stored snapshot: a bit flips, detected when it is read for a new learner',
     roles: ['leader'],
-    expected: 'goes on',
+    expected: 'continues',
     cause: null,
     repair: 'none',
     provoke: async (cluster, victim) => {
@@ -159,7 +159,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
       victim.disk.flipSnapshot();
       await cluster.start(4, new FaultDisk());
       await cluster.run(victim.node.addLearner(4, 'n4:1'));
-      if (!victim.disk.hasDamagedSnapshot) {
+      if (!victim.disk.hasQuarantinedSnapshot) {
         throw new Error('the corrupt snapshot was not quarantined');
       }
       return {};
@@ -185,7 +185,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
     fault: 'stored snapshot: a bit flips, detected at the next start; the log reaches back to the previous snapshot',
     roles: BOTH,
     config: { maxInSnapshotLogToKeep: 1000 },
-    expected: 'starts again',
+    expected: 'restarts',
     cause: null,
     repair: 'none',
     provoke: async (cluster, victim): Promise<FaultSeen> => {
@@ -197,7 +197,7 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
         disk.flipSnapshot();
         return disk;
       });
-      if (!victim.disk.hasDamagedSnapshot) {
+      if (!victim.disk.hasQuarantinedSnapshot) {
         throw new Error('the corrupt snapshot was not quarantined');
       }
       return seen;

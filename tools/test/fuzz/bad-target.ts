@@ -12,7 +12,7 @@ export const target: FuzzTarget = {
     return () => {
       frames += 1;
       if (frames <= GOOD_FRAMES) {
-        return 'refused';
+        return 'rejected';
       }
       if (seed === BAD_SEEDS.throws) {
         throw new Finding('decoded incorrectly', Uint8Array.of(1, 2, 3));

@@ -2,10 +2,8 @@ import assert from 'node:assert/strict';
 import { before, describe, test } from 'node:test';
 import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
 import { MESSAGE_TYPES } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import { FORMATS } from '../../fuzz/codec/formats.ts';
-import { tryFormat } from '../../fuzz/codec/try-format.ts';
-import { repairSegment } from '../../fuzz/disk/repair-segment.ts';
-import { repairSnapshotFile } from '../../fuzz/disk/repair-snapshot-file.ts';
+import { FORMATS, tryFormat } from '../../fuzz/codec/formats.ts';
+import { repairSegment, repairSnapshotFile } from '../../fuzz/disk/repair-files.ts';
 import { recordCluster } from '../../fuzz/recording/record-cluster.ts';
 import type { FormatName, Recording } from '../../fuzz/recording/recording.ts';
 import { Finding } from '../../fuzz/run/target.ts';
@@ -17,10 +15,10 @@ describe('the recording of a cluster', () => {
   });
 
   test('contains every message type, with snapshot-response only inside a peer response', () => {
-    const sorts = [...recording.sorts.keys()];
-    const missing = Object.keys(MESSAGE_TYPES).filter((type) => !sorts.includes(`message/${type}`));
+    const variants = [...recording.variants.keys()];
+    const missing = Object.keys(MESSAGE_TYPES).filter((type) => !variants.includes(`message/${type}`));
     assert.deepEqual(missing, ['snapshot-response']);
-    assert.ok(sorts.includes('peer response/snapshot ok'));
+    assert.ok(variants.includes('peer response/snapshot ok'));
   });
 
   test('contains only samples that decode, and that checksum repair leaves unchanged', () => {
@@ -32,7 +30,7 @@ describe('the recording of a cluster', () => {
         const repaired = Uint8Array.from(sample);
         format.repair(repaired);
         assert.deepEqual(repaired, sample, name);
-        assert.equal(tryFormat(name, format, repaired), 'taken');
+        assert.equal(tryFormat(name, format, repaired), 'accepted');
       }
     }
   });
@@ -66,5 +64,5 @@ test('reports a decoder that ignores bytes or throws an undocumented error', () 
     };
   };
   assert.throws(() => tryFormat('log entry', { ...format, read: fails(new TypeError('no')) }, bytes), Finding);
-  assert.equal(tryFormat('log entry', { ...format, read: fails(new CorruptionError('no')) }, bytes), 'refused');
+  assert.equal(tryFormat('log entry', { ...format, read: fails(new CorruptionError('no')) }, bytes), 'rejected');
 });

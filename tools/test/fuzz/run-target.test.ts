@@ -13,8 +13,8 @@ function runBad(how: keyof typeof BAD_SEEDS): Promise<TargetResult> {
 }
 
 test('reports the number and bytes of a frame that fails', async () => {
-  const { refused, finding } = await runBad('throws');
-  assert.equal(refused, 5);
+  const { rejected, finding } = await runBad('throws');
+  assert.equal(rejected, 5);
   assert.equal(finding?.frame, 15);
   assert.match(finding.message, /decoded incorrectly\n {2}bytes: 010203/);
 });
@@ -42,9 +42,9 @@ for (const [name, module] of Object.entries(TARGETS)) {
     const job = { module, seed: 3, from: 0, frames: 60, seconds: 600 };
     const [first, second] = await Promise.all([runTarget(job), runTarget(job)]);
     assert.equal(first.finding, null);
-    assert.equal(first.refused + first.taken, job.frames);
-    assert.ok(first.refused > 0 && first.taken > 0);
+    assert.equal(first.rejected + first.accepted, job.frames);
+    assert.ok(first.rejected > 0 && first.accepted > 0);
     // With real sockets, how much of a stream a node reads depends on timing.
-    assert.ok(name === 'sockets' || second.refused === first.refused);
+    assert.ok(name === 'sockets' || second.rejected === first.rejected);
   });
 }

@@ -1,6 +1,10 @@
 /** Outputs the result of a run: as a table for the terminal, and as JSON and HTML files. */
-import { type ChaosResult, type NemesisRow } from './result.ts';
+
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { formatTable } from '../../shared/table.ts';
+import { renderReport } from './html-report.ts';
+import type { ChaosResult, NemesisRow } from './result.ts';
 
 const COLUMNS = ['nemesis', 'intervals', 'ok', 'failed', 'unknown', 'gap p50 ms', 'gap p99 ms', 'gap max ms'];
 
@@ -22,4 +26,12 @@ function cellsOf({ nemesis, intervals, counts, gaps }: NemesisRow): readonly str
   const [p50, p99, max] = gaps === null ? ['-', '-', '-'] : [gaps.p50, gaps.p99, gaps.max].map((ms) => ms.toFixed(0));
   const numbers = [intervals, counts.ok, counts.failed, counts.unknown].map(String);
   return [nemesis, ...numbers, p50 ?? '', p99 ?? '', max ?? ''];
+}
+
+/** The version of the JSON format. Increment it for incompatible changes. */
+const FORMAT = 1;
+
+export function writeReport(directory: string, result: ChaosResult): void {
+  writeFileSync(join(directory, 'report.json'), `${JSON.stringify({ format: FORMAT, ...result }, null, 2)}\n`);
+  writeFileSync(join(directory, 'report.html'), renderReport(result));
 }

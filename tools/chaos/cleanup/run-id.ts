@@ -4,31 +4,31 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 /** The environment variable that holds the run ID in every child process. */
-export const MARK_VARIABLE = 'ZLAYER_CHAOS_RUN';
+export const RUN_ID_VARIABLE = 'ZLAYER_CHAOS_RUN';
 
 /** Names of namespaces and directories start with this prefix, followed by the run ID. */
 export const PREFIX = 'zlayer-chaos-';
 
 /** The PID of the run and the start time of that process. The PID alone is ambiguous, because PIDs are reused. */
-export type RunMark = string;
+export type RunId = string;
 
-export function ownMark(): RunMark {
-  return markOf(process.pid);
+export function ownRunId(): RunId {
+  return runIdOf(process.pid);
 }
 
 /** Returns the run ID of a running process. */
-export function markOf(pid: number): RunMark {
+export function runIdOf(pid: number): RunId {
   return `${pid}-${startTimeOf(pid)}`;
 }
 
 /** Returns the run ID in a name or path, or `null` if there is none. */
-export function markIn(text: string): RunMark | null {
+export function runIdIn(text: string): RunId | null {
   return new RegExp(`${PREFIX}(\\d+-\\d+)`).exec(text)?.[1] ?? null;
 }
 
 /** True if the main process of the run is still alive. */
-export function isOwnerAlive(mark: RunMark): boolean {
-  const [pid = '', startTime = ''] = mark.split('-');
+export function isOwnerAlive(runId: RunId): boolean {
+  const [pid = '', startTime = ''] = runId.split('-');
   try {
     process.kill(Number(pid), 0);
   } catch (error) {
@@ -38,8 +38,8 @@ export function isOwnerAlive(mark: RunMark): boolean {
 }
 
 /** Returns the directory for the run's disks, sockets and data. */
-export function workDirectory(mark: RunMark): string {
-  return join(tmpdir(), `${PREFIX}${mark}`);
+export function workDirectory(runId: RunId): string {
+  return join(tmpdir(), `${PREFIX}${runId}`);
 }
 
 /** Returns the start time in clock ticks since boot, or '0' if it is unavailable. */

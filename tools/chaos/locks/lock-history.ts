@@ -1,6 +1,42 @@
-/** Whether a lock did what its page promises: one holder at a time, tokens that grow, and no write without the lock. */
+/** The history of the `locks` workload, and its checker. */
 import type { Operation } from 'zlayer-consensus-testing';
-import type { LockInput } from './lock-operation.ts';
+
+export type LockInput =
+  /** Lasts from acquiring the lock until the client releases it or learns that it is lost. */
+  | { readonly type: 'hold'; readonly token: number }
+  /** A write to the guarded key. */
+  | { readonly type: 'write'; readonly token: number }
+  /** The watch delivered the write with this operation ID. */
+  | { readonly type: 'seen'; readonly write: number; readonly token: number };
+
+/** The name of both the guarded key and the lock. */
+export const GUARDED = 'guarded';
+
+/** Encodes the value of a write: its operation ID and fencing token. */
+export function textOf(write: number, token: number): string {
+  return `${write} ${token}`;
+}
+
+export function seenIn(value: string): Extract<LockInput, { readonly type: 'seen' }> {
+  const [write, token] = value.split(' ').map(Number);
+  return { type: 'seen', write: write ?? Number.NaN, token: token ?? Number.NaN };
+}
+
+/** True for events that clients observe, as opposed to requests that they send. */
+export function isObservation({ type }: { readonly type: string }): boolean {
+  return type === 'hold' || type === 'seen';
+}
+
+/** Counts how often the watch delivered each write, by operation ID. */
+export function seenWrites(inputs: readonly ({ readonly type: string } | LockInput)[]): ReadonlyMap<number, number> {
+  const times = new Map<number, number>();
+  for (const input of inputs) {
+    if (input.type === 'seen' && 'write' in input) {
+      times.set(input.write, (times.get(input.write) ?? 0) + 1);
+    }
+  }
+  return times;
+}
 
 type LockOperation = Operation<LockInput, null>;
 type OfType<Type extends LockInput['type']> = LockOperation & { readonly input: { readonly type: Type } };
@@ -15,8 +51,8 @@ function ofType<Type extends LockInput['type']>(
   operations: readonly LockOperation[],
   type: Type,
 ): readonly OfType<Type>[] {
-  const isMeant = (operation: LockOperation): operation is OfType<Type> => operation.input.type === type;
-  return operations.filter(isMeant).toSorted((a, b) => a.callAt - b.callAt);
+  const matches = (operation: LockOperation): operation is OfType<Type> => operation.input.type === type;
+  return operations.filter(matches).toSorted((a, b) => a.callAt - b.callAt);
 }
 
 /** Checks that holds do not overlap. Their times are comparable because all clients share one process. */
@@ -30,7 +66,9 @@ function checkHolders(holds: readonly OfType<'hold'>[]): readonly string[] {
     const isOver = before.type === 'ok' && before.returnAt < hold.callAt;
     return [
       ...(token > last ? [] : [`the lock was granted with token ${token} after token ${last}`]),
-      ...(isOver ? [] : [`${hold.process} acquired the lock with token ${token} while ${before.process} held it (${last})`]),
+      ...(isOver
+        ? []
+        : [`${hold.process} acquired the lock with token ${token} while ${before.process} held it (${last})`]),
     ];
   });
 }

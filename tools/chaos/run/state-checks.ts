@@ -2,7 +2,11 @@
  * Checks of the final state: every acknowledged write was applied once, no failed write was applied, and all replicas
  * are identical.
  */
+
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Operation } from 'zlayer-consensus-testing';
+import type { Cluster } from '../cluster/cluster.ts';
+import type { ReplicaReport } from '../report/result.ts';
 
 /** The write operations of all workloads. */
 const WRITES: ReadonlySet<string> = new Set(['put', 'delete', 'cas', 'write']);
@@ -71,4 +75,39 @@ function listed(ids: readonly number[], what: string): readonly string[] {
   }
   const some = ids.slice(0, 10).join(', ');
   return [`${ids.length} writes were ${what}: operations ${some}${ids.length > 10 ? ', ...' : ''}`];
+}
+
+const POLL_MS = 100;
+
+/**
+ * Waits until all nodes have the same applied index, and returns the digest of each. Clients must be stopped.
+ * @throws Error on timeout
+ */
+export async function compareReplicas(cluster: Cluster, timeoutMs: number): Promise<readonly ReplicaReport[]> {
+  const deadlineMs = performance.now() + timeoutMs;
+  for (;;) {
+    const replicas = await Promise.all(
+      cluster.members.map(async (member) => {
+        const { appliedIndex, digest, keys } = await cluster.call(member, 'digest', null);
+        return { nodeId: member.nodeId, appliedIndex, digest, keys };
+      }),
+    );
+    if (new Set(replicas.map(({ appliedIndex }) => appliedIndex)).size === 1) {
+      return replicas;
+    }
+    if (performance.now() > deadlineMs) {
+      const indexes = replicas.map(({ nodeId, appliedIndex }) => `node ${nodeId}: ${appliedIndex}`).join(', ');
+      throw new Error(`the applied indexes did not converge within ${timeoutMs} ms: ${indexes}`);
+    }
+    await delay(POLL_MS);
+  }
+}
+
+/** Returns a message if the replicas diverged. */
+export function describeDifferences(replicas: readonly ReplicaReport[]): readonly string[] {
+  if (new Set(replicas.map(({ digest }) => digest)).size <= 1) {
+    return [];
+  }
+  const states = replicas.map(({ nodeId, digest, keys }) => `node ${nodeId} has ${keys} keys, digest ${digest}`);
+  return [`the nodes have the same applied index but different states: ${states.join('; ')}`];
 }

@@ -1,9 +1,12 @@
-/** What the disk of a traced run may hold when the power fails: its calls, done once more on a simulated one. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+/** Simulates power cuts during a traced run, by replaying its system calls on an in-memory disk, and checks the log. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
+import { logCrashes } from '../log/log-crashes.ts';
 import type { TracedCall } from './strace-reader.ts';
+import { reportsUpTo, type TracedRun } from './traced-run.ts';
 
 /** `isHonest: false` simulates a disk that ignores syncs, to show that the checks detect data loss. */
 export interface DiskHonesty {
@@ -73,9 +76,48 @@ async function sync(path: string, disk: MemFileSystem): Promise<void> {
   await file.close();
 }
 
-export function writeOut(disk: MemFileSystem, directory: string): void {
+function writeOut(disk: MemFileSystem, directory: string): void {
   mkdirSync(directory);
   for (const path of disk.filePaths()) {
     writeFileSync(join(directory, basename(path)), disk.fileBytes(path));
   }
+}
+
+export interface PowerCuts {
+  readonly cuts: number;
+  /** The number of acknowledged writes that were found, summed over all cuts. */
+  readonly acknowledged: number;
+  /** One description for each failed check. */
+  readonly problems: readonly string[];
+}
+
+export interface PowerCutOptions extends DiskHonesty {
+  readonly cuts: number;
+  readonly seed: number;
+}
+
+/** Cuts the power at random lines of the trace. A random subset of the unsynced data survives each cut. */
+export async function cutPower(run: TracedRun, { cuts, seed, isHonest }: PowerCutOptions): Promise<PowerCuts> {
+  const random = new SeededRandom(seed);
+  const scratch = mkdtempSync(join(tmpdir(), 'zlayer-power-'));
+  const problems: string[] = [];
+  let acknowledged = 0;
+  try {
+    for (let cut = 0; cut < cuts; cut += 1) {
+      const line = random.integer(0, run.lineCount);
+      const directory = join(scratch, String(cut));
+      writeOut(await diskAfter(run.calls, run.task.directory, { line, isHonest, random }), directory);
+      try {
+        const reports = reportsUpTo(run, line);
+        const checked = await logCrashes.createChecker().check({ directory, seed: run.task.seed, reports });
+        acknowledged += checked.acknowledged;
+      } catch (error) {
+        problems.push(`power cut at line ${line}: ${String(error).slice(0, 300)}`);
+      }
+      rmSync(directory, { recursive: true });
+    }
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
+  return { cuts, acknowledged, problems };
 }

@@ -1,7 +1,7 @@
 /** Sets up the directories, disks and network of a run. All are tagged with the run ID and removed at the end. */
 import { cpSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type RunMark, workDirectory } from '../cleanup/run-mark.ts';
+import { type RunId, workDirectory } from '../cleanup/run-id.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { ClockFiles } from '../nemesis/clock-faults.ts';
 import type { FaultName } from '../nemesis/fault.ts';
@@ -14,7 +14,7 @@ import { type Environment, mountDisk } from './environment.ts';
 /** The nemeses that need proxies even with network namespaces. */
 const PROXIED: readonly FaultName[] = ['delay', 'loss'];
 
-export interface Workplace {
+export interface Workspace {
   readonly launcher: Launcher;
   readonly network: ClusterNetwork;
   readonly clocks: ClockFiles | null;
@@ -25,41 +25,41 @@ export interface Workplace {
 }
 
 /** Every resource that is created here must be tagged with the run ID. */
-export async function openWorkplace(
+export async function openWorkspace(
   args: ChaosArguments,
   { networkKind, nemeses, faketimeLibrary }: Environment,
-  { mark, launcher }: { readonly mark: RunMark; readonly launcher: Launcher },
-): Promise<Workplace> {
-  const dataDirectory = workDirectory(mark);
+  { runId, launcher }: { readonly runId: RunId; readonly launcher: Launcher },
+): Promise<Workspace> {
+  const dataDirectory = workDirectory(runId);
   mkdirSync(dataDirectory, { recursive: true });
   const reportDirectory = makeReportDirectory(args);
   if (nemeses.includes('disk-full')) {
-    for (let place = 1; place <= args.nodes; place += 1) {
-      await mountDisk(join(dataDirectory, `place-${place}`));
+    for (let slot = 1; slot <= args.nodes; slot += 1) {
+      await mountDisk(join(dataDirectory, `slot-${slot}`));
     }
   }
   const clocks =
     nemeses.includes('clock') && faketimeLibrary !== null ? new ClockFiles(faketimeLibrary, dataDirectory) : null;
-  for (let place = 0; place < args.nodes; place += 1) {
-    await clocks?.setOffset(place, 0);
+  for (let slot = 0; slot < args.nodes; slot += 1) {
+    await clocks?.setOffset(slot, 0);
   }
   const proxies = { launcher, logFile: join(reportDirectory, 'proxies.log'), seed: args.seed };
   const hasProxies = nemeses.some((name) => PROXIED.includes(name));
   const network =
     networkKind === 'loopback'
       ? await LoopbackNetwork.open(args.nodes, proxies)
-      : await NamespaceNetwork.open({ ...proxies, mark, nodes: args.nodes, hasProxies });
+      : await NamespaceNetwork.open({ ...proxies, runId, nodes: args.nodes, hasProxies });
   return { launcher, network, clocks, dataDirectory, reportDirectory };
 }
 
 /** Files that are not kept: the disk filler, the lock sockets, which cannot be copied, and the compile cache. */
-const NO_EVIDENCE = /\/(filler|lock\.[^/]+|compile-cache)$/;
+const NOT_KEPT = /\/(filler|lock\.[^/]+|compile-cache)$/;
 
 /** Copies the data directories into the report directory, for inspection. */
-export function keepData({ dataDirectory, reportDirectory }: Workplace): void {
+export function keepData({ dataDirectory, reportDirectory }: Workspace): void {
   cpSync(dataDirectory, join(reportDirectory, 'data'), {
     recursive: true,
-    filter: (path) => !NO_EVIDENCE.test(path),
+    filter: (path) => !NOT_KEPT.test(path),
   });
 }
 

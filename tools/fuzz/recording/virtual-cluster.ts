@@ -1,4 +1,6 @@
 /** Complete nodes in virtual time, with in-memory disks and an application that uses every kind of plain data. */
+
+import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
@@ -13,9 +15,67 @@ import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk
 import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
 import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
-import { applySome, type SomeRequest } from './some-requests.ts';
 
-export type SomeNode = ConsensusNode<SomeRequest, unknown>;
+export interface SampleRequest {
+  readonly key: string;
+  readonly value: unknown;
+}
+
+export function sampleRequest(random: SeededRandom): SampleRequest {
+  return { key: `k${random.below(20)}`, value: random.chance(0.05) ? 'fails' : sampleValue(random, 3) };
+}
+
+/** Stores the value and returns the previous one. */
+function applySample(state: Map<string, unknown>, { key, value }: SampleRequest): unknown {
+  if (value === 'fails') {
+    throw new RangeError('requested failure');
+  }
+  const before = state.get(key);
+  state.set(key, value);
+  return before;
+}
+
+export const SAMPLE_CODEC: Codec<SampleRequest, unknown> = msgpackCodec();
+
+const LEAVES: readonly ((random: SeededRandom) => unknown)[] = [
+  () => null,
+  () => undefined,
+  (random) => random.chance(0.5),
+  (random) => random.below(2 ** 31) - 2 ** 30,
+  (random) => random.next() * 1e9,
+  (random) => BigInt(random.below(2 ** 31)) ** 3n,
+  (random) => 'text with ü and 𝄞 '.repeat(random.below(5)),
+  (random) => new Date(random.below(2 ** 31)),
+  (random) => new Uint8Array(random.below(100)).fill(random.below(256)),
+  (random) => new Float64Array([random.next(), Number.NaN]),
+  () => '\ud834',
+];
+
+function sampleValue(random: SeededRandom, depth: number): unknown {
+  if (depth === 0 || random.chance(0.4)) {
+    return random.pick(LEAVES)(random);
+  }
+  const items = Array.from({ length: random.below(6) }, () => sampleValue(random, depth - 1));
+  switch (random.below(5)) {
+    case 0:
+      return Object.fromEntries(items.map((item, position) => [`field${position}`, item]));
+    case 1:
+      return new Map(items.map((item, position) => [position, item]));
+    case 2:
+      return new Set(items);
+    case 3: {
+      // A repeated reference and a sparse array.
+      const shared = { items };
+      const sparse: unknown[] = [shared, shared];
+      sparse[random.integer(3, 50)] = 'end';
+      return sparse;
+    }
+    default:
+      return items;
+  }
+}
+
+export type SampleNode = ConsensusNode<SampleRequest, unknown>;
 
 const SNAPSHOT_DIRECTORY = '/snapshots';
 const LOG_DIRECTORY = '/log';
@@ -27,10 +87,10 @@ const SEGMENT_BYTES: number = 32 * 1024;
 const CONFIG = { snapshotLogsSinceLast: 16, maxInSnapshotLogToKeep: 4, snapshotChunkBytes: 1024 };
 
 /** In virtual time. Far longer than any operation here takes. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 /** The clock and network that the nodes share. */
-export class VirtualWorld {
+export class VirtualCluster {
   readonly time: VirtualTime = new VirtualTime();
   readonly network: VirtualNetwork;
   readonly #random: SeededRandom;
@@ -53,8 +113,8 @@ export class VirtualWorld {
   async start(
     nodeId: NodeId,
     fileSystem: MemFileSystem,
-    { codec, wrap }: { readonly codec: Codec<SomeRequest, unknown>; readonly wrap: (network: Network) => Network },
-  ): Promise<SomeNode> {
+    { codec, wrap }: { readonly codec: Codec<SampleRequest, unknown>; readonly wrap: (network: Network) => Network },
+  ): Promise<SampleNode> {
     const addr = addressOf(nodeId);
     const { timeline } = this.time;
     const onSettled = (): void => this.time.checkWaits();
@@ -70,13 +130,13 @@ export class VirtualWorld {
       fileSystem,
       blockBytes: 512,
     });
-    const stateMachine = new MemStateMachine<Map<string, unknown>, SomeRequest, unknown>({
+    const stateMachine = new MemStateMachine<Map<string, unknown>, SampleRequest, unknown>({
       initialState: () => new Map(),
-      apply: applySome,
+      apply: applySample,
       clock: process,
       timers: process,
     });
-    const built = new ConsensusNodeBuilder<SomeRequest, unknown>(nodeId, addr)
+    const built = new ConsensusNodeBuilder<SampleRequest, unknown>(nodeId, addr)
       .withConfig(CONFIG)
       .withCodec(codec)
       .withPorts({ clock: process, timers: process, random: this.#random.fork(`node-${nodeId}`) })
@@ -99,7 +159,7 @@ export class VirtualWorld {
       this.time.checkWaits();
     };
     work.then(settle, settle);
-    if (!(await this.time.wait(PATIENCE_MS, () => isSettled))) {
+    if (!(await this.time.wait(TIMEOUT_MS, () => isSettled))) {
       throw new Error(`an operation is still pending at ${this.time.timeline.nowMs} ms of virtual time`);
     }
     return await work;

@@ -1,12 +1,12 @@
 /** Directed links between nodes, and their impairments. */
 
 /** The ends are zero-based slots. */
-export interface Line {
+export interface Link {
   readonly from: number;
   readonly to: number;
 }
 
-export interface LineCondition {
+export interface LinkCondition {
   /** True if nothing is delivered. Neither end is notified. */
   readonly isCut: boolean;
   readonly delayMs: number;
@@ -18,7 +18,7 @@ export interface LineCondition {
   readonly resetsPerMinute: number;
 }
 
-export const CLEAR: LineCondition = Object.freeze({
+export const CLEAR: LinkCondition = Object.freeze({
   isCut: false,
   delayMs: 0,
   jitterMs: 0,
@@ -27,7 +27,7 @@ export const CLEAR: LineCondition = Object.freeze({
 });
 
 /** Returns the worse value of each field. */
-function combined(one: LineCondition, other: LineCondition): LineCondition {
+function combined(one: LinkCondition, other: LinkCondition): LinkCondition {
   return {
     isCut: one.isCut || other.isCut,
     delayMs: Math.max(one.delayMs, other.delayMs),
@@ -38,21 +38,21 @@ function combined(one: LineCondition, other: LineCondition): LineCondition {
 }
 
 /** The active impairments. They may overlap. */
-export class LineTable {
-  readonly #impairments = new Set<{ readonly lines: readonly Line[]; readonly condition: LineCondition }>();
+export class LinkTable {
+  readonly #impairments = new Set<{ readonly links: readonly Link[]; readonly condition: LinkCondition }>();
 
   /** Returns a function that removes the impairment. */
-  add(lines: readonly Line[], condition: Partial<LineCondition>): () => void {
-    const impairment = { lines, condition: { ...CLEAR, ...condition } };
+  add(links: readonly Link[], condition: Partial<LinkCondition>): () => void {
+    const impairment = { links, condition: { ...CLEAR, ...condition } };
     this.#impairments.add(impairment);
     return () => this.#impairments.delete(impairment);
   }
 
-  of({ from, to }: Line): LineCondition {
+  of({ from, to }: Link): LinkCondition {
     let condition = CLEAR;
     for (const impairment of this.#impairments) {
-      const isMeant = impairment.lines.some((line) => line.from === from && line.to === to);
-      if (isMeant) {
+      const matches = impairment.links.some((link) => link.from === from && link.to === to);
+      if (matches) {
         condition = combined(condition, impairment.condition);
       }
     }
@@ -61,15 +61,15 @@ export class LineTable {
 }
 
 /** Returns the links between all pairs of these slots, in both directions. */
-export function linesAmong(places: readonly number[]): readonly Line[] {
-  return places.flatMap((from) => places.flatMap((to) => (from === to ? [] : [{ from, to }])));
+export function linksAmong(slots: readonly number[]): readonly Link[] {
+  return slots.flatMap((from) => slots.flatMap((to) => (from === to ? [] : [{ from, to }])));
 }
 
 /** Returns the links between the two groups, in both directions. */
-export function linesBetween(these: readonly number[], those: readonly number[]): readonly Line[] {
-  return linesFrom(these, those).concat(linesFrom(those, these));
+export function linksBetween(these: readonly number[], those: readonly number[]): readonly Link[] {
+  return linksFrom(these, those).concat(linksFrom(those, these));
 }
 
-export function linesFrom(these: readonly number[], those: readonly number[]): readonly Line[] {
+export function linksFrom(these: readonly number[], those: readonly number[]): readonly Link[] {
   return these.flatMap((from) => those.flatMap((to) => (from === to ? [] : [{ from, to }])));
 }
