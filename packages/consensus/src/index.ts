@@ -56,7 +56,6 @@ export type { StartProgress } from './engine/start-progress.ts';
 export type { BootstrapOptions, QueryFunction } from './node/consensus-node.ts';
 export { ConsensusNode } from './node/consensus-node.ts';
 export { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
-export type { Raft } from './node/raft.ts';
 export type { ChangeMembershipOptions } from './node/raft-calls.ts';
 export type { DeepReadonly } from './ports/apply-function.ts';
 export { FailedRequest } from './ports/apply-function.ts';

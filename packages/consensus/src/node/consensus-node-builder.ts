@@ -1,4 +1,4 @@
-/** Puts a node together. */
+/** `ConsensusNodeBuilder`: assembles a node from stores, a state machine and a network. */
 
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -13,7 +13,7 @@ import { ConsensusNode } from './consensus-node.ts';
 import { Raft } from './raft.ts';
 import { startRuntime } from './raft-options.ts';
 
-interface Parts<Request, Response> extends NodePorts {
+interface BuilderOptions<Request, Response> extends NodePorts {
   readonly config?: Partial<ConsensusConfig>;
   readonly codec?: Codec<Request, Response>;
   readonly logger?: Logger;
@@ -22,7 +22,9 @@ interface Parts<Request, Response> extends NodePorts {
 }
 
 /**
- * Each `with...` may be called once or not at all, in any order; nothing is checked or opened before `buildWith`.
+ * Builds a `ConsensusNode` from adapters of your choice. For a typical node, `startNode` is simpler. The `with...`
+ * methods are optional, return the builder, and can be called in any order. Nothing is validated or opened before
+ * `buildWith`.
  *
  * ```ts
  * const node = await new ConsensusNodeBuilder<Request, Response>(1, '127.0.0.1:9000')
@@ -33,58 +35,62 @@ interface Parts<Request, Response> extends NodePorts {
 export class ConsensusNodeBuilder<Request = unknown, Response = unknown> {
   readonly #nodeId: NodeId;
   readonly #address: string;
-  #parts: Parts<Request, Response> = {};
+  #options: BuilderOptions<Request, Response> = {};
 
   /**
-   * `nodeId`: a positive safe integer that no other node has, the same at every start.
-   * `address`: `host:port` under which the peers reach this node.
+   * @param nodeId - A positive integer that is unique in the cluster. It must stay the same across restarts.
+   * @param address - The `host:port` at which peers reach this node.
    */
   constructor(nodeId: NodeId, address: string) {
     this.#nodeId = nodeId;
     this.#address = address;
   }
 
-  /** Fields that differ from `DEFAULT_CONFIG`. A further call adds to the one before. */
+  /** Sets the fields that differ from `DEFAULT_CONFIG`. Repeated calls are merged. */
   withConfig(config: Partial<ConsensusConfig>): this {
-    return this.#with({ config: { ...this.#parts.config, ...config } });
+    return this.#with({ config: { ...this.#options.config, ...config } });
   }
 
-  /** How requests and responses become bytes. Default: `msgpackCodec()`. All nodes must use the same. */
+  /** Sets the codec for requests and responses. All nodes must use the same one. Default: `msgpackCodec()`. */
   withCodec(codec: Codec<Request, Response>): this {
     return this.#with({ codec });
   }
 
-  /** Default: silent. */
+  /** Sets the logger for messages to operators. By default nothing is logged. */
   withLogger(logger: Logger): this {
     return this.#with({ logger });
   }
 
-  /** Receives measurements. Default: none. */
+  /** Sets an observer that receives the node's counters and measurements. Default: none. */
   withObserver(observer: Observer): this {
     return this.#with({ observer });
   }
 
   /**
-   * Called about once a second while `buildWith` restores the state, for whoever asks how far the node is. Starts that
-   * take no second tell nothing.
+   * Sets a callback that reports progress about once a second while `buildWith` restores the state. It is not called if
+   * the start takes less than a second.
    */
   withStartProgress(onStartProgress: (progress: StartProgress) => void): this {
     return this.#with({ onStartProgress });
   }
 
-  /** Clock, timers and randomness of one's own, for simulations. */
+  /** Replaces the system's clock, timers or random source, for simulations. */
   withPorts(ports: NodePorts): this {
     return this.#with(ports);
   }
 
   /**
-   * Checks everything, opens the stores and starts the node. The node closes storage, state machine and network when it
-   * stops, or when it can't be started.
+   * Validates the options, opens the stores and starts the node. The node takes ownership of the storage, the state
+   * machine and the network: it closes them when it stops, or if it fails to start.
    *
-   * `storage`: this node's log and snapshots, as one thing: what `openDurableStorage` resolves with, a `MemStorage`, or
-   * `{ logStore, snapshotStore }` of your own. The types of requests and responses are those of the state machine.
-   * @throws ConfigError listing every problem of id, address, storage and configuration
-   * @throws CorruptionError, IdentityError, StorageError
+   * @param storage - The log and snapshot stores: the result of `openDurableStorage`, a `MemStorage`, or your own `{
+   * logStore, snapshotStore }`.
+   * @param stateMachine - The replicated state. It determines the node's request, response and view types.
+   * @param network - The transport to the peers. With `HttpNetwork`, also serve `raftService(node.raft)`.
+   * @returns The running node. A new node belongs to no cluster until it bootstraps one or is added to one.
+   * @throws ConfigError (`CONFIG`) that lists every problem with the ID, address, storage and configuration
+   * @throws IdentityError (`IDENTITY`) if the stores belong to another node or cluster
+   * @throws CorruptionError (`CORRUPTION`), StorageError (`STORAGE`) if the stores cannot be loaded
    */
   async buildWith<OwnRequest extends Request, OwnResponse extends Response, View>(
     storage: NodeStorage,
@@ -92,7 +98,7 @@ export class ConsensusNodeBuilder<Request = unknown, Response = unknown> {
     network: Network,
   ): Promise<ConsensusNode<OwnRequest, OwnResponse, View>> {
     const runtime = await startRuntime({
-      ...this.#parts,
+      ...this.#options,
       nodeId: this.#nodeId,
       address: this.#address,
       storage,
@@ -102,8 +108,8 @@ export class ConsensusNodeBuilder<Request = unknown, Response = unknown> {
     return new ConsensusNode(new Raft(runtime));
   }
 
-  #with(parts: Parts<Request, Response>): this {
-    this.#parts = { ...this.#parts, ...parts };
+  #with(options: BuilderOptions<Request, Response>): this {
+    this.#options = { ...this.#options, ...options };
     return this;
   }
 }

@@ -1,4 +1,4 @@
-/** A node of a cluster, as an application uses it. */
+/** `ConsensusNode`: the API that applications use. It adds forwarding, retries, queries and sessions to `Raft`. */
 
 import {
   type AppliedRequest,
@@ -34,24 +34,30 @@ import type { Raft } from './raft.ts';
 import { asWritten, type ChangeMembershipOptions, type ClientWriteResponse } from './raft-calls.ts';
 import type { Wait } from './wait.ts';
 
+/** The options of `ConsensusNode.bootstrap`. */
 export interface BootstrapOptions extends CallOptions {
-  /** The application's own data about this node, kept in the membership: JSON of at most 64 KiB. Default `null`. */
+  /** Application data about this node, stored in the membership: JSON of at most 64 KiB. Default `null`. */
   readonly metadata?: JsonValue | undefined;
 }
 
 const BOOTSTRAP_OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, metadata: true };
 
-/** Must be synchronous, as what `read` is given. */
-export type QueryFunction<View, Question> = (view: DeepReadonly<View>, question: Question) => unknown;
+/** Computes the response to a query from the state. It must be synchronous and must not modify the state. */
+export type QueryFunction<View, Query> = (view: DeepReadonly<View>, query: Query) => unknown;
 type AnyQueryFunction = QueryFunction<unknown, unknown>;
 
-/** What a state machine of this cluster returned for a request is a Response. */
+/** Maps the result of a write to the state machine's response alone. */
 const asResponse: ResultMapper<unknown> = (_logId, response) => response;
 
 /**
- * One node of a cluster. Made by `startNode` or `ConsensusNodeBuilder`.
+ * One node of a cluster, created by `startNode` or `ConsensusNodeBuilder`.
  *
- * Any node takes all calls, also those that only a leader can answer: it asks the leader then. After `shutdown` all calls reject with `StoppedError`, after a fatal failure with `FatalError`.
+ * Every node accepts every call, and forwards it to the leader if necessary. Calls that wait take a `signal` and a
+ * `timeoutMs`, which defaults to the configuration's `proposeTimeoutMs`.
+ *
+ * In addition to the errors that each method lists, calls fail with `StoppedError` (`STOPPED`) after `shutdown`, with
+ * `FatalError` (`FATAL`) after a fatal failure, and with `NoClusterError` (`NO_CLUSTER`) if they need a cluster and the
+ * node does not belong to one yet. Invalid arguments cause a `TypeError` or `RangeError`.
  *
  * ```ts
  * await node.bootstrapIfNeeded({ peers: ['a:9000', 'b:9000', 'c:9000'] });
@@ -60,19 +66,19 @@ const asResponse: ResultMapper<unknown> = (_logId, response) => response;
  * ```
  */
 export class ConsensusNode<Request, Response, out View = unknown> {
-  /** The engine, for what this surface does not offer, and for `raftService`. */
+  /** The lower-level API with openraft's methods. `raftService` takes it as its target. */
   readonly raft: Raft<Request, Response>;
   readonly #runtime: Runtime;
   readonly #proposer: Proposer;
   readonly #reader: Reader;
   readonly #log: AppliedRequests;
   readonly #service: NodeService;
-  #answer: AnyQueryFunction | null = null;
+  #queryHandler: AnyQueryFunction | null = null;
   #closing: Promise<void> | null = null;
 
   /**
-   * Around an engine that was started with `Raft.start`; `ConsensusNodeBuilder` does both. `View` is what `read` gets from
-   * the state machine: `new ConsensusNode<Request, Response, State>(raft)`.
+   * Wraps a `Raft` that was started with `Raft.start`. `ConsensusNodeBuilder` does both steps. `View` is the type that
+   * `read` receives from the state machine: `new ConsensusNode<Request, Response, State>(raft)`.
    */
   constructor(raft: Raft<Request, Response>) {
     const { runtime } = raft;
@@ -90,10 +96,12 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     runtime.server.serve(this.#service);
   }
 
+  /** This node's ID. */
   get nodeId(): NodeId {
     return this.#runtime.context.nodeId;
   }
 
+  /** The `host:port` at which peers reach this node. */
   get address(): string {
     return this.#runtime.context.address;
   }
@@ -107,29 +115,52 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * Replicates a request, through the leader wherever it is. Resolves with what the state machine returned when the
-   * request is committed and applied, also on this node: any read here sees it from then on.
+   * Replicates a request and applies it on every node (§5.3). A follower forwards it to the leader. While there is no
+   * leader, the call is retried until its deadline, but only if the request was certainly not appended.
    *
-   * While there is no leader it is asked again until the deadline, as long as the request was certainly not appended.
-   * @throws SerializationError, PayloadTooLargeError, BusyError, NotLeaderError, TimeoutError: it was not applied
-   * @throws IndeterminateError: it may be applied or not; retry only what is idempotent
+   * ```ts
+   * const response = await node.propose({ type: 'set', key: 'a', value: 1 }, { timeoutMs: 2000 });
+   * ```
+   *
+   * @param request - The command for the state machine. It is encoded before the call returns.
+   * @param options - The timeout in ms, the abort signal, and whether to forward and to wait for the local apply.
+   * @returns The state machine's response, once the request is committed and applied on this node. Every later read on
+   * this node sees the write.
+   * @throws IndeterminateError (`INDETERMINATE`) if the request may or may not be applied. Retry only idempotent
+   * requests, or use a `session`.
+   * @throws ApplyFailedError (`APPLY_FAILED`) if the request was committed and `apply` threw
+   * @throws ConsensusError with `SERIALIZATION`, `INVALID_REQUEST`, `PAYLOAD_TOO_LARGE`, `BUSY`, `NO_SPACE`,
+   * `NOT_LEADER` or `TIMEOUT` if the request was not applied
    */
   propose(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<Response> {
     return this.#write(request, options, asResponse as ResultMapper<Response>);
   }
 
-  /** As `propose`, and tells the position of the request, for reads on other nodes with `{ atLeast: logId }`. */
+  /**
+   * Like `propose`, but also returns the request's position in the log (openraft's `client_write`). Pass that position
+   * to a read on any node to see the write there.
+   *
+   * ```ts
+   * const { logId } = await node.clientWrite({ type: 'set', key: 'a', value: 1 });
+   * const value = await node.read((state) => state.get('a'), { consistency: { atLeast: logId } });
+   * ```
+   *
+   * @param request - The command for the state machine.
+   * @param options - The same as for `propose`.
+   * @returns The entry's `logId`, and the state machine's response as `data`.
+   * @throws the same errors as `propose`
+   */
   clientWrite(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
     return this.#write(request, options, asWritten as ResultMapper<ClientWriteResponse<Response>>);
   }
 
-  #write<T>(request: Request, options: ProposeOptions, answer: ResultMapper<T>): Promise<T> {
+  #write<T>(request: Request, options: ProposeOptions, mapResult: ResultMapper<T>): Promise<T> {
     const { group, context } = this.#runtime;
     try {
       this.#assertMember();
       return (
         group.calls.rejectIfOverloaded() ??
-        this.#proposer.propose(context.codec.encodeRequest(request), options, answer)
+        this.#proposer.propose(context.codec.encodeRequest(request), options, mapResult)
       );
     } catch (error) {
       return Promise.reject(error);
@@ -137,29 +168,54 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * For requests that must be applied once, although leaders and connections are lost: `session.propose(request)` goes on
-   * where `propose` fails with `INDETERMINATE`. Use one for many requests.
-   * @throws TypeError when the state machine of this node survives restarts, but stores no `records`
+   * Opens a client session, whose requests are applied at most once even when they are retried (thesis §6.3).
+   * `session.propose` therefore keeps retrying where `propose` would fail with `INDETERMINATE`. Reuse one session for
+   * many requests.
+   *
+   * ```ts
+   * const session = node.session();
+   * await session.propose({ type: 'set', key: 'a', value: 1 });
+   * ```
+   *
+   * @param options - `ttlMs` is how long the cluster retains an idle session.
+   * @returns The session. It registers with the cluster on its first request.
+   * @throws TypeError if this node's state machine is durable but does not store `records`
    */
   session(options: SessionOptions = {}): Session<Request, Response, ProposeOptions> {
     return this.#proposer.openSession(options, () => this.#assertMember());
   }
 
   /**
-   * Resolves when everything that was committed at the time of the call is applied on this node, with that position.
-   * Works on every node; asks again until the deadline while there is no leader or no quorum.
+   * Waits until this node has applied everything that was committed when the call was made (ReadIndex, thesis §6.4;
+   * openraft's `ensure_linearizable`). It works on every node, and retries until the deadline while there is no leader
+   * or no quorum. Use it to read a state that `read` does not expose.
+   *
+   * @param options - The timeout in ms and the abort signal.
+   * @returns The log position that this node has now applied.
+   * @throws ConsensusError with `NOT_LEADER`, `QUORUM_NOT_ENOUGH`, `UNREACHABLE` or `TIMEOUT` at the deadline, or with
+   * `BUSY` if too many reads are pending
    */
   async ensureLinearizable(options: CallOptions = NO_OPTIONS): Promise<LogId> {
     this.#assertMember();
-    return { ...(await this.#reader.confirm(this.#budget(options))) };
+    return { ...(await this.#reader.confirm(this.#deadline(options))) };
   }
 
   /**
-   * Runs `query` on this node's state once it is as fresh as `consistency` asks for; see `ReadConsistency`. The query gets
-   * what the state machine shows: a `MemStateMachine` its state, an `LmdbStateMachine` a read transaction. It must be
-   * synchronous: it sees one moment of the state. Plain data that it returns comes as a copy; instances of classes
-   * don't, so return nothing of the state that is one.
-   * @throws TypeError if the query tries to change a state in memory; not checked when `NODE_ENV` is `production`
+   * Runs `query` on this node's state, once that state is as fresh as `options.consistency` requires. Reads are
+   * linearizable by default (ReadIndex, thesis §6.4), and never write to the log.
+   *
+   * ```ts
+   * const value = await node.read((state) => state.get('a'));
+   * const recent = await node.read((state) => state.size, { consistency: 'stale', maxAgeMs: 500 });
+   * ```
+   *
+   * @param query - Receives the state machine's view: the state of a `MemStateMachine`, or a read transaction of an
+   * `LmdbStateMachine`. It must be synchronous, so that it sees a single point in time.
+   * @param options - The consistency level (see `ReadConsistency`), the timeout in ms and the abort signal.
+   * @returns The result of `query`. Plain data is copied. Class instances are not, so do not return one that is part of
+   * the state.
+   * @throws the errors of `ensureLinearizable`, and anything that `query` throws
+   * @throws TypeError if `query` modifies an in-memory state. This is not checked when `NODE_ENV` is `production`.
    * @typeParam Shown - Do not specify it. It exists so that a node stays assignable to a node type with a wider `View`.
    */
   read<T, Shown extends View = View>(
@@ -168,7 +224,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   ): Promise<T> {
     try {
       this.#assertMember();
-      // What the state machine of this node shows is a View.
+      // Safe: View is the view type of this node's state machine.
       return this.#reader.read(query as (view: unknown) => T, options);
     } catch (error) {
       return Promise.reject(error);
@@ -176,174 +232,278 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * The requests that this node applies, each once and in order, whatever the state machine. A reader that was away
-   * goes on behind the last position that it saw, on any node. They are read from the log: a slow reader costs nothing,
-   * until the log is cut ahead of it. Ends with the signal.
-   * @throws CompactedError here or later, when the next one is no longer in the log
-   * @throws StoppedError, FatalError when the node stops
+   * Streams the requests that this node applies, once each and in log order. A consumer can resume after the last index
+   * that it saw, on any node. The requests are read from the log, so a slow consumer uses no memory, but it fails if
+   * compaction overtakes it.
+   *
+   * ```ts
+   * for await (const { logId, request } of node.changes({ signal: AbortSignal.timeout(1000) })) {
+   *   console.log(logId.index, request.key);
+   * }
+   * ```
+   *
+   * @param options - `from` is the first log index to read (default: the next one to be applied). `signal` ends the
+   * iteration.
+   * @returns An iterator that waits for further requests.
+   * @throws CompactedError (`COMPACTED`) during iteration, if the next entry is no longer in the log
    */
   changes(options: ChangesOptions = NO_OPTIONS): AsyncIterableIterator<AppliedRequest<Request>> {
     this.#assertMember();
     const { context } = this.#runtime;
     return appliedRequests(options, {
       read: (from) => this.#log.read(from, { signal: options.signal, timeoutMs: Number.MAX_SAFE_INTEGER }),
-      // What was proposed is a Request.
+      // Safe: the log contains only encoded Requests.
       decode: (payload) => context.codec.decode(payload) as Request,
       now: () => this.#runtime.appliedLogId.index + 1,
     });
   }
 
   /**
-   * Says how questions are answered: those of clients, which can't run a function on the state, and those of `query` here.
-   * The same on all nodes. Both question and answer travel as requests and responses do.
+   * Registers the function that handles `query` calls, both from this node and from clients, which cannot run a
+   * function on the state. Register the same function on every node. Queries and their results are encoded with the
+   * node's codec.
    *
    * ```ts
    * node.onQuery((state, key: string) => state.get(key));
    * const value = await node.query('a');
    * ```
+   *
+   * @param handler - Computes the result from the state and the query. It replaces any earlier handler.
    */
-  onQuery<Question, Shown extends View = View>(answer: QueryFunction<Shown, Question>): void {
-    checkFunction('what answers queries', answer);
-    // What the state machine of this node shows is a View, and what its clients ask is for the application to know.
-    this.#answer = answer as AnyQueryFunction;
+  onQuery<Query, Shown extends View = View>(handler: QueryFunction<Shown, Query>): void {
+    checkFunction('the query handler', handler);
+    // Safe: View is the view type of this node's state machine, and the application defines its query type.
+    this.#queryHandler = handler as AnyQueryFunction;
   }
 
-  /** What the application does for `ask` of clients and nodes, on whichever node is asked. The same on all nodes. */
-  onCall<Question>(answer: CallHandler<Question>, options?: OnCallOptions): void {
-    // What clients ask is for the application to know.
-    this.#service.onCall(answer as CallHandler<unknown>, options);
+  /**
+   * Registers the function that handles `call` requests from clients and other nodes. Unlike a query handler, it may be
+   * asynchronous, and may propose and read. Register the same function on every node.
+   *
+   * ```ts
+   * node.onCall(async (key: string) => await node.read((state) => state.has(key)));
+   * const exists = await node.call<boolean>('a');
+   * ```
+   *
+   * @param handler - Must be idempotent, because calls are retried. It replaces any earlier handler.
+   * @param options - Set `needsLeader` if the handler waits for the cluster.
+   */
+  onCall<Argument>(handler: CallHandler<Argument>, options?: OnCallOptions): void {
+    // Safe: the application defines the type of its calls.
+    this.#service.onCall(handler as CallHandler<unknown>, options);
   }
 
-  /** Has the leader's application answer, without an entry: see `onCall`. It must do no harm to be asked twice. */
-  async call<Answer = unknown>(question: unknown, options: CallOptions = NO_OPTIONS): Promise<Answer> {
+  /**
+   * Calls the leader's `onCall` handler without writing to the log. The call is retried after a leader change, so the
+   * handler must be idempotent.
+   *
+   * @param argument - The value for the handler, encoded with the node's codec.
+   * @param options - The timeout in ms and the abort signal.
+   * @returns The handler's result.
+   * @throws ProtocolError (`PROTOCOL`) if the leader has no handler
+   * @throws ConsensusError with `NOT_LEADER`, `UNREACHABLE` or `TIMEOUT` if no leader responds before the deadline
+   */
+  async call<Result = unknown>(argument: unknown, options: CallOptions = NO_OPTIONS): Promise<Result> {
     this.#assertMember();
-    // What the application answers to this question is an Answer.
-    return (await this.#service.call(question, this.#budget(options))) as Answer;
+    // Safe: the caller states the result type of the application's handler.
+    return (await this.#service.call(argument, this.#deadline(options))) as Result;
   }
 
   /**
-   * Has a question answered as `onQuery` says, from this node's state once it is as fresh as `consistency` asks for.
-   * @throws ProtocolError when nothing was said
+   * Runs the `onQuery` handler on this node's state, with the same consistency guarantees as `read`.
+   *
+   * @param query - The value for the handler.
+   * @param options - The same as for `read`.
+   * @returns The handler's result.
+   * @throws ProtocolError (`PROTOCOL`) if no handler is registered
+   * @throws the errors of `read`
    */
-  async query<Answer = unknown>(question: unknown, options: ReadOptions = NO_OPTIONS): Promise<Answer> {
-    const answer = this.#answer;
-    if (answer === null) {
-      throw new ProtocolError('this node answers no queries: call onQuery on all nodes when they start');
+  async query<Result = unknown>(query: unknown, options: ReadOptions = NO_OPTIONS): Promise<Result> {
+    const handler = this.#queryHandler;
+    if (handler === null) {
+      throw new ProtocolError('this node has no query handler; register one with onQuery on every node');
     }
-    // What the application answers to this question is an Answer.
-    return await this.read((view) => answer(view, question) as Answer, options);
+    // Safe: the caller states the result type of the application's handler.
+    return await this.read((view) => handler(view, query) as Result, options);
   }
 
   /**
-   * Does this node lead, and has it heard from a quorum within an election timeout? Good enough for work that should be
-   * done by one node; for what must be done by one node only, propose it.
+   * True if this node is the leader and a quorum has acknowledged it within an election timeout. That is enough to pick
+   * one node for background work, but it is not mutual exclusion: two nodes can briefly both return true. Work that
+   * must happen only once has to go through the log.
    */
   isLeader(): boolean {
     return this.#closing === null && isLiveLeader(this.#runtime);
   }
 
-  /** The leader's id, as far as this node knows. */
+  /** Returns the ID of the leader that this node knows of, or `null`. The information may be out of date. */
   leaderId(): NodeId | null {
     return this.raft.currentLeader();
   }
 
-  /** The leader's id and address; `null` when that is not known. */
+  /** Returns the ID and address of the leader that this node knows of, or `null`. */
   leader(): LeaderInfo | null {
     return leaderInfo(this.#runtime);
   }
 
-  /** The voters that are decided: while a change is under way, those before it. */
+  /** Returns the voters of the committed membership. During a joint configuration, these are the new voters. */
   voterIds(): readonly NodeId[] {
     return this.metrics().committedMembership.membership.configs.at(-1) ?? [];
   }
 
-  /** How many voters are decided. */
+  /** Returns the number of voters in `voterIds()`. */
   voterCount(): number {
     return this.voterIds().length;
   }
 
-  /** The members that get everything and vote on nothing. */
+  /** Returns the learners of the committed membership: members that receive the log but do not vote. */
   learnerIds(): readonly NodeId[] {
     return learnerIds(this.metrics().committedMembership.membership);
   }
 
-  /** Voters and learners. */
+  /** Returns the voters and learners of the committed membership, in ascending order. */
   allMemberIds(): readonly NodeId[] {
     return [...this.metrics().committedMembership.membership.nodes.keys()].sort((a, b) => a - b);
   }
 
   /**
-   * Forms a new cluster of this node alone, by hand: nobody is asked whether there is one, so a program must not do this at
-   * its start; `bootstrapIfNeeded` is for that. Resolves when the node leads and takes writes; others are added to it. After a
-   * `TimeoutError` it may be called again, and goes on.
-   * @throws AlreadyInitializedError when this node is part of a cluster
-   * @throws IdentityError when a member of a cluster has called this node, but with another store: its data was lost
+   * Forms a new cluster with this node as its only voter (openraft's `initialize`). Add other nodes with `addVoter`.
+   * Resolves when the node is the leader and accepts writes.
+   *
+   * It does not check whether a cluster already exists elsewhere, so never call it on every start: a node that has lost
+   * its data would form a second cluster. Use `bootstrapIfNeeded` for that.
+   *
+   * @param options - The node's metadata, the timeout in ms and the abort signal.
+   * @throws AlreadyInitializedError (`ALREADY_INITIALIZED`) if this node already belongs to a cluster
+   * @throws IdentityError (`IDENTITY`) if a cluster has contacted this node and knows it with a different store, which
+   * means that its data was lost
+   * @throws TimeoutError (`TIMEOUT`); calling again continues the bootstrap
    */
   async bootstrap(options: BootstrapOptions = NO_OPTIONS): Promise<void> {
-    const budget = this.#budget(options, BOOTSTRAP_OPTIONS);
-    const own = { addr: this.address, metadata: options.metadata };
-    checkNodeInfo(own);
-    await bootstrap(this.#runtime, own, budget);
+    const deadline = this.#deadline(options, BOOTSTRAP_OPTIONS);
+    const info = { addr: this.address, metadata: options.metadata };
+    checkNodeInfo(info);
+    await bootstrap(this.#runtime, info, deadline);
   }
 
   /**
-   * Forms the cluster together with its other first voters. The same call belongs into the program of every node, at every
-   * start: nodes may start in any order. When all `peers` have answered, have the same list and know no cluster, the one
-   * with the lowest id forms it with all of them as voters.
+   * Forms a cluster with the other initial voters, unless one exists. Call it on every node at every start, in any
+   * order. Once all `peers` have responded, have the same list and know of no cluster, the node with the lowest ID
+   * forms one with all of them as voters. While the call waits, it logs what it is waiting for and emits `waiting`
+   * events.
    *
-   * Resolves when the cluster takes writes, with `true` on the node that formed it; at once with `false` on a member. Until
-   * then it waits, and says for whom: in the log, and as event `waiting`.
-   * @throws ConfigError when `peers` can't be right
-   * @throws IdentityError when the cluster knows this node, but with another store: its data was lost
-   * @throws TimeoutError saying what it waits for, if `timeoutMs` is given
+   * ```ts
+   * await node.bootstrapIfNeeded({ peers: ['a:9000', 'b:9000', 'c:9000'] });
+   * ```
+   *
+   * @param options - `peers` lists the addresses of all initial voters, including this node. There is no timeout unless
+   * `timeoutMs` is set.
+   * @returns True on the node that formed the cluster, false on the others. It resolves when the cluster accepts
+   * writes, or immediately on a node that is already a member.
+   * @throws ConfigError (`CONFIG`) if `peers` is invalid
+   * @throws IdentityError (`IDENTITY`) if the cluster knows this node with a different store, which means that its data
+   * was lost
+   * @throws TimeoutError (`TIMEOUT`) that names what the node was waiting for
    */
   async bootstrapIfNeeded(options: BootstrapIfNeededOptions): Promise<boolean> {
     this.#assertOpen();
     return await bootstrapIfNeeded(this.#runtime, options ?? {});
   }
 
-  /** Is this node part of a cluster? */
+  /** True if this node belongs to a cluster (openraft's `is_initialized`). */
   isInitialized(): boolean {
     return this.raft.isInitialized();
   }
 
   /**
-   * Adds a node that gets everything and votes on nothing. First asks who answers at the address: an unreachable node,
-   * another node, one of another cluster or one that lost its store is refused before anything is written. A member that
-   * moved gets its new address. While another change is under way, it waits for its turn.
-   * @throws UnreachableError, PeerRefusedError, NotLeaderError: nothing was changed
-   * @throws TimeoutError: when it says so, the node is a learner and goes on catching up
+   * Adds a learner: a member that receives the log but does not vote (thesis §4.2.1; openraft's `add_learner`). The
+   * leader first contacts the address, and rejects a node that is unreachable, has another ID, belongs to another
+   * cluster or has lost its store. For an existing member, the call updates the address. If another membership change
+   * is in progress, the call waits for it.
+   *
+   * ```ts
+   * await node.addLearner(4, 'd:9000', { blocking: false });
+   * ```
+   *
+   * @param nodeId - The ID of the new node, which must be running.
+   * @param address - Its `host:port`.
+   * @param options - Its metadata, whether to wait until it has caught up (default true), the timeout in ms and the
+   * abort signal.
+   * @throws ConsensusError with `UNREACHABLE`, `PEER_REFUSED` or `NOT_LEADER` if nothing was changed
+   * @throws TimeoutError (`TIMEOUT`); the message says whether the node is now a learner that is still catching up
+   * @throws IndeterminateError (`INDETERMINATE`) if the change may or may not be committed
    */
   async addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('addLearner', { id: nodeId, address }, options);
   }
 
   /**
-   * Adds a learner, waits until it has caught up, and gives it a vote. When the time is over before it has caught up it
-   * stays a learner, and the error says so.
+   * Adds a node as a learner, waits until it has caught up, and promotes it to voter (thesis §4.2.1).
+   *
+   * ```ts
+   * await node.addVoter(4, 'd:9000', { timeoutMs: 60_000 });
+   * ```
+   *
+   * @param nodeId - The ID of the new node, which must be running.
+   * @param address - Its `host:port`.
+   * @param options - Its metadata, the abort signal, and the timeout in ms for all steps together.
+   * @throws TimeoutError (`TIMEOUT`) if the node has not caught up in time. It remains a learner.
+   * @throws the other errors of `addLearner` and `changeMembership`
    */
   async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('addVoter', { id: nodeId, address }, options);
   }
 
   /**
-   * Makes exactly these members voters. The others that voted are removed, or with `retain` stay as learners.
-   * @throws MembershipError when the voters that answer would be no majority afterwards, unless `force` is given
+   * Replaces the set of voters, using joint consensus (§6; openraft's `change_membership`). Resolves when the final
+   * membership is committed.
+   *
+   * ```ts
+   * await node.changeMembership([1, 2, 4], { retain: true });
+   * ```
+   *
+   * @param voterIds - The new voters. Each must already be a voter or learner.
+   * @param options - With `retain`, former voters become learners instead of being removed. `force` skips the quorum
+   * check. Also the timeout in ms and the abort signal.
+   * @throws MembershipError (`MEMBERSHIP`) if a node is not a member, or if the responsive voters would not be a
+   * majority afterwards
+   * @throws ConsensusError with `CHANGE_IN_PROGRESS`, `NOT_LEADER` or `TIMEOUT` if nothing was changed by the deadline
+   * @throws IndeterminateError (`INDETERMINATE`) if the change may or may not be committed
    */
   async changeMembership(voterIds: readonly NodeId[], options: ChangeMembershipOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('changeMembership', { ids: voterIds }, options);
   }
 
   /**
-   * Removes a member, voter or learner; also this node itself, which then hands over its leadership.
-   * @throws MembershipError for the last voter and for a node that is no member; also when the voters that answer would be
-   *   no majority afterwards, unless `force` is given
+   * Removes a voter or learner. A leader that is removed transfers its leadership (thesis §4.2.2).
+   *
+   * ```ts
+   * await node.removeMember(3);
+   * ```
+   *
+   * @param nodeId - The member to remove. It may be this node.
+   * @param options - `force` skips the quorum check. Also the timeout in ms and the abort signal.
+   * @throws MembershipError (`MEMBERSHIP`) for the last voter, for a node that is not a member, or if the responsive
+   * voters would not be a majority afterwards
+   * @throws the other errors of `changeMembership`
    */
   async removeMember(nodeId: NodeId, options: RemoveMemberOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('removeMember', { id: nodeId }, options);
   }
 
-  /** Hands leadership to `to`, or to the voter that is furthest. Resolves when it leads. */
+  /**
+   * Transfers leadership to another voter (thesis §3.10). Resolves when that voter is the leader.
+   *
+   * ```ts
+   * await node.transferLeadership(2);
+   * ```
+   *
+   * @param to - The new leader, or `null` to let the current leader choose a healthy voter.
+   * @param options - The timeout in ms and the abort signal.
+   * @throws TransferError (`TRANSFER`) if the transfer was rejected or abandoned. The leader is unchanged.
+   * @throws NotLeaderError (`NOT_LEADER`) if there is no leader before the deadline
+   * @throws IndeterminateError (`INDETERMINATE`) if the deadline passes before the outcome is known
+   */
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('transferLeadership', { id: to ?? undefined }, options);
   }
@@ -352,7 +512,8 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * Lets this node vote normally although it may have lost entries that it acknowledged (health code `LOG_INCOMPLETE`).
    * **This can lose acknowledged writes.** Use it only when no leader can be elected because a voter is permanently lost,
    * or if this is the only voter; in all other cases the node recovers by itself. Resolves when the vote counts again.
-   * @throws ProtocolError if this node has lost no entries, or follows a leader
+   * @param options - The timeout in ms and the abort signal.
+   * @throws ProtocolError (`PROTOCOL`) if this node has lost no entries, or follows a leader
    */
   async acceptLogLoss(options: CallOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('acceptLogLoss', {}, options);
@@ -361,17 +522,21 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   /**
    * Lets `timeMs` follow wall clocks that have jumped (health code `CLOCK_SKEW`). Check the clocks first: `timeMs` never
    * decreases, so a jump forward cannot be undone. Can be called on any member; resolves when the leader has accepted.
-   * @throws ProtocolError if the leader is not holding back a jump
-   * @throws NotLeaderError if there is no leader within `timeoutMs`
+   * @param options - The timeout in ms and the abort signal.
+   * @throws ProtocolError (`PROTOCOL`) if the leader is not holding back a jump
+   * @throws NotLeaderError (`NOT_LEADER`) if there is no leader before the deadline
    */
   async acceptClockJump(options: CallOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('acceptClockJump', {}, options);
   }
 
   /**
-   * Would writes go on at once if this member were stopped now? For restarts of one node after the other: ask the leader
-   * before each, and stop a node only on `true`.
-   * @throws NotLeaderError elsewhere: known only to the leader who answers
+   * Checks whether a member can be stopped without interrupting writes. During a rolling restart, call it on the leader
+   * before stopping each node.
+   *
+   * @param nodeId - The member to be stopped.
+   * @returns True if the remaining voters form a healthy quorum.
+   * @throws NotLeaderError (`NOT_LEADER`) on any other node, because only the leader knows which members respond
    */
   canStop(nodeId: NodeId): boolean {
     this.#assertMember();
@@ -385,59 +550,76 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * Prepares a stop without a pause for anybody: this node is not ready any more, hands over its leadership, and waits
-   * until its leader says that the others can do without it. Then shut it down. The leader says so to no more nodes at a
-   * time than the cluster can do without, so that all may be told to restart at once.
+   * Prepares this node to stop without interrupting the cluster. The node reports itself as not ready, transfers its
+   * leadership, and waits for the leader's permission to stop. The leader grants that only while the remaining voters
+   * form a healthy quorum, so it is safe to drain all nodes at once. If the call fails, the node resumes normal
+   * operation.
    *
-   * When it fails, the node goes on as before.
-   * @throws TimeoutError when the others were not well in time; give more with `timeoutMs`
-   * @throws MembershipError on the only voter
+   * ```ts
+   * await node.drain({ timeoutMs: 60_000 });
+   * await node.shutdown();
+   * ```
+   *
+   * @param options - The timeout in ms and the abort signal.
+   * @throws TimeoutError (`TIMEOUT`) if the other voters did not form a healthy quorum in time
+   * @throws MembershipError (`MEMBERSHIP`) if this node is the only voter
    */
   async drain(options: CallOptions = NO_OPTIONS): Promise<void> {
     await this.#service.admin('drain', {}, options);
   }
 
   /**
-   * The version of the requests that this node applies next; see `versions` of the state machine. Requests that only a newer
-   * one knows may be proposed from then on.
+   * Returns the request version with which this node applies its next entry; see the state machine's `versions`.
+   * Propose requests that need a newer version only after this has reached it.
    */
   requestVersion(): number {
     return this.#runtime.context.stateMachine.version;
   }
 
-  /** The node at this moment, also after it stopped. */
+  /** Returns the node's current role, term, log positions and membership. It also works after the node has stopped. */
   metrics(): RaftMetrics {
     return this.raft.metrics();
   }
 
   /**
-   * Should this node get traffic? Each reason against it has a code and says what to do; docs/operations/monitoring.md lists them.
-   * Costs next to nothing, never throws, and also answers when the node stopped.
+   * Reports whether this node should receive traffic. Each reason against it has a code and a remedy;
+   * docs/operations/monitoring.md lists them. The call is cheap, never throws, and also works after the node has
+   * stopped.
    */
   health(): NodeHealth {
     return this.raft.health();
   }
 
-  /** What happens in the node from now on, in order. Ends after `stopped`. */
+  /** Streams the node's events from now on, in order. The iteration ends after the `stopped` event. */
   events(): AsyncIterableIterator<NodeEvent> {
     return this.raft.events();
   }
 
-  /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
+  /**
+   * Returns an object whose methods wait for a condition on the node's metrics (openraft's `wait`).
+   *
+   * ```ts
+   * await node.wait(5000).voterIds([1, 2, 3]);
+   * ```
+   *
+   * @param timeoutMs - The timeout of each wait, in ms. Default: the configuration's `proposeTimeoutMs`.
+   * @param options - A signal that aborts the waits.
+   */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
     return this.raft.wait(timeoutMs, options);
   }
 
   /**
-   * Takes no more calls, hands over its leadership if it leads (for at most an election timeout), ends what is under way
-   * and closes network and stores. Safe to call twice.
+   * Shuts the node down gracefully. It rejects new calls, transfers leadership if it is the leader (waiting for at most
+   * an election timeout), settles the calls in flight, and closes the network and the stores. Repeated calls return the
+   * same promise.
    */
   shutdown(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** `await using node = ...` shuts it down. */
+  /** Calls `shutdown`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.shutdown();
   }
@@ -457,15 +639,15 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     }
   }
 
-  /** A node of no cluster has no data, and nobody to ask. */
+  /** Throws unless the node is running and belongs to a cluster. */
   #assertMember(): void {
     this.#assertOpen();
     assertInCluster(this.#runtime.group);
   }
 
-  #budget(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
+  #deadline(options: CallOptions, rules?: OptionRules<CallOptions>): Deadline {
     this.#assertOpen();
     const { clock, config } = this.#runtime.context;
-    return new Deadline(clock, options, config.proposeTimeoutMs, names);
+    return new Deadline(clock, options, config.proposeTimeoutMs, rules);
   }
 }

@@ -22,8 +22,8 @@ export type {
   VoteResponse,
 } from '../core/message.ts';
 export type { Status } from '../core/status.ts';
-export type { Metric, Vote } from './metric.ts';
-export type { RaftDataMetrics, RaftServerMetrics } from './metrics-parts.ts';
+export type { RuntimeSwitches, Trigger } from './controls.ts';
+export type { RaftDataMetrics, RaftServerMetrics } from './metrics-views.ts';
 export { Raft } from './raft.ts';
 export type {
   ChangeMembershipOptions,
@@ -31,6 +31,4 @@ export type {
   LinearizableOptions,
 } from './raft-calls.ts';
 export type { RaftOptions } from './raft-options.ts';
-export type { RuntimeSwitches } from './runtime-switches.ts';
-export type { Trigger } from './trigger.ts';
-export type { Wait } from './wait.ts';
+export type { Metric, Vote, Wait } from './wait.ts';

@@ -1,4 +1,4 @@
-/** What the calls of an engine take and return. */
+/** The options and results of calls that `Raft` and `ConsensusNode` share. */
 
 import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { BOOLEAN, type OptionRules } from '../base/validation.ts';
@@ -7,16 +7,19 @@ import type { ReadPolicy } from '../core/input.ts';
 import type { ChangeManner } from '../engine/changes.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 
-/** What became of a write: it is committed, and applied on this node. */
+/** The result of a write that is committed and applied on this node. */
 export interface ClientWriteResponse<Response> {
   readonly logId: LogId;
-  /** What this node's state machine returned. */
+  /** The response of this node's state machine. */
   readonly data: Response;
 }
 
-/** How `ensureLinearizable` and `getReadLogId` make sure of the leadership. */
+/** The options of `Raft.ensureLinearizable` and `Raft.getReadLogId`. */
 export interface LinearizableOptions extends CallOptions {
-  /** `'lease'` trusts clocks up to `clockDriftBound` and needs `leaseReads: true`. Default `'read-index'`. */
+  /**
+   * How leadership is confirmed. `'read-index'` (the default) uses a heartbeat round. `'lease'` needs `leaseReads:
+   * true`, and assumes that clocks drift by at most `clockDriftBound`.
+   */
   readonly policy?: ReadPolicy | undefined;
 }
 
@@ -25,7 +28,7 @@ export const LINEARIZABLE_OPTIONS: OptionRules<LinearizableOptions> = { ...CALL_
 /** @internal */
 export const POLICIES: readonly ReadPolicy[] = ['read-index', 'lease'];
 
-/** What becomes of removed voters, and whether to insist. */
+/** The options of `changeMembership`. */
 export interface ChangeMembershipOptions extends CallOptions, ChangeManner {}
 
 /** @internal */

@@ -1,4 +1,4 @@
-/** What a node is made of, and the start of its runtime. */
+/** The options of `Raft.start`, their validation, and the start of the runtime. */
 
 import { ConfigError, type ConfigProblem } from '../base/errors.ts';
 import { checkOptions, type OptionRules } from '../base/validation.ts';
@@ -17,26 +17,28 @@ import type { Logger, Observer } from '../ports/telemetry.ts';
 import { guardListener, guardLogger, guardObserver, publishEvent } from '../system/logging.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 
-/** The parts of a node. It closes storage, state machine and network when it stops, or when it can't be started. */
+/**
+ * The options of `Raft.start`. The node closes the storage, state machine and network when it stops or fails to start.
+ */
 export interface RaftOptions<Request, Response> {
-  /** A positive safe integer that no other node of the cluster has, the same at every start. */
+  /** A positive integer that is unique in the cluster. It must stay the same across restarts. */
   readonly nodeId: NodeId;
-  /** `host:port` under which the peers reach this node. */
+  /** The `host:port` at which peers reach this node. */
   readonly address: string;
   readonly config?: Partial<ConsensusConfig> | undefined;
-  /** This node's log and snapshots: what `openDurableStorage` resolves with, a `MemStorage`, or stores of your own. */
+  /** The log and snapshot stores: the result of `openDurableStorage`, a `MemStorage`, or your own. */
   readonly storage: NodeStorage;
   readonly stateMachine: StateMachine<Request, Response>;
   readonly network: Network;
-  /** How requests and responses become bytes. Default `msgpackCodec()`. */
+  /** Encodes requests and responses. Default `msgpackCodec()`. */
   readonly codec?: Codec<Request, Response> | undefined;
-  /** Default: silent. */
+  /** Receives messages for operators. By default nothing is logged. */
   readonly logger?: Logger | undefined;
   /** Receives measurements. Default: none. */
   readonly observer?: Observer | undefined;
-  /** Told every second how far the start is, if it takes longer. */
+  /** Reports progress once a second if the start takes longer than that. */
   readonly onStartProgress?: ((progress: StartProgress) => void) | undefined;
-  /** Default: the real ones. Simulators bring their own. */
+  /** `clock`, `timers` and `random` replace the system's, for simulations. */
   readonly clock?: Clock | undefined;
   readonly timers?: Timers | undefined;
   readonly random?: Random | undefined;
@@ -59,16 +61,15 @@ const RAFT_OPTIONS: OptionRules<RaftOptions<unknown, unknown>> = {
 };
 
 /**
- * Checks everything, then opens the stores and starts the node. Closes what it was given if it can't be started.
- * @throws ConfigError listing every problem of id, address, storage and configuration
- * @throws CorruptionError, IdentityError, StorageError from the stores; what was opened is closed again
+ * Validates the options, opens the stores and starts the runtime. Closes the given adapters if that fails.
+ * @throws the errors of `Raft.start`
  * @internal
  */
 export async function startRuntime<Request, Response>(options: RaftOptions<Request, Response>): Promise<Runtime> {
   checkOptions('a node', options, RAFT_OPTIONS);
   const { nodeId, address, network } = options;
   const config = await validatedConfig(options).catch(async (error: unknown) => {
-    await closeGiven(options);
+    await closeAdapters(options);
     throw error;
   });
   const { logStore, snapshotStore, knownAddresses = [] } = options.storage;
@@ -79,7 +80,7 @@ export async function startRuntime<Request, Response>(options: RaftOptions<Reque
     logStore,
     snapshotStore,
     network,
-    // The runtime only passes requests and responses on, between codec and state machine, which agree on their types.
+    // Safe: the runtime only passes values between the codec and the state machine, which agree on their types.
     stateMachine: options.stateMachine as StateMachine<unknown, unknown>,
     codec: (options.codec ?? msgpackCodec<Request, Response>()) as Codec<unknown, unknown>,
     logger: guardLogger(options.logger),
@@ -94,19 +95,19 @@ export async function startRuntime<Request, Response>(options: RaftOptions<Reque
   return runtime;
 }
 
-/** Some are open already, such as the storage of a directory. What is no part at all has nothing to close. */
-async function closeGiven<Request, Response>(options: RaftOptions<Request, Response>): Promise<void> {
+/** Closes the adapters, since some are already open (durable storage holds a lock). They may be invalid values. */
+async function closeAdapters<Request, Response>(options: RaftOptions<Request, Response>): Promise<void> {
   const { network, stateMachine, storage } = options;
-  const parts = [network, stateMachine, storage?.snapshotStore, storage?.logStore];
-  await Promise.allSettled(parts.map(async (part) => await part?.close?.()));
+  const adapters = [network, stateMachine, storage?.snapshotStore, storage?.logStore];
+  await Promise.allSettled(adapters.map(async (adapter) => await adapter?.close?.()));
 }
 
 async function validatedConfig<Request, Response>(options: RaftOptions<Request, Response>): Promise<ConsensusConfig> {
   const { nodeId, address, config, storage, stateMachine, network } = options;
-  const lacking = partProblems(options);
-  // What is no part at all can't be asked any further.
-  if (lacking.length > 0) {
-    throw new ConfigError(lacking);
+  const invalidAdapters = adapterProblems(options);
+  // The remaining checks call methods of the adapters.
+  if (invalidAdapters.length > 0) {
+    throw new ConfigError(invalidAdapters);
   }
   const problems: ConfigProblem[] = [...storageProblems(storage, stateMachine)];
   if (!isNodeId(nodeId) || isClientId(nodeId)) {
@@ -130,7 +131,7 @@ async function validatedConfig<Request, Response>(options: RaftOptions<Request, 
   throw new ConfigError(problems);
 }
 
-/** What each part must be able to do; those that may be left out are looked at when they are given. */
+/** The methods that each adapter must have. An optional adapter is checked only if it is given. */
 const METHODS = {
   stateMachine: ['open', 'applied', 'apply', 'snapshot', 'restore', 'close'],
   network: ['addressProblem', 'open', 'connect', 'handshake', 'close'],
@@ -144,7 +145,7 @@ const METHODS = {
 
 const REQUIRED: readonly string[] = ['stateMachine', 'network'];
 
-function partProblems<Request, Response>(options: RaftOptions<Request, Response>): readonly ConfigProblem[] {
+function adapterProblems<Request, Response>(options: RaftOptions<Request, Response>): readonly ConfigProblem[] {
   const problems: ConfigProblem[] = [];
   for (const [field, methods] of Object.entries(METHODS)) {
     const value: unknown = Reflect.get(options, field);

@@ -1,4 +1,4 @@
-/** The engine of one node: openraft's `Raft` handle, in camelCase and with deadlines. */
+/** `Raft`: the lower-level API of a node. It has the methods of openraft's `Raft`, in camel case and with deadlines. */
 
 import { type CallOptions, Deadline, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
@@ -32,8 +32,14 @@ import type { Observer } from '../ports/telemetry.ts';
 import type { NodeEvent } from '../telemetry/events.ts';
 import type { NodeHealth } from '../telemetry/health-reason.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
-import { dataMetrics, type RaftDataMetrics, type RaftServerMetrics, serverMetrics } from './metrics-parts.ts';
-import { MetricsWatch } from './metrics-watch.ts';
+import { RuntimeSwitches, Trigger } from './controls.ts';
+import {
+  dataMetrics,
+  MetricsWatch,
+  type RaftDataMetrics,
+  type RaftServerMetrics,
+  serverMetrics,
+} from './metrics-views.ts';
 import {
   asWritten,
   CHANGE_OPTIONS,
@@ -45,16 +51,24 @@ import {
 } from './raft-calls.ts';
 import { type RaftOptions, startRuntime } from './raft-options.ts';
 import { RpcCalls } from './rpc-calls.ts';
-import { RuntimeSwitches } from './runtime-switches.ts';
-import { Trigger } from './trigger.ts';
 import { Wait } from './wait.ts';
 
 /**
- * One node of a Raft cluster. All calls reject with `StoppedError` after `shutdown` and with `FatalError` after the node
- * stopped for good.
+ * One node of a Raft cluster, with openraft's methods. Writes, reads and membership changes work only on the leader.
+ * Other nodes reject them with a `NotLeaderError` (`NOT_LEADER`) that identifies the leader, whereas `ConsensusNode`
+ * forwards them.
  *
- * Writes, reads and membership changes are for the leader; elsewhere they fail with `NotLeaderError`, which says who
- * leads. `ConsensusNode` forwards them.
+ * Calls fail with `StoppedError` (`STOPPED`) after `shutdown`, and with `FatalError` (`FATAL`) after a fatal failure.
+ * `timeoutMs` defaults to the configuration's `proposeTimeoutMs`.
+ *
+ * ```ts
+ * const network = new MemHub().network('a:1');
+ * const stateMachine = new MemStateMachine({ initialState: () => new Map<string, number>(), apply });
+ * const raft = await Raft.start({ nodeId: 1, address: 'a:1', storage: new MemStorage(), stateMachine, network });
+ * await raft.initialize(new Map([[1, { addr: 'a:1' }]]));
+ * await raft.wait().state('leader');
+ * await raft.clientWrite({ key: 'a', value: 1 });
+ * ```
  */
 export class Raft<Request, Response> {
   readonly #runtime: Runtime;
@@ -64,10 +78,14 @@ export class Raft<Request, Response> {
   readonly #members: Members;
 
   /**
-   * Opens the stores and starts the node, as follower or learner. Resolves when everything that is known to be committed
-   * is applied.
-   * @throws ConfigError listing every problem
-   * @throws CorruptionError, IdentityError, StorageError; what was opened is closed again
+   * Opens the stores and starts the node as a follower or learner (openraft's `Raft::new`). If the start fails, the
+   * storage, state machine and network are closed.
+   *
+   * @param options - The node's identity, configuration and adapters.
+   * @returns The node, once it has applied every entry that it knows to be committed.
+   * @throws ConfigError (`CONFIG`) that lists every invalid option
+   * @throws IdentityError (`IDENTITY`) if the stores belong to another node or cluster
+   * @throws CorruptionError (`CORRUPTION`), StorageError (`STORAGE`) if the stores cannot be loaded
    */
   static async start<Request, Response>(options: RaftOptions<Request, Response>): Promise<Raft<Request, Response>> {
     return new Raft(await startRuntime(options));
@@ -82,86 +100,99 @@ export class Raft<Request, Response> {
     this.#members = new Members(runtime);
   }
 
-  /** @internal What `ConsensusNode` is built on. */
+  /** @internal The components that `ConsensusNode` shares with this class. */
   get runtime(): Runtime {
     return this.#runtime;
   }
 
+  /** This node's ID. */
   get nodeId(): NodeId {
     return this.#runtime.context.nodeId;
   }
 
+  /** The `host:port` at which peers reach this node. */
   get address(): string {
     return this.#runtime.context.address;
   }
 
-  /** What this node offers to its peers; network adapters and `raftService` call it. */
+  /** The handler for messages and requests from peers. Network adapters and `raftService` call it. */
   get inbound(): InboundHandler {
     return this.#runtime.inbound;
   }
 
-  /** Keeps what is measured for the metrics of this node, and tells its own observer. */
+  /** Records measurements in this node's metrics, and passes them on to the application's observer. */
   get observer(): Observer {
     return this.#runtime.context.observer;
   }
 
-  /** What this node asks of its network; `raftService` compares its own limits with it. */
+  /** The node's size and time limits. `raftService` checks that its own limits accommodate them. */
   get settings(): NetworkSettings {
     return this.#runtime.context.config;
   }
 
-  /** Aborted when the node stops, for whatever reason: `raftService` then closes the connections of the peers. */
+  /** Aborts when the node stops for any reason. `raftService` then closes the peers' connections. */
   get shutdownSignal(): AbortSignal {
     return this.#runtime.context.stopSignal;
   }
 
   /**
-   * Replicates a request. Resolves when it is committed and applied here, with what the state machine returned.
-   * @throws SerializationError, PayloadTooLargeError, NotLeaderError, BusyError, TimeoutError: it was not applied
-   * @throws IndeterminateError: it was appended, and may be applied or not
+   * Replicates a request (§5.3; openraft's `client_write`).
+   *
+   * @param request - The command for the state machine. It is encoded before the call returns.
+   * @param options - The timeout in ms and the abort signal.
+   * @returns The entry's `logId` and the state machine's response, once the request is committed and applied here.
+   * @throws IndeterminateError (`INDETERMINATE`) if the request was appended, and may or may not be applied
+   * @throws ApplyFailedError (`APPLY_FAILED`) if the request was committed and `apply` threw
+   * @throws ConsensusError with `SERIALIZATION`, `INVALID_REQUEST`, `PAYLOAD_TOO_LARGE`, `BUSY`, `NO_SPACE`,
+   * `NOT_LEADER` or `TIMEOUT` if the request was not applied
    */
   clientWrite(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
     const { group, context } = this.#runtime;
     try {
-      // What the state machine of this node returned for a request is a Response.
-      const answer = asWritten as ResultMapper<ClientWriteResponse<Response>>;
-      return group.calls.rejectIfOverloaded() ?? this.write(context.codec.encodeRequest(request), options, answer);
+      // Safe: Response is the response type of this node's state machine.
+      const mapResult = asWritten as ResultMapper<ClientWriteResponse<Response>>;
+      return group.calls.rejectIfOverloaded() ?? this.write(context.codec.encodeRequest(request), options, mapResult);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
   /**
-   * openraft's `client_write_ff`: as `clientWrite`, for callers that don't wait. Nothing happens when the promise is
-   * ignored and rejects; with `clientWrite` that would end the process.
+   * Like `clientWrite`, for callers that may ignore the result (openraft's `client_write_ff`, "fire and forget"). If
+   * the promise is ignored and rejects, there is no unhandled rejection.
    */
   clientWriteFf(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    const answer = this.clientWrite(request, options);
-    answer.catch(() => undefined);
-    return answer;
+    const result = this.clientWrite(request, options);
+    result.catch(() => undefined);
+    return result;
   }
 
-  /** @internal Replicates an encoded request, which must not change any more. Throws at once when the node stopped. */
-  write<T>(payload: Uint8Array, options: CallOptions, answer: ResultMapper<T>): Promise<T> {
+  /** @internal Replicates an encoded request, which the caller must not modify afterwards. May throw synchronously. */
+  write<T>(payload: Uint8Array, options: CallOptions, mapResult: ResultMapper<T>): Promise<T> {
     const runtime = this.#runtime;
     runtime.assertRunning();
     assertInCluster(runtime.group);
-    const pending = timeLimit(options, runtime.context.config.proposeTimeoutMs);
-    return runtime.group.proposals.add(payload, pending, runtime.context.responses.copying(answer, payload));
+    const limit = timeLimit(options, runtime.context.config.proposeTimeoutMs);
+    return runtime.group.proposals.add(payload, limit, runtime.context.responses.copying(mapResult, payload));
   }
 
   /**
-   * Makes reads of this node's state linearizable: resolves when everything that was committed at the time of the call
-   * is applied here. Read before the next `await`: only so long is it certain that an asynchronous state machine has not
-   * begun with later entries.
-   * @throws QuorumNotEnoughError after about a heartbeat interval when too few voters confirm the leadership
+   * Confirms leadership, and waits until everything that was committed when the call was made is applied here
+   * (ReadIndex, thesis §6.4; openraft's `ensure_linearizable`). A read of the state is then linearizable. Read before
+   * the next `await`, because an asynchronous state machine may afterwards be in the middle of a later entry.
+   *
+   * @param options - The `policy` for confirming leadership, the timeout in ms and the abort signal.
+   * @returns The log position that this node has now applied.
+   * @throws QuorumNotEnoughError (`QUORUM_NOT_ENOUGH`) if no quorum confirms within about a heartbeat interval
+   * @throws LeaseExpiredError (`LEASE_EXPIRED`) with policy `'lease'`, if the lease has expired or is disabled
+   * @throws ConsensusError with `NOT_LEADER`, `BUSY` or `TIMEOUT`
    */
   async ensureLinearizable(options: LinearizableOptions = NO_OPTIONS): Promise<LogId> {
     const { context, group } = this.#runtime;
     const { reads } = group;
-    const budget = this.#readBudget(options);
-    const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', budget.rest);
-    await reads.whenReadable(readLogId.index, budget.rest);
+    const deadline = this.#readDeadline(options);
+    const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', deadline.rest);
+    await reads.whenReadable(readLogId.index, deadline.rest);
     if (leaseUntilMs !== null && context.clock.nowMs() >= leaseUntilMs) {
       throw new LeaseExpiredError('the read lease expired before the read position was applied; retry');
     }
@@ -169,41 +200,57 @@ export class Raft<Request, Response> {
   }
 
   /**
-   * The position that a read must wait for, and how far this node is; for reads on other nodes. Does not wait until it
-   * is applied.
+   * Confirms leadership like `ensureLinearizable`, but does not wait for the state machine (openraft's
+   * `get_read_log_id`). Use it to serve reads on other nodes.
+   *
+   * @param options - The same as for `ensureLinearizable`.
+   * @returns `readLogId`, which a node must have applied before it serves the read, and this node's `applied` position.
+   * @throws the same errors as `ensureLinearizable`
    */
   async getReadLogId(
     options: LinearizableOptions = NO_OPTIONS,
   ): Promise<{ readonly readLogId: LogId; readonly applied: LogId }> {
-    const budget = this.#readBudget(options);
-    const { readLogId } = await this.#runtime.group.reads.position(options.policy ?? 'read-index', budget.rest);
+    const deadline = this.#readDeadline(options);
+    const { readLogId } = await this.#runtime.group.reads.position(options.policy ?? 'read-index', deadline.rest);
     return frozen({ readLogId, applied: this.#runtime.appliedLogId });
   }
 
   /**
-   * Forms a cluster with these nodes as its first voters, this node among them. Call it on one of them only: each call
-   * makes a cluster of its own. All of them must run: each is asked which store it has. Resolves when the membership is
-   * durable here; a leader is elected after it.
-   * @throws AlreadyInitializedError when this node belongs to a cluster; MembershipError for invalid nodes
-   * @throws UnreachableError, PeerRefusedError when another node does not answer, or is not the one that is meant
+   * Forms a cluster with the given initial voters (openraft's `initialize`). Call it on only one of them, because each
+   * call creates a separate cluster. All of them must be running, since each is contacted to record its store's ID.
+   *
+   * @param nodes - The initial voters by ID, including this node.
+   * @param options - The timeout in ms and the abort signal.
+   * @returns The membership, once it is durable on this node. A leader is elected afterwards.
+   * @throws AlreadyInitializedError (`ALREADY_INITIALIZED`) if this node already belongs to a cluster
+   * @throws MembershipError (`MEMBERSHIP`) if `nodes` is invalid or does not include this node
+   * @throws UnreachableError (`UNREACHABLE`), PeerRefusedError (`PEER_REFUSED`) if a node does not respond, or is not
+   * the expected one
    */
   async initialize(nodes: ReadonlyMap<NodeId, NodeInfo>, options: CallOptions = NO_OPTIONS): Promise<StoredMembership> {
-    const budget = this.#budget(options);
+    const deadline = this.#deadline(options);
     checkNodeInfos(nodes);
-    return await initialize(this.#runtime, nodes, budget);
+    return await initialize(this.#runtime, nodes, deadline);
   }
 
-  /** Has this node ever taken part in a cluster? */
+  /** True if this node has ever belonged to a cluster (openraft's `is_initialized`). */
   isInitialized(): boolean {
     return isInitialized(this.#runtime);
   }
 
   /**
-   * Adds a learner, which must run: it is asked which store it has. A member that moved gets its new address. While another
-   * change is under way, it waits for its turn. The node is a member as soon as the change is committed; `blocking` then
-   * waits until it has caught up, with the progress visible in `metrics().replication`.
-   * @throws UnreachableError, PeerRefusedError when the node does not answer, or is not the one that is meant
-   * @throws TimeoutError when the wait took too long: the node is a learner and goes on catching up
+   * Adds a learner, or updates the address of an existing member (thesis §4.2.1; openraft's `add_learner`). If another
+   * membership change is in progress, the call waits for it.
+   *
+   * @param nodeId - The ID of the node. It must be running, since it is contacted to record its store's ID.
+   * @param node - Its address and metadata.
+   * @param options - With `blocking` (the default), the call also waits until the learner has caught up;
+   * `metrics().replication` shows the progress. Also the timeout in ms and the abort signal.
+   * @returns The committed membership.
+   * @throws UnreachableError (`UNREACHABLE`), PeerRefusedError (`PEER_REFUSED`) if the node does not respond, or is not
+   * the expected one
+   * @throws TimeoutError (`TIMEOUT`) if it has not caught up in time. It remains a learner and continues to catch up.
+   * @throws IndeterminateError (`INDETERMINATE`) if the change may or may not be committed
    */
   async addLearner(
     nodeId: NodeId,
@@ -217,102 +264,128 @@ export class Raft<Request, Response> {
   }
 
   /**
-   * Changes the membership; ids alone replace all voters. Nodes that are added, or get another address, are asked which
-   * store they have; one with another store than the member had is refused. Resolves when the final, uniform membership
-   * is committed.
-   * @throws MembershipError, ChangeInProgressError, NotLeaderError: nothing was appended. Also when the voters that answer
-   *   would be no majority afterwards, unless `force` is given
-   * @throws IndeterminateError: the change was appended, and may be committed or not
+   * Changes the membership, using joint consensus if the voters change (§6; openraft's `change_membership`). Nodes that
+   * are added or get a new address are contacted first, and a member whose store has been replaced is rejected.
+   *
+   * @param change - The change, or an array of IDs that replaces all voters.
+   * @param options - With `retain`, former voters become learners instead of being removed. `force` skips the quorum
+   * check. Also the timeout in ms and the abort signal.
+   * @returns The final, uniform membership, once it is committed.
+   * @throws MembershipError (`MEMBERSHIP`) if the change is invalid, or if the responsive voters would not be a
+   * majority afterwards
+   * @throws ConsensusError with `CHANGE_IN_PROGRESS` or `NOT_LEADER` if nothing was appended
+   * @throws IndeterminateError (`INDETERMINATE`) if the change was appended, and may or may not be committed
    */
   async changeMembership(
     change: MembershipChange<NodeInfo> | readonly NodeId[],
     options: ChangeMembershipOptions = NO_OPTIONS,
   ): Promise<StoredMembership> {
-    const budget = this.#budget(options, CHANGE_OPTIONS);
-    const wanted = isIds(change) ? ({ type: 'replace-all-voters', ids: change } as const) : change;
-    checkChange(wanted);
+    const deadline = this.#deadline(options, CHANGE_OPTIONS);
+    const requested = isIds(change) ? ({ type: 'replace-all-voters', ids: change } as const) : change;
+    checkChange(requested);
     assertInCluster(this.#runtime.group);
-    const named = await resolveInstanceIds(this.#runtime, wanted, budget);
-    const stored = await this.#runtime.group.changes.changeMembership(named, options, budget.rest);
+    const resolved = await resolveInstanceIds(this.#runtime, requested, deadline);
+    const stored = await this.#runtime.group.changes.changeMembership(resolved, options, deadline.rest);
     warnIfNoFaultTolerance(this.#runtime);
     return stored;
   }
 
-  /** The leader's id, as far as this node knows; `null` when it knows nobody. */
+  /** Returns the ID of the leader that this node knows of, or `null` (openraft's `current_leader`). */
   currentLeader(): NodeId | null {
     const { stopped, status } = this.#runtime;
     return stopped === null ? status.leaderId : null;
   }
 
-  /** What an operator makes the node do now. */
+  /** Returns the handle that triggers elections, heartbeats, snapshots and compaction (openraft's `trigger`). */
   trigger(): Trigger {
     return this.#trigger;
   }
 
-  /** Switches for ticks, heartbeats and elections. */
+  /** Returns the switches for ticks, heartbeats and elections (openraft's `runtime_config`). */
   runtimeConfig(): RuntimeSwitches {
     return this.#switches;
   }
 
-  /** The configuration in effect. */
+  /** Returns the node's configuration, with the defaults filled in. */
   config(): ConsensusConfig {
     return this.#runtime.context.config;
   }
 
-  /** The node at this moment, also after it stopped. */
+  /** Returns the node's current role, term, log positions and membership. It also works after the node has stopped. */
   metrics(): RaftMetrics {
     return this.#runtime.metrics();
   }
 
-  /** Should this node get traffic, and if not, why not? Costs next to nothing, and also answers when the node stopped. */
+  /** Reports whether this node should receive traffic, and why not. It also works after the node has stopped. */
   health(): NodeHealth {
     return this.#runtime.context.health.read();
   }
 
-  /** What the log and the state hold: openraft's part of the metrics. */
+  /** Returns the metrics about the log, snapshots and replication (openraft's `data_metrics`). */
   dataMetrics(): RaftDataMetrics {
     return dataMetrics(this.metrics());
   }
 
-  /** Role, term and members: the other part. */
+  /** Returns the metrics about role, term, leader and membership (openraft's `server_metrics`). */
   serverMetrics(): RaftServerMetrics {
     return serverMetrics(this.metrics());
   }
 
-  /** The metrics now and whenever they may have changed: the latest only. Ends when the node stops. */
+  /**
+   * Yields the current metrics, and then new ones whenever they may have changed, like openraft's watch channel. A slow
+   * consumer sees only the latest. The iteration ends when the node stops.
+   */
   watch(): AsyncIterableIterator<RaftMetrics> {
     return new MetricsWatch(this.#runtime);
   }
 
-  /** What happens in the node from now on, in order. Ends after `stopped`. */
+  /** Streams the node's events from now on, in order. The iteration ends after the `stopped` event. */
   events(): AsyncIterableIterator<NodeEvent> {
     return this.#runtime.context.events.iterate();
   }
 
-  /** Conditions to wait for, each with this deadline. Default: `proposeTimeoutMs` of the configuration. */
+  /**
+   * Returns an object whose methods wait for a condition on the node's metrics (openraft's `wait`).
+   *
+   * @param timeoutMs - The timeout of each wait, in ms. Default: the configuration's `proposeTimeoutMs`.
+   * @param options - A signal that aborts the waits.
+   */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
     checkOptions('wait', options, { signal: SIGNAL });
     return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.config().proposeTimeoutMs));
   }
 
-  /** Runs `read` on what the core shows of itself. It may be kept: it never changes. */
+  /**
+   * Runs a function on the state of the Raft algorithm (openraft's `with_raft_state`).
+   *
+   * @param read - Receives an immutable copy of that state, which it may keep.
+   * @returns The result of `read`.
+   */
   async withRaftState<T>(read: (status: Status) => T): Promise<T> {
     checkFunction('read', read);
     this.#runtime.assertRunning();
     return read(this.#runtime.status);
   }
 
-  /** Opens the newest snapshot, `null` when there is none. The caller closes it. */
+  /**
+   * Opens the latest snapshot (openraft's `get_snapshot`).
+   *
+   * @returns A reader that the caller must close, or `null` if there is no snapshot.
+   */
   async getSnapshot(): Promise<SnapshotReader | null> {
     this.#runtime.assertRunning();
     return await this.#runtime.context.snapshotStore.latest();
   }
 
   /**
-   * Takes a whole snapshot of a leader, from a transport of one's own. `chunks` starts at the offset that this node asks
-   * for: what arrived before an earlier stream broke is kept. Resolves with the answer for the leader, when the snapshot
-   * is installed and durable.
-   * @throws SnapshotError when the bytes are damaged; nothing is installed
+   * Installs a complete snapshot that a custom transport has received (§7; openraft's `install_full_snapshot`).
+   *
+   * @param from - The leader that sent it.
+   * @param header - The leader's description of the snapshot.
+   * @param chunks - Returns the snapshot's bytes from the given byte offset. The offset is greater than 0 when an
+   * interrupted transfer is resumed.
+   * @returns The response for the leader, once the snapshot is installed and durable.
+   * @throws SnapshotError (`SNAPSHOT`) if the bytes are corrupt. Nothing is installed.
    */
   async installFullSnapshot(
     from: NodeId,
@@ -322,53 +395,62 @@ export class Raft<Request, Response> {
     return await this.#rpc.installSnapshot(from, header, chunks);
   }
 
-  /** Entry points for transports of one's own. Call `inbound.admit` with the envelope first. */
+  /**
+   * Handles an AppendEntries request that a custom transport has received (§5.3; openraft's `append_entries`). As with
+   * `vote`, `preVote`, `heartbeat` and `timeoutNow`, the transport must first pass the message's envelope to
+   * `inbound.admit`.
+   *
+   * @param from - The sender's ID.
+   * @param request - The message.
+   * @returns The response, once everything that it acknowledges is durable.
+   * @throws ProtocolError (`PROTOCOL`) if the message is malformed
+   */
   appendEntries(from: NodeId, request: AppendRequest): Promise<AppendResponse> {
-    return this.#rpc.ask('append-request', from, request);
+    return this.#rpc.request('append-request', from, request);
   }
 
-  /** A candidate asks for a vote. */
+  /** Handles a RequestVote request (§5.2; openraft's `vote`). A granted vote is durable. See `appendEntries`. */
   vote(from: NodeId, request: VoteRequest): Promise<VoteResponse> {
-    return this.#rpc.ask('vote-request', from, request);
+    return this.#rpc.request('vote-request', from, request);
   }
 
-  /** A follower asks whether it would win. */
+  /** Handles a pre-vote request, which changes neither term nor vote (thesis §9.6). See `appendEntries`. */
   preVote(from: NodeId, request: PreVoteRequest): Promise<PreVoteResponse> {
-    return this.#rpc.ask('pre-vote-request', from, request);
+    return this.#rpc.request('pre-vote-request', from, request);
   }
 
-  /** A leader says that it is alive. */
+  /** Handles a leader's heartbeat (§5.2). See `appendEntries`. */
   heartbeat(from: NodeId, request: HeartbeatRequest): Promise<HeartbeatResponse> {
-    return this.#rpc.ask('heartbeat-request', from, request);
+    return this.#rpc.request('heartbeat-request', from, request);
   }
 
-  /** A leader asks this node to take over. There is no answer but the election. */
+  /** Handles a leader's request to start an election now (thesis §3.10). There is no response. See `appendEntries`. */
   async timeoutNow(from: NodeId, message: TimeoutNow): Promise<void> {
-    this.#rpc.tell(from, message);
+    this.#rpc.notify(from, message);
   }
 
   /**
-   * Ends all calls, closes network and stores. Does not hand leadership over: `ConsensusNode.shutdown` does. Safe to
-   * call twice.
+   * Fails all pending calls and closes the network and the stores (openraft's `shutdown`). Unlike
+   * `ConsensusNode.shutdown`, it does not transfer leadership first. It is safe to call more than once.
    */
   async shutdown(): Promise<void> {
     await this.#runtime.shutdown();
   }
 
-  #readBudget(options: LinearizableOptions): Deadline {
-    const budget = this.#budget(options, LINEARIZABLE_OPTIONS);
+  #readDeadline(options: LinearizableOptions): Deadline {
+    const deadline = this.#deadline(options, LINEARIZABLE_OPTIONS);
     const { policy = 'read-index' } = options;
     assertInCluster(this.#runtime.group);
     if (POLICIES.includes(policy)) {
-      return budget;
+      return deadline;
     }
-    throw new TypeError(`there is no policy '${String(policy)}'; take ${POLICIES.join(' or ')}`);
+    throw new TypeError(`unknown policy '${String(policy)}'; use ${POLICIES.join(' or ')}`);
   }
 
-  #budget(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
+  #deadline(options: CallOptions, rules?: OptionRules<CallOptions>): Deadline {
     this.#runtime.assertRunning();
     const { clock, config } = this.#runtime.context;
-    return new Deadline(clock, options, config.proposeTimeoutMs, names);
+    return new Deadline(clock, options, config.proposeTimeoutMs, rules);
   }
 }
 

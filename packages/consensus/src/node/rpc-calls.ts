@@ -1,4 +1,4 @@
-/** The server side of the peers' messages, as calls with an answer: for transports of one's own, and for tests. */
+/** Handles Raft messages as request-response calls, for custom transports and tests. */
 
 import { ConsensusError, describeValue, ProtocolError } from '../base/errors.ts';
 import { checkFunction, checkNodeId, checkObject } from '../base/validation.ts';
@@ -22,16 +22,19 @@ import type { Runtime } from '../engine/runtime.ts';
 import type { SnapshotHeader } from '../ports/snapshot-store.ts';
 import { streamSnapshot } from '../snapshot/snapshot-stream.ts';
 
-type Question = AppendRequest | VoteRequest | PreVoteRequest | HeartbeatRequest;
+type RequestMessage = AppendRequest | VoteRequest | PreVoteRequest | HeartbeatRequest;
 
-interface AnswerOf {
+interface ResponseTo {
   readonly 'append-request': AppendResponse;
   readonly 'vote-request': VoteResponse;
   readonly 'pre-vote-request': PreVoteResponse;
   readonly 'heartbeat-request': HeartbeatResponse;
 }
 
-const ANSWER: CallKind = Object.freeze({ what: 'answering a peer', outcome: 'the message may have taken effect' });
+const HANDLE_MESSAGE: CallKind = Object.freeze({
+  what: 'handling a peer message',
+  outcome: 'the message may have taken effect',
+});
 
 export class RpcCalls {
   readonly #runtime: Runtime;
@@ -40,29 +43,28 @@ export class RpcCalls {
     this.#runtime = runtime;
   }
 
-  /** Resolves with this node's answer, which leaves only after what it promises is durable. */
-  async ask<Q extends Question>(type: Q['type'], from: NodeId, question: Q): Promise<AnswerOf[Q['type']]> {
-    const { inbound } = this.#runtime;
-    const { group, context } = this.#runtime;
+  /** Resolves with this node's response, once everything that it acknowledges is durable. */
+  async request<R extends RequestMessage>(type: R['type'], from: NodeId, request: R): Promise<ResponseTo[R['type']]> {
+    const { inbound, group, context } = this.#runtime;
     const { calls } = group;
     checkNodeId(from);
-    const checked = asRead(type, question);
+    const checked = validatedMessage(type, request);
     this.#runtime.assertRunning();
-    // The core answers each question with the message that goes with it.
-    return await calls.wait(ANSWER, { timeoutMs: context.config.rpcTimeoutMs }, ({ id }) =>
+    // Safe: the core responds to each request with the matching message type.
+    return await calls.wait(HANDLE_MESSAGE, { timeoutMs: context.config.rpcTimeoutMs }, ({ id }) =>
       inbound.receive(from, checked, (message) => calls.resolve(id, message)),
     );
   }
 
-  /** What has no answer. */
-  tell(from: NodeId, message: TimeoutNow): void {
+  /** Handles a message that has no response. */
+  notify(from: NodeId, message: TimeoutNow): void {
     checkNodeId(from);
-    const checked = asRead('timeout-now', message);
+    const checked = validatedMessage('timeout-now', message);
     this.#runtime.assertRunning();
     this.#runtime.inbound.receive(from, checked, () => undefined);
   }
 
-  /** Takes a whole snapshot; `chunks` starts at the offset that this node wants, after an earlier stream broke. */
+  /** See `Raft.installFullSnapshot`. */
   async installSnapshot(
     from: NodeId,
     header: SnapshotHeader,
@@ -71,17 +73,16 @@ export class RpcCalls {
     checkNodeId(from);
     checkObject('the header of a snapshot', header);
     checkFunction('chunks', chunks);
-    const checked = throughBytes('snapshot header', () => decodeSnapshotHeader(encodeSnapshotHeader(header)));
+    const checked = roundTrip('snapshot header', () => decodeSnapshotHeader(encodeSnapshotHeader(header)));
     this.#runtime.assertRunning();
-    const { snapshots } = this.#runtime;
-    const { context } = this.#runtime;
+    const { snapshots, context } = this.#runtime;
     const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = context.config;
     try {
       return await streamSnapshot({
         header: checked,
         chunks: (fromOffset) => checkedChunks(chunks(fromOffset)),
         maxChunkBytes: () => snapshotChunkBytes,
-        send: (piece) => snapshots.receiver.take(from, piece, timeoutMs),
+        send: (chunk) => snapshots.receiver.take(from, chunk, timeoutMs),
       });
     } catch (error) {
       this.#runtime.assertRunning();
@@ -90,13 +91,15 @@ export class RpcCalls {
   }
 }
 
-/** Whatever a transport of one's own hands over: only what would have come through one of ours reaches the core. */
-function asRead(type: Message['type'], message: Message): Message {
+/**
+ * Validates a message by encoding and decoding it, so that the core receives only what the built-in transport would.
+ */
+function validatedMessage(type: Message['type'], message: Message): Message {
   checkObject('a message', message);
   if (message.type !== type) {
-    throw new TypeError(`this call takes a ${type}, not ${describeValue(message.type)}`);
+    throw new TypeError(`expected a message of type ${type}, not ${describeValue(message.type)}`);
   }
-  return throughBytes(type, () => decodeMessage(new Uint8Array(Buffer.concat(encodeMessage(message)))));
+  return roundTrip(type, () => decodeMessage(new Uint8Array(Buffer.concat(encodeMessage(message)))));
 }
 
 async function* checkedChunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -108,11 +111,11 @@ async function* checkedChunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator
   }
 }
 
-/** @throws ProtocolError for what has no bytes */
-function throughBytes<T>(what: string, convert: () => T): T {
+/** @throws ProtocolError if `convert` cannot encode the value */
+function roundTrip<T>(what: string, convert: () => T): T {
   try {
     return convert();
   } catch (error) {
-    throw ConsensusError.is(error) ? error : new ProtocolError(`this is no ${what}`, error);
+    throw ConsensusError.is(error) ? error : new ProtocolError(`invalid ${what}`, error);
   }
 }

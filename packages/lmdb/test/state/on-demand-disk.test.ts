@@ -9,7 +9,7 @@ import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
-import type { Trigger } from '../../../consensus/src/node/trigger.ts';
+import type { Trigger } from '../../../consensus/src/node/controls.ts';
 import {
   backupInto,
   backupStorage,
