@@ -1,6 +1,6 @@
 /**
- * What the packages of this repository share and applications don't need: formats, helpers of the stores, this system as
- * ports. It changes with every release, and all packages have the same version.
+ * Formats and helpers that the packages of this repository share. Applications must not import this module: it can
+ * change in any release, which is safe only because all these packages are released with the same version.
  *
  * @module zlayer-consensus/internal
  * @internal
@@ -46,7 +46,7 @@ export {
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
 } from './storage/wal/log-format.ts';
-/** For the benchmarks, which run from source: no package needs its declarations. @internal */
+/** Used only by the benchmarks, which run from source, so no declarations are published. @internal */
 export { LogView } from './storage/wal/log-view.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';

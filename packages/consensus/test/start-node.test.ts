@@ -18,7 +18,7 @@ interface Flag {
   readonly isOn: boolean;
 }
 
-/** What all nodes of these tests have in common. */
+/** The options that all nodes in these tests share. */
 const flags = {
   logger: silent,
   initialState: () => new Map<string, boolean>(),
@@ -32,14 +32,14 @@ describe('startNode', () => {
   const nodes: ConsensusNode<Flag, number, Map<string, boolean>>[] = [];
   after(() => Promise.all(nodes.map((node) => node.shutdown())));
 
-  test('is one program for all nodes, at every start', async () => {
+  test('forms and restarts a cluster with the same code on every node', async () => {
     const root = await mkdtemp(join(tmpdir(), 'zlayer-start-'));
     const peers = await freeAddresses(3);
     const start = (address: string, index: number) =>
       startNode({ ...flags, id: index + 1, address, peers, directory: join(root, address), metadata: `rack ${index}` });
     const [first, second, third] = await Promise.all(peers.map(start));
     assert.ok(first !== undefined && second !== undefined && third !== undefined);
-    // Types follow from `initialState` and `apply`.
+    // The types are inferred from `initialState` and `apply`.
     const count: number = await second.propose({ name: 'dark', isOn: true });
     assert.equal(count, 1);
     const racks = [...third.metrics().membership.membership.nodes].map(([id, { metadata }]) => [id, metadata]);
@@ -58,7 +58,7 @@ describe('startNode', () => {
     await rm(root, { recursive: true });
   });
 
-  test('joins the cluster of its peers by itself, and gets a vote there', async () => {
+  test('joins an existing cluster and becomes a voter', async () => {
     const [first = '', second = ''] = await freeAddresses(2);
     const common = { ...flags, peers: [first], authToken: 'secret', autopilot: { voters: 2, stableMs: 100 } };
     const alone = await startNode({ ...common, id: 1, address: first });
@@ -69,7 +69,7 @@ describe('startNode', () => {
     await alone.wait().voterIds([1, 2]);
   });
 
-  test('a process whose node stopped for good does not end as if all was well', async (t) => {
+  test('sets a non-zero exit code when the node stops after a fatal error', async (t) => {
     t.after(() => {
       process.exitCode = undefined;
     });
@@ -87,7 +87,7 @@ describe('startNode', () => {
     assert.equal(process.exitCode, 1);
   });
 
-  test('takes a state machine instead of a state in memory', async () => {
+  test('accepts a custom state machine', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'zlayer-start-'));
     const [address = ''] = await freeAddresses(1);
     const start = () => {
@@ -106,7 +106,7 @@ describe('startNode', () => {
     await rm(directory, { recursive: true });
   });
 
-  test('mounts in a server of the application, which is asked before the others are', async (t) => {
+  test('mounts in the application server before contacting peers', async (t) => {
     const [address = ''] = await freeAddresses(1);
     const server = createServer();
     t.after(() => server.close());
@@ -128,11 +128,11 @@ describe('startNode', () => {
     });
     nodes.push(node);
     assert.equal(await (await fetch(`http://${address}/`)).text(), 'mine');
-    // A client that speaks no version of the protocol is told so by the service.
+    // The service rejects a client that offers no protocol version.
     assert.equal((await fetch(`http://${address}/raft/handshake`, { method: 'POST' })).status, 426);
   });
 
-  test('says that it forgets, and what it waits for', async () => {
+  test('warns that it has no data directory, and logs what it is waiting for', async () => {
     const peers = await freeAddresses(2);
     const lines: string[] = [];
     const { promise: hasWaited, resolve } = Promise.withResolvers<void>();
@@ -154,12 +154,12 @@ describe('startNode', () => {
     await hasWaited;
     givenUp.abort(new Error('enough'));
     await assert.rejects(starting, /enough/);
-    assert.match(lines[0] ?? '', /no directory: it forgets/);
-    // Nothing of it is left: the address is free again.
+    assert.match(lines[0] ?? '', /no data directory; its data will be lost/);
+    // The failed start has released the address.
     nodes.push(await startNode({ ...flags, id: 1, address: peers[0] ?? '', peers: peers.slice(0, 1) }));
   });
 
-  test('names what is wrong with an option, and lets go of the directory', async () => {
+  test('names an invalid option and releases the data directory', async () => {
     const directory = await mkdtemp(join(tmpdir(), 'zlayer-start-'));
     const [address = ''] = await freeAddresses(1);
     const options = { ...flags, id: 1, address, peers: [address], directory };
@@ -172,10 +172,10 @@ describe('startNode', () => {
       startNode({ id: 1, address, peers: [address], directory, stateMachine }),
       /versions must have integers/,
     );
-    // A variable that is not set must not open the node to everybody.
+    // An unset environment variable must not disable authentication.
     const authToken = process.env['NOT_SET'] as string;
     await assert.rejects(startNode({ ...options, authToken }), /is the variable set/);
-    // As that of a router which passes the port on.
+    // For example, the address of a router that forwards the port.
     const elsewhere = '203.0.113.7:9000';
     await assert.rejects(startNode({ ...options, address: elsewhere, peers: [elsewhere] }), /NAT .* use a host name/);
     const node = await startNode(options);
@@ -187,7 +187,7 @@ describe('startNode', () => {
     await rm(directory, { recursive: true });
   });
 
-  test('ends with its process when that is told to stop', async () => {
+  test('shuts down when its process receives a termination signal', async () => {
     const [address = ''] = await freeAddresses(1);
     const child = fork(new URL('support/node-until-signal.ts', import.meta.url), [address], { stdio: 'pipe' });
     const [word] = await once(child, 'message');

@@ -1,28 +1,30 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { describe, test } from 'node:test';
 import { ConfigError } from '../../src/base/errors.ts';
+import { checkNode } from '../../src/cluster/node-info.ts';
 import { type ConsensusConfig, DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
+import { MemHub } from '../../src/network/memory/index.ts';
 
 function problemsOf(config: object): string[] {
   try {
-    // What a user without a type checker may pass.
+    // A JavaScript caller can pass anything.
     resolveConfig(config as Partial<ConsensusConfig>);
   } catch (error) {
     assert.ok(error instanceof ConfigError);
-    assert.ok(error.problems.every(({ field }) => error.message.includes(field)));
+    assert.ok(error.problems.every(({ field, rule }) => rule.length > 0 && error.message.includes(field)));
     return error.problems.map(({ field }) => field).sort();
   }
   return [];
 }
 
-test('nothing given is the defaults, and what is given replaces them', () => {
+test('uses the defaults for omitted fields', () => {
   assert.deepEqual(resolveConfig(), DEFAULT_CONFIG);
   const config = resolveConfig({ heartbeatIntervalMs: 100, clusterName: 'mine' });
   assert.deepEqual(config, { ...DEFAULT_CONFIG, heartbeatIntervalMs: 100, clusterName: 'mine' });
   assert.ok(Object.isFrozen(config));
 });
 
-test('one error names every problem: wrong values, unknown fields and conflicts', () => {
+test('lists invalid values, unknown fields and conflicts in one error', () => {
   const config = {
     maxPayloadEntries: 0,
     clusterName: '',
@@ -44,12 +46,12 @@ test('one error names every problem: wrong values, unknown fields and conflicts'
   ]);
 });
 
-test('a field that is wrong by itself is not also in conflict', () => {
+test('does not also report an invalid field as a conflict', () => {
   assert.deepEqual(problemsOf({ electionTimeoutMinMs: -1 }), ['electionTimeoutMinMs']);
   assert.deepEqual(problemsOf({ electionTimeoutMaxMs: Number.NaN }), ['electionTimeoutMaxMs']);
 });
 
-test('every number is checked: no fractions, no text, nothing infinite', () => {
+test('rejects strings, null, and negative or non-finite values in every numeric field', () => {
   const numbers = Object.entries(DEFAULT_CONFIG).filter(([, value]) => typeof value === 'number');
   assert.ok(numbers.length > 10);
   for (const [field] of numbers) {
@@ -59,7 +61,7 @@ test('every number is checked: no fractions, no text, nothing infinite', () => {
   }
 });
 
-test('each problem says field, value and rule', () => {
+test('reports the field, value and rule of each problem', () => {
   assert.throws(
     () => resolveConfig({ heartbeatIntervalMs: 1500 }),
     (error) => {
@@ -70,4 +72,40 @@ test('each problem says field, value and rule', () => {
       return true;
     },
   );
+});
+
+describe('configuration', () => {
+  test('Y-16 has the same defaults as the Rust crate', () => {
+    const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatIntervalMs, ...rest } = resolveConfig();
+    assert.deepEqual([electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatIntervalMs], [1500, 3000, 200]);
+    assert.deepEqual(
+      [rest.snapshotLogsSinceLast, rest.maxPayloadEntries, rest.maxInSnapshotLogToKeep],
+      [10_000, 300, 1000],
+    );
+    assert.deepEqual([rest.clusterName, rest.rpcTimeoutMs, rest.snapshotTimeoutMs], ['zlayer', 5000, 60_000]);
+    assert.deepEqual(resolveConfig({}), DEFAULT_CONFIG);
+  });
+
+  test('Y-16 rejects contradictory timeouts', () => {
+    assert.deepEqual(problemsOf({ electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 700 }), ['electionTimeoutMinMs']);
+    assert.deepEqual(problemsOf({ electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 1000 }), ['electionTimeoutMinMs']);
+    const slowHeartbeat = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 1500 };
+    assert.deepEqual(problemsOf(slowHeartbeat), ['heartbeatIntervalMs']);
+    assert.deepEqual(problemsOf({ maxPayloadEntries: 0 }), ['maxPayloadEntries']);
+  });
+
+  test('marks a string value as a string in error messages', () => {
+    const given = { maxPayloadEntries: '300', heartbeatIntervalMs: Number(undefined), clusterName: undefined };
+    assert.throws(() => resolveConfig(given as unknown as Partial<ConsensusConfig>), {
+      message: /heartbeatIntervalMs = NaN: .*maxPayloadEntries = "300" \(a string\): /,
+    });
+    assert.throws(
+      () => checkNode(new MemHub().network('a:1'), '1' as unknown as number, 'a:1'),
+      /a node ID must be a positive safe integer, not "1" \(a string\)/,
+    );
+  });
+
+  test('freezes the resolved configuration', () => {
+    assert.ok(Object.isFrozen(resolveConfig({ heartbeatIntervalMs: 100 })));
+  });
 });

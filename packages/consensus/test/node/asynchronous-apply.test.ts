@@ -1,4 +1,4 @@
-/** A state machine that applies a request bit by bit, while the node goes on with other work. */
+/** A state machine that applies a request in several asynchronous steps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -9,8 +9,8 @@ import { override } from '../support/override.ts';
 
 const LEVELS: readonly ReadConsistency[] = ['linearizable', 'lease', 'stale', { atLeast: 1 }];
 
-test('reads and snapshots never see half of a request', async (t) => {
-  /** Nodes on which a request is half applied. */
+test('never exposes a partially applied request to reads or snapshots', async (t) => {
+  /** The nodes on which a request is partially applied. */
   const half = new Set<number>();
   const slowly = (parts: MemberParts, id: number): MemberParts => {
     const { stateMachine } = parts;
@@ -56,6 +56,6 @@ test('reads and snapshots never see half of a request', async (t) => {
   isWriting = false;
   await Promise.all(reads);
   await cluster.node(1).raft.trigger().snapshot();
-  assert.ok(asked > 0, 'nobody asked at a bad moment');
+  assert.ok(asked > 0, 'no read arrived during a partial apply');
   assert.equal(seen.filter((isHalf) => isHalf).length, 0, `of ${seen.length} looks`);
 });

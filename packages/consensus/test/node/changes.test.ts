@@ -1,4 +1,4 @@
-/** The feed of applied requests: on a node, and from outside. */
+/** The change feed of applied requests, on a node and on a client. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { AppliedRequest } from '../../src/apply/change-feed.ts';
@@ -21,8 +21,8 @@ async function take(feed: Feed, count: number): Promise<readonly AppliedRequest<
 
 const textOf = ({ request: { key, value } }: AppliedRequest<KvRequest>): string => `${key} ${value}`;
 
-describe('the changes of a node', () => {
-  test('are the requests that it applies from now on, or from an older position', async (t) => {
+describe('the change feed of a node', () => {
+  test('yields applied requests from now on, or from an earlier index', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     await cluster.node(1).propose({ key: 'old', value: 1 });
     const newer = take(cluster.node(1).changes(), 2);
@@ -34,7 +34,7 @@ describe('the changes of a node', () => {
     assert.deepEqual((await take(cluster.node(2).changes({ from: logId.index + 1 }), 1)).map(textOf), ['b 2']);
   });
 
-  test('have positions that belong to the reader', async (t) => {
+  test('yields log IDs that the consumer can safely modify', async (t) => {
     const node = (await startCluster(t, { ids: [1] })).node(1);
     const { logId } = await node.clientWrite({ key: 'a', value: 1 });
     const [first] = await take(node.changes({ from: 1 }), 1);
@@ -42,7 +42,7 @@ describe('the changes of a node', () => {
     assert.deepEqual((await take(node.changes({ from: 1 }), 1))[0]?.logId, logId);
   });
 
-  test('have a request once that a session had to send twice, also after a restart from a snapshot', async (t) => {
+  test('yields a retried session request once, even after a restart from a snapshot', async (t) => {
     const lose = (): void => cluster.isolate(1);
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
@@ -62,7 +62,7 @@ describe('the changes of a node', () => {
     assert.deepEqual((await take(again.changes({ from: 1 }), 2)).map(textOf), first);
   });
 
-  test('end with the signal, and fail when the node stops or the log is cut', async (t) => {
+  test('ends on abort, and fails when the node stops or the log is compacted', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: { maxInSnapshotLogToKeep: 0 } });
     const node = cluster.node(1);
     const abort = new AbortController();
@@ -73,7 +73,7 @@ describe('the changes of a node', () => {
     assert.equal((await slow.next()).value?.request.value, 1);
     await cutLog(node);
     await writeMany(node, 1);
-    // What was read with the first one is still there.
+    // Entries that were read in the same batch as the first one are still buffered.
     assert.equal((await slow.next()).value?.request.value, 2);
     await assert.rejects(take(node.changes({ from: 1 }), 1), (error) => {
       assert.ok(error instanceof CompactedError);
@@ -87,7 +87,7 @@ describe('the changes of a node', () => {
   });
 });
 
-test('the changes that a client sees go on without gap or repeat when its node is lost', async (t) => {
+test('continues a client feed without gaps or duplicates when its node is lost', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3] });
   const client = new ConsensusClient<KvRequest>({
     endpoints: [1, 2, 3].map(addressOf),
@@ -110,7 +110,7 @@ test('the changes that a client sees go on without gap or repeat when its node i
   assert.equal((await cut.next()).value?.request.value, 0);
 });
 
-test('a client finds what only one node still has in its log, and is told when nobody has it', async (t) => {
+test('serves a client feed from the only node that retains the entries, and fails if none does', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3], config: { maxInSnapshotLogToKeep: 0 } });
   const client = new ConsensusClient<KvRequest>({
     endpoints: [addressOf(1)],

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { copyOfData } from '../../src/rpc/copy-data.ts';
 
-test('a copy has the same values, and shares nothing that can be changed', () => {
+test('copies all values and shares no mutable objects', () => {
   const shared = { n: 1 };
   const bytes = new Uint8Array([1, 2, 3, 4]);
   const value = {
@@ -28,7 +28,7 @@ test('a copy has the same values, and shares nothing that can be changed', () =>
   assert.deepEqual(copy.bytes[0], new Uint8Array([1, 2, 3, 4]));
 });
 
-test('instances of classes are handed over as they are, and primitive values too', () => {
+test('returns class instances and primitive values unchanged', () => {
   class Account {
     readonly rows = [1];
   }

@@ -1,4 +1,4 @@
-/** What becomes of a request for which the application throws. */
+/** Requests for which the application's `apply` or `validate` throws. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApplyFailedError, InvalidRequestError } from '../../src/base/errors.ts';
@@ -16,7 +16,7 @@ async function failureOf(node: KvNode, request: KvRequest): Promise<ApplyFailedE
   return error;
 }
 
-test('a request that throws fails alone, is told alike from every node, and is no matter after a restart', async (t) => {
+test('fails only the request that throws, identically on every node, and restarts normally', async (t) => {
   const cluster = await startCluster(t, {
     ids: [1, 2, 3],
     onApply: ({ key }) => {
@@ -56,7 +56,7 @@ test('a request that throws fails alone, is told alike from every node, and is n
   assert.equal(await cluster.node(2).propose({ key: 'good', value: 4 }), 3);
 });
 
-test('whatever an application throws fails its request alone, also what sounds or behaves like the end', async (t) => {
+test('fails only the request whatever the application throws, even a value that resembles a fatal error', async (t) => {
   const broken = new Proxy(new Error('broken'), {
     getPrototypeOf: () => {
       throw new Error('looked at');
@@ -81,7 +81,7 @@ test('whatever an application throws fails its request alone, also what sounds o
   assert.equal(await cluster.node(2).propose({ key: 'good', value: 1 }), null);
 });
 
-test('a node on which alone a request throws, or alone does not, is found when states are compared', async (t) => {
+test('detects through the state comparison that a request threw on only some nodes', async (t) => {
   const cluster = await startCluster(t, {
     ids: [1, 2, 3],
     config: { snapshotLogsSinceLast: 10 },
@@ -92,7 +92,7 @@ test('a node on which alone a request throws, or alone does not, is found when s
     },
   });
   const events = cluster.node(2).events();
-  // What it holds is the same: the others only write what is there.
+  // The states are equal: the other nodes only write values that are already present.
   for (const { stateMachine } of cluster.ids.map((id) => cluster.member(id))) {
     stateMachine.state.set('again', 1);
   }
@@ -109,7 +109,7 @@ test('a node on which alone a request throws, or alone does not, is found when s
   }
 });
 
-test('a request that is not valid never gets into the log, whichever node is asked', async (t) => {
+test('never appends an invalid request, on whichever node it is proposed', async (t) => {
   const cluster = await startCluster(t, {
     ids: [1, 2, 3],
     validate: (request) => {
@@ -119,7 +119,7 @@ test('a request that is not valid never gets into the log, whichever node is ask
       if (request.key === 'later') {
         return Promise.reject(new Error('later'));
       }
-      // What it does to the request is its own affair.
+      // Changes that `validate` makes to the request have no effect.
       Object.assign(request, { value: 'changed' });
       return undefined;
     },

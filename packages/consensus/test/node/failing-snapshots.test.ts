@@ -4,7 +4,7 @@ import { ConsensusNodeBuilder, type NodeEvent } from '../../src/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 
-/** Proposes until the event comes. */
+/** Proposes requests until the event is emitted. */
 async function proposeUntil(
   propose: () => Promise<unknown>,
   events: AsyncIterable<NodeEvent>,
@@ -27,7 +27,7 @@ async function proposeUntil(
   return found;
 }
 
-test('a state that no snapshot can hold is a warning of health, and the node goes on', async (t) => {
+test('reports a health warning and keeps running when the state cannot be snapshotted', async (t) => {
   const state = new MemStateMachine<Map<string, unknown>, string, number>({
     initialState: () => new Map(),
     apply: (values, key) => values.set(key, key === 'bad' ? () => 1 : values.delete('bad')).size,

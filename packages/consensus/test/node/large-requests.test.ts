@@ -1,4 +1,4 @@
-/** Requests that are larger than what the network brings to the other members. */
+/** Requests that exceed the frame size limit of other members. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { PayloadTooLargeError, UnreachableError } from '../../src/base/errors.ts';
@@ -15,7 +15,7 @@ function isLarge(message: Message): boolean {
   return message.type === 'append-request' && message.entries.some(({ payload }) => payload.byteLength > LIMIT_BYTES);
 }
 
-/** To these nodes only so much gets at once; whether they say so is another matter. */
+/** Limits the size of messages to these nodes. The limit may or may not be advertised. */
 function withLimit(network: Network, small: readonly NodeId[], isSaid: boolean): Network {
   return override(network, {
     connect(peer, events): PeerConnection {
@@ -46,8 +46,8 @@ async function assertWrites(cluster: Cluster): Promise<void> {
   assert.equal(cluster.value(1, 'k'), 'small');
 }
 
-describe('a request larger than what arrives at the other members', () => {
-  test('is refused before it is appended when no majority takes it, on every node', async (t) => {
+describe('a request that exceeds the frame limit of other members', () => {
+  test('is rejected on every node before it is appended, if no majority accepts its size', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       adapt: (parts) => ({ ...parts, network: withLimit(parts.network, [1, 2, 3], true) }),
@@ -64,7 +64,7 @@ describe('a request larger than what arrives at the other members', () => {
     await assertWrites(cluster);
   });
 
-  test('is taken when a majority takes it, and gets to the others in a snapshot', async (t) => {
+  test('is committed if a majority accepts its size, and reaches the others in a snapshot', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       adapt: (parts) => ({ ...parts, network: withLimit(parts.network, [3], true) }),
@@ -73,12 +73,12 @@ describe('a request larger than what arrives at the other members', () => {
     await assertWrites(cluster);
     await cluster.applied(cluster.node(1).metrics().lastLogIndex);
     assert.equal(cluster.value(3, 'large'), LARGE);
-    // It counts when another one is missing.
+    // That member counts toward the quorum when another one is down.
     await cluster.stop(2);
     await assertWrites(cluster);
   });
 
-  test('is refused while those that take it are no majority without one that is down', async (t) => {
+  test('is rejected while the majority that accepts its size depends on a node that is down', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       adapt: (parts) => ({ ...parts, network: withLimit(parts.network, [3], true) }),
@@ -88,14 +88,14 @@ describe('a request larger than what arrives at the other members', () => {
     await leader.wait().metrics(({ replication }) => replication?.get(2)?.isReachable === false, 'node 2 to be missed');
     await assert.rejects(leader.propose({ key: 'k', value: LARGE }), PayloadTooLargeError);
     await assertWrites(cluster);
-    // Without any quorum it is not its size that is in the way.
+    // Without any quorum, the size is not the reason for the failure.
     await cluster.stop(3);
     await leader.wait().metrics(({ replication }) => replication?.get(3)?.isReachable !== true, 'node 3 to be missed');
     const late = leader.propose({ key: 'k', value: LARGE }, { timeoutMs: 50 });
     await assert.rejects(late, (error) => !(error instanceof PayloadTooLargeError));
   });
 
-  test('makes a leader say that nothing is committed any more, when it had to find out', async (t) => {
+  test('makes the leader report that commits have stalled, if it did not know the limit', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       config: { rpcTimeoutMs: 300 },

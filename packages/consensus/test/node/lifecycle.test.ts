@@ -1,4 +1,4 @@
-/** A node as its application builds, starts and ends it. */
+/** Building, bootstrapping and shutting down a `ConsensusNode`. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
@@ -41,8 +41,8 @@ function counter(): MemStateMachine<{ total: number }, number, number> {
 }
 
 describe('building a node', () => {
-  test('every problem of id, address and configuration is listed at once', async () => {
-    // What a JavaScript caller may pass.
+  test('lists all problems with the ID, address and configuration at once', async () => {
+    // A JavaScript caller can pass anything.
     const config = { heartbeatIntervalMs: -1, clusterName: 7, unknown: 1 } as unknown as Partial<ConsensusConfig>;
     const builder = new ConsensusNodeBuilder<number, number>(0, 'a b').withConfig(config);
     const error = await failureOf(builder.buildWith(new MemStorage(), counter(), new MemHub().network('a:1')));
@@ -57,7 +57,7 @@ describe('building a node', () => {
     }
   });
 
-  test('stores that would not keep what belongs together are refused, with the way out', async () => {
+  test('rejects an inconsistent combination of durable and volatile stores, and names the remedy', async () => {
     const [memory, network] = [new MemStorage(), new MemHub().network('a:1')];
     const durable = override<SnapshotStore>(memory.snapshotStore, { isDurable: true });
     const builder = new ConsensusNodeBuilder<number, number>(1, 'a:1');
@@ -73,7 +73,7 @@ describe('building a node', () => {
     ];
     for (const [storage, isStateDurable, field] of cases) {
       const stateMachine = override<StateMachine<number, number>>(counter(), { isDurable: isStateDurable });
-      // What a JavaScript caller may pass.
+      // A JavaScript caller can pass anything.
       const error = await failureOf(builder.buildWith(storage as NodeStorage, stateMachine, network));
       assert.ok(error instanceof ConfigError);
       assert.deepEqual(
@@ -84,7 +84,7 @@ describe('building a node', () => {
     }
   });
 
-  test('each part can be given, and all have defaults', async (t) => {
+  test('accepts each optional adapter, and has a default for each', async (t) => {
     const logged: string[] = [];
     const counted: string[] = [];
     const log = (_fields: object, message: string): void => void logged.push(message);
@@ -105,7 +105,7 @@ describe('building a node', () => {
     assert.ok(counted.includes('persist.ms'));
   });
 
-  test('a store of another node or another cluster name is refused, and everything is closed again', async () => {
+  test('rejects the store of another node or cluster name, and closes everything', async () => {
     const storage = new MemStorage();
     const hub = new MemHub();
     const build = (id: number, config: Partial<ConsensusConfig> = {}) =>
@@ -121,7 +121,7 @@ describe('building a node', () => {
   });
 });
 
-test('a log of no cluster beside an old snapshot is refused: it is not that of a new node', async () => {
+test('rejects an uninitialized log next to an existing snapshot', async () => {
   const storage = new MemStorage();
   const build = (stores: NodeStorage) =>
     new ConsensusNodeBuilder<number, number>(1, 'a:1').buildWith(stores, counter(), new MemHub().network('a:1'));
@@ -137,7 +137,7 @@ test('a log of no cluster beside an old snapshot is refused: it is not that of a
 });
 
 describe('bootstrap', () => {
-  test('a write right after it works', async (t) => {
+  test('accepts a write immediately afterwards', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1] });
     const node = cluster.node(1);
     assert.equal(node.isInitialized(), false);
@@ -147,7 +147,7 @@ describe('bootstrap', () => {
     assert.equal(await node.read(() => cluster.value(1, 'a'), { consistency: 'leader' }), 1);
   });
 
-  test('a second one is refused, or ignored on request; also while the first is under way, and after a restart', async (t) => {
+  test('rejects a second bootstrap, or ignores it on request, even concurrently or after a restart', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1] });
     const node = cluster.node(1);
     const peers = [node.address];
@@ -163,21 +163,21 @@ describe('bootstrap', () => {
     await again.propose({ key: 'a', value: 1 });
   });
 
-  test('a member of a cluster cannot form another one', async (t) => {
+  test('rejects on a node that is already a member of a cluster', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     await assert.rejects(cluster.node(2).bootstrap(), AlreadyInitializedError);
     assert.equal(await cluster.node(2).bootstrapIfNeeded({ peers: cluster.ids.map(addressOf) }), false);
     assert.equal(cluster.node(2).metrics().clusterId, cluster.node(1).metrics().clusterId);
   });
 
-  test('one that takes too long says what was done', async (t) => {
+  test('reports its progress when it times out', async (t) => {
     const gate = new Gate();
     let appends = 0;
     const cluster = await startCluster(t, {
       ids: [],
       spares: [1],
       adapt: ({ logStore, ...parts }) => {
-        // The membership reaches the disk, the first entry of the leader does not.
+        // The membership entry reaches the disk, but the leader's first entry does not.
         const append: LogStore['append'] = async (entries) => {
           appends += 1;
           if (appends === 2) {
@@ -206,7 +206,7 @@ describe('bootstrap', () => {
     await assert.rejects(node.bootstrap(), AlreadyInitializedError);
   });
 
-  test('two calls in one turn form one cluster, and both succeed', async (t) => {
+  test('forms one cluster when called twice in one tick, and both calls succeed', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1] });
     const node = cluster.node(1);
     await Promise.all([node.bootstrap(), node.bootstrap()]);
@@ -215,7 +215,7 @@ describe('bootstrap', () => {
 });
 
 describe('leadership', () => {
-  test('BUG-18 an isolated leader stops calling itself one within an election timeout', async (t) => {
+  test('isLeader becomes false on an isolated leader within an election timeout', async (t) => {
     const config = { checkQuorum: false, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 };
     const cluster = await startCluster(t, { ids: [1, 2, 3], config });
     const node = cluster.node(1);
@@ -229,7 +229,7 @@ describe('leadership', () => {
     assert.equal(node.isLeader() && next.isLeader(), false);
   });
 
-  test('everybody knows the leader and where it is', async (t) => {
+  test('every node reports the ID and address of the leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
     for (const id of [1, 2]) {
       assert.deepEqual(cluster.node(id).leader(), { id: 1, address: addressOf(1) });
@@ -240,7 +240,7 @@ describe('leadership', () => {
 });
 
 describe('shutdown', () => {
-  test('a leader hands over first, so that nobody waits for an election', async (t) => {
+  test('transfers leadership first, so that no election timeout is needed', async (t) => {
     const config = { electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000, heartbeatIntervalMs: 100 };
     const cluster = await startCluster(t, { ids: [1, 2, 3], config });
     const node = cluster.node(1);
@@ -253,12 +253,12 @@ describe('shutdown', () => {
     assert.equal((await events).at(-1)?.type, 'stopped');
   });
 
-  test('a leader that hands over already takes what waits for the next one there', async (t) => {
+  test('forwards waiting writes to the next leader if a transfer is already in progress', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const node = cluster.node(1);
     cluster.hub.delay({ minMs: 20, maxMs: 20 });
     const transferred = node.transferLeadership(2);
-    // The transfer begins with this turn, and refuses what comes after it.
+    // The transfer starts in this tick, and later proposals are rejected.
     await new Promise((resolve) => setImmediate(resolve));
     const writes = [1, 2, 3].map((value) => node.propose({ key: `k${value}`, value }, { waitForLocalApply: false }));
     await node.shutdown();
@@ -266,7 +266,7 @@ describe('shutdown', () => {
     await transferred;
   });
 
-  test('a write that was asked for before leadership was handed over is done, in the same turn too', async (t) => {
+  test('completes a write that was proposed before the transfer, even in the same tick', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const node = cluster.node(1);
     const write = node.propose({ key: 'a', value: 1 }, { forward: false });
@@ -274,7 +274,7 @@ describe('shutdown', () => {
     assert.equal(node.leaderId(), 2);
   });
 
-  test('a follower waits for the answers to what it forwarded', async (t) => {
+  test('waits on a follower for the responses to forwarded writes', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     cluster.hub.delay({ minMs: 20, maxMs: 20 });
     const node = cluster.node(2);
@@ -283,7 +283,7 @@ describe('shutdown', () => {
     assert.deepEqual(await writes, [null, null, null]);
   });
 
-  test('takes no more calls, is safe to repeat, and is what the end of a scope does', async (t) => {
+  test('rejects new calls, is idempotent, and is invoked by asyncDispose', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     const node = cluster.node(1);
     const first = node.shutdown();
@@ -307,7 +307,7 @@ describe('shutdown', () => {
     assert.equal(node.leader(), null);
   });
 
-  test('without anybody to hand over to it takes an election timeout at most', async (t) => {
+  test('takes at most an election timeout when no successor is available', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     cluster.hang(2);
     cluster.hang(3);
@@ -316,7 +316,7 @@ describe('shutdown', () => {
     assert.ok(systemClock.nowMs() - startedMs < 2000);
   });
 
-  test('the only voter finishes what it took', async (t) => {
+  test('completes accepted writes on the only voter', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);
     const writes = writeMany(node, 1);

@@ -7,7 +7,7 @@ import { systemClock } from '../../src/system/system-ports.ts';
 
 const DAY_MS = 24 * 3_600_000;
 
-test('a leader whose clock jumps a day ahead stamps no request with it, and says so', async (t) => {
+test('keeps a one-day jump of the leader clock out of entry timestamps, and reports it', async (t) => {
   const hub = new MemHub();
   let jumpMs = 0;
   const stamps: number[] = [];

@@ -1,10 +1,10 @@
-/** Many callers at once leave nothing behind on a signal or on the node. */
+/** Many concurrent callers leak no listeners on a signal or on the node. */
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { startCluster } from '../support/cluster.ts';
 
-test('writes, reads and waits share one listener of their signal, on leader and follower', async (t) => {
+test('shares one abort listener among writes, reads and waits, on leader and follower', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2] });
   const { signal } = new AbortController();
   const calls = [cluster.node(1), cluster.node(2)].flatMap((node) =>
@@ -20,7 +20,7 @@ test('writes, reads and waits share one listener of their signal, on leader and 
   assert.equal(getEventListeners(signal, 'abort').length, 0);
 });
 
-test('a watch that is read once and dropped is not looked after', async (t) => {
+test('leaves no listener for a watch that is read once and abandoned', async (t) => {
   const cluster = await startCluster(t, { ids: [1] });
   const { raft } = cluster.node(1);
   const add = t.mock.method(raft.runtime.context.waiters, 'add');

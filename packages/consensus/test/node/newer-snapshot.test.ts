@@ -1,4 +1,4 @@
-/** A leader of a newer release sends snapshots that an older node can't read. */
+/** A leader on a newer release sends snapshots that an older node cannot read. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type MemberParts, startCluster } from '../support/cluster.ts';
@@ -6,7 +6,7 @@ import { override } from '../support/override.ts';
 
 const NEXT_FORMAT = 'next/1';
 
-/** As it is in the next release: the same state in another format. */
+/** Simulates the next release, which writes the same state in a different format. */
 function ofNextRelease({ stateMachine, ...parts }: MemberParts): MemberParts {
   const next = override(stateMachine, {
     snapshotFormats: [NEXT_FORMAT],
@@ -16,7 +16,7 @@ function ofNextRelease({ stateMachine, ...parts }: MemberParts): MemberParts {
   return { ...parts, stateMachine: next };
 }
 
-test("a node that can not read its leader's snapshot says so, keeps what it has, and starts again", async (t) => {
+test('reports an unreadable snapshot from the leader, keeps its own data, and can restart', async (t) => {
   const cluster = await startCluster(t, {
     ids: [1, 2, 3],
     config: { maxInSnapshotLogToKeep: 0 },

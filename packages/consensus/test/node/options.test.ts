@@ -1,4 +1,4 @@
-/** A misspelt option must not pass for one that was left out. */
+/** A misspelled option must not be mistaken for an omitted one. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { runSeed } from '../../../../tools/simulator/run/run-seed.ts';
@@ -20,7 +20,7 @@ import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
-/** As a program without types passes it. */
+/** Only a JavaScript caller can pass this. */
 const MISSPELT = { timeoutMS: 1 } as never;
 
 const CALLS: Readonly<Record<string, (node: KvNode) => unknown>> = {
@@ -71,8 +71,8 @@ const MAKERS: Readonly<Record<string, () => unknown>> = {
 const refusesName = (error: unknown): boolean =>
   error instanceof TypeError && /has no option 'timeoutMS'; valid options are \w+/.test(error.message);
 
-describe('an option that does not exist', () => {
-  test('is refused by every call of a node', async (t) => {
+describe('an unknown option', () => {
+  test('is rejected by every method of a node', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     for (const [name, call] of Object.entries({ ...CALLS, ...OTHER_CALLS })) {
       await assert.rejects(async () => await call(cluster.node(1)), refusesName, name);
@@ -80,12 +80,12 @@ describe('an option that does not exist', () => {
   });
 
   for (const [name, make] of Object.entries(MAKERS)) {
-    test(`is refused by ${name}`, async () => {
+    test(`is rejected by ${name}`, async () => {
       await assert.rejects(async () => await make(), refusesName);
     });
   }
 
-  test('is refused as a level of consistency, and so is an unknown policy', async (t) => {
+  test('is rejected as a consistency level or read policy', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);
     for (const consistency of ['Linearizable', null, { atleast: 1 }, { atLeast: undefined }]) {
@@ -99,7 +99,7 @@ describe('an option that does not exist', () => {
   });
 });
 
-test('a node of no cluster says so, whatever it is asked', async (t) => {
+test('rejects every call with NO_CLUSTER on a node that belongs to no cluster', async (t) => {
   const cluster = await startCluster(t, { ids: [1], isFormed: false });
   const node = cluster.node(1);
   const plain: Readonly<Record<string, () => Promise<unknown>>> = {

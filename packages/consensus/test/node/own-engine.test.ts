@@ -5,7 +5,7 @@ import { MemHub } from 'zlayer-consensus/network/memory';
 import { Raft } from 'zlayer-consensus/raft';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
 
-test('a node can be made around an engine that was started by itself', async () => {
+test('wraps a separately started Raft in a ConsensusNode', async () => {
   const address = 'a:1';
   const stateMachine = new MemStateMachine({
     initialState: () => new Set<string>(),

@@ -1,4 +1,4 @@
-/** What was written through a node is there when it is read on that node. */
+/** Read-your-writes: a write made through a node is visible to later reads on that node. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError } from '../../src/base/errors.ts';
@@ -19,7 +19,7 @@ function gated(machine: KvStateMachine, gate: Gate<'apply'>): KvStateMachine {
 }
 
 describe('own writes', () => {
-  test('are seen by stale reads on the follower or learner that took them', async (t) => {
+  test('are visible to stale reads on the follower or learner that accepted them', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], learners: [3] });
     for (let value = 0; value < 50; value += 1) {
       for (const id of [2, 3]) {
@@ -30,7 +30,7 @@ describe('own writes', () => {
     }
   });
 
-  test('have a position, from which on every node shows them', async (t) => {
+  test('return a log ID at which they are visible on every node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const [value, id] of [1, 2, 3].entries()) {
       const { logId, data } = await cluster.node(id).clientWrite({ key: 'a', value });
@@ -42,7 +42,7 @@ describe('own writes', () => {
     }
   });
 
-  test('are known to be applied by the leader when this node can not apply them in time', async (t) => {
+  test('are reported as applied on the leader when this node cannot apply them in time', async (t) => {
     const gate = new Gate<'apply'>();
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
@@ -57,7 +57,7 @@ describe('own writes', () => {
     gate.release();
   });
 
-  test('are not said to have failed when this node stops before it has applied them', async (t) => {
+  test('are not reported as failed when this node stops before applying them', async (t) => {
     const gate = new Gate<'apply'>();
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],

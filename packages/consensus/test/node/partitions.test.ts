@@ -1,4 +1,4 @@
-/** Continuous writes through all nodes, while the leader is cut off again and again. */
+/** Continuous writes through all nodes, while the leader is repeatedly partitioned. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../../../test/support/random.ts';
@@ -9,7 +9,7 @@ import { type Cluster, startCluster } from '../support/cluster.ts';
 const SEED = 20_031;
 const ROUNDS = 6;
 
-/** What the clients were told about each write, by its number. */
+/** The outcome that the clients saw for each write, by its number. */
 class Ledger {
   readonly acknowledged = new Set<number>();
   readonly refused = new Set<number>();
@@ -29,7 +29,7 @@ class Ledger {
   }
 }
 
-/** Cuts the leader, perhaps with one follower, off from the rest. Returns who is left. */
+/** Partitions the leader, possibly with one follower, from the rest. Returns the remaining nodes. */
 async function cutOff(cluster: Cluster, random: () => number): Promise<readonly NodeId[]> {
   const leader = (await cluster.leader()).nodeId;
   const others = cluster.ids.filter((id) => id !== leader);
@@ -58,7 +58,7 @@ test(`I-03 acknowledged writes survive partitions of the leader, each exactly on
     const before = ledger.acknowledged.size;
     const majority = await cutOff(cluster, random);
     const leader = await cluster.leader(majority);
-    await leader.wait().metrics(() => ledger.acknowledged.size > before + 20, 'writes to go on');
+    await leader.wait().metrics(() => ledger.acknowledged.size > before + 20, 'writes to continue');
     cluster.heal();
   }
   isOver = true;

@@ -1,4 +1,4 @@
-/** Proposals through any node, and what their errors say. */
+/** Proposals through any node, and the errors that they fail with. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
@@ -22,7 +22,7 @@ const failureOf = async (call: Promise<unknown>): Promise<unknown> =>
   );
 
 describe('proposals', () => {
-  test('any node takes them, and answers with the response of the state machine', async (t) => {
+  test('are accepted by any node, and resolve with the response of the state machine', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], learners: [3] });
     assert.equal(await cluster.node(1).propose({ key: 'a', value: 1 }), null);
     assert.equal(await cluster.node(2).propose({ key: 'a', value: 2 }), 1);
@@ -33,7 +33,7 @@ describe('proposals', () => {
     assert.equal(await cluster.node(1).propose({ key: 'a', value: 5 }, { forward: false }), 3);
   });
 
-  test('forwarded ones wait for no heartbeat', async (t) => {
+  test('do not wait for a heartbeat when forwarded', async (t) => {
     const config = { heartbeatIntervalMs: 5000, electionTimeoutMinMs: 20_000, electionTimeoutMaxMs: 30_000 };
     const cluster = await startCluster(t, { ids: [1, 2], config });
     for (let value = 0; value < 5; value += 1) {
@@ -42,7 +42,7 @@ describe('proposals', () => {
     assert.equal(cluster.value(1, 'a'), 4);
   });
 
-  test('while there is no leader they wait for one, within their deadline', async (t) => {
+  test('wait for a leader until their deadline', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     await cluster.stop(1);
@@ -51,7 +51,7 @@ describe('proposals', () => {
     assert.equal(await cluster.node(2).propose({ key: 'a', value: 2 }), 1);
   });
 
-  test('without a leader for the whole time they were not applied', async (t) => {
+  test('fail as not applied if there is no leader before the deadline', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     await cluster.stop(1);
     const error = await failureOf(cluster.node(2).propose({ key: 'a', value: 1 }, { timeoutMs: 900 }));
@@ -60,13 +60,13 @@ describe('proposals', () => {
     assert.equal(await cluster.node(2).propose({ key: 'a', value: 2 }), null);
   });
 
-  test('a node that belongs to no cluster refuses at once', async (t) => {
+  test('are rejected immediately by a node that belongs to no cluster', async (t) => {
     const cluster = await startCluster(t, { ids: [1], isFormed: false });
     const error = await failureOf(cluster.node(1).propose({ key: 'a', value: 1 }, { timeoutMs: 60_000 }));
     assert.ok(error instanceof NoClusterError);
   });
 
-  test('on a leader that lost its quorum the outcome is unknown, and told so when nobody leads for long', async (t) => {
+  test('fail with INDETERMINATE on a leader that lost its quorum, if no new leader emerges', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     cluster.isolate(1);
     const short = failureOf(cluster.node(1).propose({ key: 'a', value: 1 }, { timeoutMs: 50 }));
@@ -88,9 +88,9 @@ describe('proposals', () => {
     }
   });
 
-  test('an abort before anything was done rejects with its reason', async (t) => {
+  test('reject with the abort reason if aborted before they had any effect', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
-    const reason = new Error('not needed any more');
+    const reason = new Error('no longer needed');
     const before = cluster.node(1).metrics().lastLogIndex;
     assert.equal(
       await failureOf(cluster.node(1).propose({ key: 'a', value: 1 }, { signal: AbortSignal.abort(reason) })),
@@ -116,7 +116,7 @@ describe('proposals', () => {
     assert.equal(await call, reason);
   });
 
-  test('a forwarded one whose leader hangs has an unknown outcome', async (t) => {
+  test('fail with INDETERMINATE when forwarded to a leader that hangs', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000 },
@@ -127,7 +127,7 @@ describe('proposals', () => {
     assert.match(error.message, /within 100 ms/);
   });
 
-  test('BUG-10 the errors of the leader reach the node that forwarded', async (t) => {
+  test('fail on the forwarding node with the error of the leader', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: {
@@ -137,7 +137,7 @@ describe('proposals', () => {
         electionTimeoutMaxMs: 4000,
       },
     });
-    // Node 1 hears nothing from node 2 any more, so what it appends stays uncommitted; requests get through.
+    // Node 1 receives no Raft messages from node 2, so its entries stay uncommitted. Requests still arrive.
     cluster.hub.filter((envelope, message) =>
       envelope.from === 2 && message.type === 'append-response' ? 'drop' : 'deliver',
     );
@@ -150,7 +150,7 @@ describe('proposals', () => {
     await Promise.all(pending);
   });
 
-  test('no more waits for a leader than the limit allows', async (t) => {
+  test('are rejected with BUSY when those waiting for a leader exceed maxUncommittedBytes', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { maxUncommittedBytes: 5000, maxRequestBytes: 2000 },
@@ -168,17 +168,17 @@ describe('proposals', () => {
     assert.equal(await follower.propose({ key: '5', value }), null);
   });
 
-  test('what cannot be encoded or is too large is refused on the node itself', async (t) => {
+  test('are rejected locally if they cannot be encoded or are too large', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], config: { maxRequestBytes: 100 } });
     const follower = cluster.node(2);
-    // The type says otherwise, as JavaScript callers would.
+    // A JavaScript caller can violate the type.
     const symbol = { key: 'a', value: Symbol('s') as unknown as number };
     await assert.rejects(follower.propose(symbol), SerializationError);
     await assert.rejects(follower.propose({ key: 'a', value: 'x'.repeat(100) }), PayloadTooLargeError);
     assert.equal(cluster.node(1).metrics().lastLogIndex, 2);
   });
 
-  test('during a transfer of leadership they are taken by the next leader', async (t) => {
+  test('are accepted by the next leader during a leadership transfer', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const values = Array.from({ length: 300 }, (_, value) => value);
     let isDone = false;
@@ -199,7 +199,7 @@ describe('proposals', () => {
       }
     }
     await transferring;
-    // What was appended when leadership went may be unknown; nothing is refused.
+    // An entry that was appended as leadership moved may have an unknown outcome, but none is rejected.
     assert.deepEqual(
       [...new Set(outcomes)].filter((outcome) => outcome !== 'INDETERMINATE'),
       ['applied'],
@@ -207,8 +207,8 @@ describe('proposals', () => {
   });
 });
 
-describe('at the end of a node every call settles once', () => {
-  test('by shutdown', async (t) => {
+describe('every pending call settles exactly once', () => {
+  test('on shutdown', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     cluster.isolate(1);
     const node = cluster.node(1);
@@ -247,7 +247,7 @@ describe('at the end of a node every call settles once', () => {
     assert.ok((await failureOf(node.propose({ key: 'a', value: 1 }))) instanceof StoppedError);
   });
 
-  test('by a fatal failure', async (t) => {
+  test('on a fatal failure', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       fatalApplyErrors: true,
@@ -272,7 +272,7 @@ describe('at the end of a node every call settles once', () => {
     await node.shutdown();
   });
 
-  test('by its own deadline', async (t) => {
+  test('at its deadline', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 5000 },
@@ -296,7 +296,7 @@ describe('at the end of a node every call settles once', () => {
   });
 });
 
-test('a busy node refuses a flood without encoding it', async (t) => {
+test('rejects requests on an overloaded node without encoding them', async (t) => {
   const cluster = await startCluster(t, { ids: [1], config: { maxUncommittedBytes: 1000, maxRequestBytes: 1000 } });
   const node = cluster.node(1);
   const request = { key: 'k'.repeat(600), value: 1 };

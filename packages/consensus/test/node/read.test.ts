@@ -1,4 +1,4 @@
-/** Reads through any node, each as fresh as it asks for. */
+/** Reads through any node, at each consistency level. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -21,7 +21,7 @@ const failureOf = async (call: Promise<unknown>): Promise<unknown> =>
     (e: unknown) => e,
   );
 
-/** How many heartbeat rounds a leader has started. */
+/** Returns the number of heartbeat rounds that a leader has started. */
 async function roundsOf(node: KvNode): Promise<number> {
   return await node.raft.withRaftState((status) => {
     const { role } = Status.stateOf(status);
@@ -30,7 +30,7 @@ async function roundsOf(node: KvNode): Promise<number> {
 }
 
 describe('linearizable reads', () => {
-  test('every node sees what was acknowledged before the call', async (t) => {
+  test('see every previously acknowledged write, on every node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], learners: [3] });
     for (let value = 1; value <= 50; value += 1) {
       await cluster.node(1).propose({ key: 'a', value });
@@ -42,7 +42,7 @@ describe('linearizable reads', () => {
     assert.ok(cluster.node(3).metrics().lastApplied.index >= readLogId.index);
   });
 
-  test('those that wait on a follower share a question to the leader', async (t) => {
+  test('share one ReadIndex request when they wait together on a follower', async (t) => {
     let questions = 0;
     const counting = (network: Network): Network =>
       override(network, {
@@ -67,18 +67,18 @@ describe('linearizable reads', () => {
     assert.equal(questions, 2);
   });
 
-  test('a leader that hangs is waited for, and replaced', async (t) => {
+  test('succeed once a leader that hangs has been replaced', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     cluster.hang(1);
     assert.equal(await cluster.node(2).read(() => cluster.value(2, 'a')), 1);
   });
 
-  test('they outlive a change of the leader', async (t) => {
+  test('succeed across a leader change', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     cluster.isolate(1);
-    // Node 1 still thinks that it leads; it must not answer by itself.
+    // Node 1 still considers itself the leader. It must not serve the read from its own state.
     const outdated = failureOf(cluster.node(1).read(() => cluster.value(1, 'a'), { timeoutMs: 900 }));
     const value = await cluster.node(2).read(() => cluster.value(2, 'a'));
     assert.equal(value, 1);
@@ -91,7 +91,7 @@ describe('linearizable reads', () => {
     assert.equal(await healed, 2);
   });
 
-  test('a leader without a quorum asks again until the deadline, and not faster than heartbeats', async (t) => {
+  test('are retried until the deadline on a leader without a quorum, at most once per heartbeat', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       config: { electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000 },
@@ -107,13 +107,13 @@ describe('linearizable reads', () => {
     assert.ok(rounds <= 30, `${rounds} rounds in ten heartbeat intervals`);
   });
 
-  test('on a node of no cluster they fail at once', async (t) => {
+  test('fail immediately on a node that belongs to no cluster', async (t) => {
     const cluster = await startCluster(t, { ids: [1], isFormed: false });
     const error = await failureOf(cluster.node(1).read(() => 1, { timeoutMs: 60_000 }));
     assert.ok(error instanceof NoClusterError);
   });
 
-  test("a query must be synchronous; what it throws is the caller's", async (t) => {
+  test('reject an asynchronous query, and pass on what a query throws', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);
     await assert.rejects(
@@ -129,8 +129,8 @@ describe('linearizable reads', () => {
   });
 });
 
-describe('cheaper reads', () => {
-  test('stale ones need nobody, also without a leader', async (t) => {
+describe('weaker consistency levels', () => {
+  test('stale reads contact no other node, and work without a leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     await cluster.applied(3);
@@ -138,7 +138,7 @@ describe('cheaper reads', () => {
     assert.equal(await cluster.node(2).read(() => cluster.value(2, 'a'), { consistency: 'stale' }), 1);
   });
 
-  test('a bounded age costs a round now and then, and holds', async (t) => {
+  test('reads with maxAgeMs respect the bound, and need only an occasional round', async (t) => {
     let offsetMs = 0;
     const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
     const cluster = await startCluster(t, { ids: [1, 2, 3], ports: { clock } });
@@ -164,7 +164,7 @@ describe('cheaper reads', () => {
     );
   });
 
-  test('of a position: they wait until it is applied here', async (t) => {
+  test('atLeast reads wait until the position is applied locally', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     cluster.cut(1, 2);
     const { logId } = await cluster.node(1).raft.clientWrite({ key: 'a', value: 1 });
@@ -181,7 +181,7 @@ describe('cheaper reads', () => {
     );
   });
 
-  test('of a leader: no round, and refused elsewhere and by an isolated one', async (t) => {
+  test('leader reads need no round, and are rejected on followers and on an isolated leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     for (const id of cluster.ids) {
@@ -204,7 +204,7 @@ describe('cheaper reads', () => {
     assert.ok((await failureOf(cluster.node(1).read(() => 1, { consistency: 'leader' }))) instanceof NotLeaderError);
   });
 
-  test('by lease: no round while it holds, a round when it expired, and a round elsewhere', async (t) => {
+  test('lease reads need a round only on a follower or after the lease has expired', async (t) => {
     let offsetMs = 0;
     const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
     const cluster = await startCluster(t, {
@@ -227,7 +227,7 @@ describe('cheaper reads', () => {
     assert.equal(await read(2), 1);
   });
 
-  test('by lease: at once, but a loop of them lets the node have its turns', async (t) => {
+  test('lease reads resolve immediately, but a loop of them does not starve the event loop', async (t) => {
     const config = { leaseReads: true, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 9000 };
     let heldMs: number | null = null;
     const clock = override(systemClock, { nowMs: () => heldMs ?? systemClock.nowMs() });
@@ -248,7 +248,7 @@ describe('cheaper reads', () => {
     assert.deepEqual([await readsInOneTurn(0), await readsInOneTurn(1.5)], [1024, 2]);
   });
 
-  test('by lease where leases are off: as linearizable', async (t) => {
+  test('lease reads fall back to linearizable reads when leases are disabled', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     assert.equal(await cluster.node(1).read(() => cluster.value(1, 'a'), { consistency: 'lease' }), 1);

@@ -1,4 +1,4 @@
-/** A cluster whose application gets a new release, one node after the other. */
+/** Rolling upgrades of the application's request version. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -6,10 +6,10 @@ import type { RequestVersions } from '../../src/ports/state-machine.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
 import { addressOf, type Cluster, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 
-/** From version 2 on a number counts twice. */
+/** From version 2 on, each number is counted twice. */
 class Releases {
   readonly versions = new Map<NodeId, RequestVersions>();
-  /** By node: the version at each index that this process applied. */
+  /** For each node, the version at each index that the current process applied. */
   readonly applied = new Map<NodeId, Map<number, number>>();
   readonly states = new Map<NodeId, MemStateMachine<Map<string, unknown>, KvRequest, KvResponse>>();
 
@@ -44,7 +44,7 @@ class Releases {
   }
 }
 
-test('a new version holds from one entry on, on all nodes, once the last of them has it', async (t) => {
+test('activates a new version at the same entry on all nodes, once all of them support it', async (t) => {
   const releases = new Releases();
   const cluster = await releases.start(t, [4]);
   for (const id of [1, 2, 3]) {
@@ -81,7 +81,7 @@ test('a new version holds from one entry on, on all nodes, once the last of them
     /has requests of version 1, but this release supports only 2 and later/,
   );
 
-  // With a snapshot behind the last request of version 1 that release needs nothing of it.
+  // With a snapshot after the last version 1 request, that release no longer needs version 1.
   releases.versions.set(follower, { min: 1, max: 2 });
   const node = await cluster.startNode(follower);
   await node.raft.trigger().snapshot();
@@ -89,7 +89,7 @@ test('a new version holds from one entry on, on all nodes, once the last of them
   assert.equal(await cluster.node(follower).propose({ key: 'c', value: 1 }), 2);
 });
 
-test('a new cluster of a release without the first version begins with its own', async (t) => {
+test('starts a new cluster at its own version if the release does not support version 1', async (t) => {
   const releases = new Releases();
   for (const id of [1, 2, 3]) {
     releases.versions.set(id, { min: 2, max: 3 });

@@ -1,4 +1,4 @@
-/** What calls try again by themselves is what docs/reference/errors.md promises, and never what may have been applied. */
+/** Automatic retries match docs/reference/errors.md, and never repeat a request that may have been applied. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -26,7 +26,7 @@ const sections = new Map(
   findSections(readRepositoryFile('docs/reference/errors.md'), 2).map(({ heading, text }) => [heading, text]),
 );
 
-/** Who tries again for the caller, in the words of the document. */
+/** The calls that retry automatically, as the document words it. */
 const promised = (code: ErrorCode): string =>
   /^- Retry: `safe`, done by ([^.]+)\./m.exec(sections.get(code) ?? '')?.[1] ?? '';
 
@@ -37,7 +37,9 @@ function errorOf(code: ErrorCode): ConsensusError {
   return code === 'BUSY' ? new BusyError('maxPendingReads', 'for a moment') : new ConsensusError(code, 'for a moment');
 }
 
-/** A follower whose leader fails with this once, and then answers; resolves with how often it was asked. */
+/**
+ * Sets up a follower whose leader fails once with this error and then succeeds. Resolves with the number of attempts.
+ */
 async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promise<{ asked: number; isDone: boolean }> {
   const { node, network, time } = await new ScriptedPeers().follow();
   const { runtime } = node;
@@ -73,9 +75,9 @@ function arrivalOf(error: ConsensusError, method: MethodName): ConsensusError {
   assert.fail('a failed response must throw');
 }
 
-describe('a failure of the leader', () => {
+describe('an error from the leader', () => {
   for (const code of CODES) {
-    test(`${code}: propose and reads try again as the document says`, async () => {
+    test(`${code}: propose and reads retry as documented`, async () => {
       for (const [type, name] of [
         ['propose', '`propose`'],
         ['read', 'reads'],
@@ -88,13 +90,13 @@ describe('a failure of the leader', () => {
     });
   }
 
-  test('a limit that is reached is told at once: the caller is to slow down', async () => {
+  test('BUSY is reported immediately, so that the caller can slow down', async () => {
     const busy = new BusyError('maxUncommittedBytes', 'too much waits');
     assert.deepEqual(await askLeader(busy, 'propose'), { asked: 1, isDone: false });
   });
 });
 
-test('membership calls try again as the document says', async () => {
+test('membership calls retry as documented', async () => {
   for (const code of CODES) {
     const { node, time } = await new ScriptedPeers().lead();
     const { runtime } = node;
@@ -113,13 +115,13 @@ test('membership calls try again as the document says', async () => {
   }
 });
 
-test('only what was certainly not applied is tried again', () => {
+test('only requests that were certainly not applied are retried', () => {
   for (const code of CODES) {
     assert.ok(promised(code) === '' || ERROR_CODES[code] === 'safe', code);
   }
 });
 
-test('a read is never of unknown outcome: it is asked again when its answer was lost', async () => {
+test('a read whose response was lost is retried, and is never INDETERMINATE', async () => {
   const { node, network, time } = await new ScriptedPeers().follow();
   const line = network.to(2);
   line.onRequest = async () => {
@@ -132,7 +134,7 @@ test('a read is never of unknown outcome: it is asked again when its answer was 
   assert.equal(watched.result.reason.retry, 'safe');
 });
 
-test('an unknown outcome names the leader that the node learned of by it', async () => {
+test('an INDETERMINATE error names the newly discovered leader', async () => {
   const peers = await new ScriptedPeers().lead();
   for (const id of [2, 3]) {
     peers.silent.add(id);

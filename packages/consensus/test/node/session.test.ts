@@ -1,4 +1,4 @@
-/** Client sessions on real nodes: what must be sent again is applied once (thesis §6.3). */
+/** Client sessions on whole nodes: a retried request is applied once (thesis §6.3). */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/base/errors.ts';
@@ -8,7 +8,7 @@ const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>
   cluster.member(id).journal.map(({ request }) => request.key);
 
 describe('a client session', () => {
-  test('answers as a plain proposal does, on any node', async (t) => {
+  test('returns the same response as a plain proposal, on any node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     for (const id of [1, 2]) {
       const session = cluster.node(id).session();
@@ -18,7 +18,7 @@ describe('a client session', () => {
     }
   });
 
-  test('has a request applied once, and its answer, although the leader is lost with it', async (t) => {
+  test('applies a request once and returns its response when the leader fails during the call', async (t) => {
     const lose = (): void => cluster.isolate(1);
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
@@ -38,7 +38,7 @@ describe('a client session', () => {
     }
   });
 
-  test('goes on with the next leader when one stands still, and keeps its connections', async (t) => {
+  test('continues with the next leader when one stalls with its connections open', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const session = cluster.node(2).session();
     await session.propose({ key: 'a', value: 1 });
@@ -52,7 +52,7 @@ describe('a client session', () => {
     }
   });
 
-  test('begins anew when it has expired and nothing is unknown', async (t) => {
+  test('registers again after it expires, if no outcome is unknown', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);
     const session = node.session({ ttlMs: 100 });
@@ -65,18 +65,18 @@ describe('a client session', () => {
     assert.equal(await session.propose({ key: 'a', value: 2 }), 1);
   });
 
-  test('says that the outcome is unknown when the deadline comes first', async (t) => {
+  test('fails with INDETERMINATE when the deadline passes first', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const session = cluster.node(1).session();
     await session.propose({ key: 'a', value: 1 });
     cluster.isolate(1);
     await assert.rejects(session.propose({ key: 'a', value: 2 }, { timeoutMs: 100 }), IndeterminateError);
     cluster.heal();
-    // Whatever became of it: the session goes on.
+    // The session remains usable, whatever the outcome of that request.
     assert.ok([1, 2].includes(Number(await session.propose({ key: 'a', value: 3 }))));
   });
 
-  test('refuses what can never be applied, and everything on a node that stopped', async (t) => {
+  test('rejects requests that can never be applied, and all requests on a stopped node', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: { maxRequestBytes: 1000 } });
     const session = cluster.node(1).session();
     await assert.rejects(session.propose({ key: 'a', value: 'x'.repeat(1000) }), PayloadTooLargeError);

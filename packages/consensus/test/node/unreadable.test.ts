@@ -5,7 +5,7 @@ import { MemHub } from '../../src/network/memory/index.ts';
 import type { Codec, SnapshotStore, SnapshotWriter } from '../../src/ports/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 
-/** Writes what it can't read when the text is 'poison'. */
+/** A codec that cannot decode its own output for the string 'poison'. */
 function forgetfulCodec(): Codec<string, number> {
   const codec = msgpackCodec<string, number>();
   return {
@@ -32,7 +32,7 @@ async function startNode(
   return node;
 }
 
-test('a request that can not be decoded again is appended nowhere, whoever proposes it', async (t) => {
+test('never appends a request that cannot be decoded again, on whichever node it is proposed', async (t) => {
   const hub = new MemHub();
   const [leader, follower] = [await startNode(t, 1, hub), await startNode(t, 2, hub)];
   await leader.bootstrap();
@@ -45,7 +45,7 @@ test('a request that can not be decoded again is appended nowhere, whoever propo
   assert.equal(await follower.propose('good'), 1);
 });
 
-/** Flips a bit of what is written, as a fault in the memory of a machine does: the store's checksums cover it. */
+/** Flips a bit before the write, as faulty memory would, so that the store's checksums cover the corrupt data. */
 class FaultyStore extends MemSnapshotStore {
   isFaulty = true;
 
@@ -63,7 +63,7 @@ class FaultyStore extends MemSnapshotStore {
   }
 }
 
-test('a snapshot that can not be read back is not published, and the log is kept', async (t) => {
+test('does not publish a snapshot that cannot be read back, and retains the log', async (t) => {
   const store = new FaultyStore();
   const node = await startNode(t, 1, new MemHub(), store);
   await node.bootstrap();

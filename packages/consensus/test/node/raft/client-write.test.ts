@@ -1,4 +1,4 @@
-/** Writes through the engine: order, answers, what is applied where. */
+/** Writes through `Raft`: their order, their responses, and what each node applies. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { NotLeaderError, PayloadTooLargeError, SerializationError } from '../../../src/base/errors.ts';
@@ -30,7 +30,7 @@ describe('client writes', () => {
     assert.ok(snapshot.index >= 499 && snapshot.index < 600, `snapshot at ${snapshot.index}`);
   });
 
-  test('A-02 writes that are not waited for get each its own answer and LogId', async (t) => {
+  test('A-02 pipelined writes each get their own response and LogId', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = await cluster.leader();
     const first = raft.clientWrite({ key: 'foo', value: 2 });
@@ -41,17 +41,17 @@ describe('client writes', () => {
     assert.equal(b.logId.term, a.logId.term);
   });
 
-  test('an answer that nobody waits for may be an error', async (t) => {
+  test('an ignored failure of clientWriteFf is not an unhandled rejection', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = await cluster.leader();
     const ignored = cluster.ids.map((id) => cluster.node(id).raft.clientWriteFf({ key: 'a', value: 1 }));
-    // An unhandled rejection would end the test as it ends a process.
+    // An unhandled rejection would fail this test.
     await raft.clientWriteFf({ key: 'a', value: 2 });
     const outcomes = (await Promise.allSettled(ignored)).map(({ status }) => status);
     assert.deepEqual(outcomes.toSorted(), ['fulfilled', 'rejected', 'rejected']);
   });
 
-  test('A-12 a learner applies every entry once, in order, and never goes back', async (t) => {
+  test('A-12 a learner applies every entry exactly once, in order', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     const learner = cluster.node(2);
     let lastSeen = 0;
@@ -77,7 +77,7 @@ describe('client writes', () => {
     assert.deepEqual(requestsOf(cluster.member(2)), requestsOf(cluster.member(1)));
   });
 
-  test('A-14 the application sees its requests only, and each entry has one result', async (t) => {
+  test('A-14 the application sees only its own requests, and each entry has one result', async (t) => {
     const batches: { entries: number; results: number }[] = [];
     const cluster = await startCluster(t, {
       ids: [1],
@@ -104,7 +104,7 @@ describe('client writes', () => {
       journal.map(({ request }) => request.value),
       [1, 2],
     );
-    // 1 the first membership, 2 the leader's blank entry, 3 the learner, then the two requests.
+    // Entry 1 is the initial membership, 2 the leader's blank entry and 3 the learner. The two requests follow.
     assert.equal(stateMachine.applied().lastApplied.index, 5);
     assert.equal(stateMachine.applied().membership.logId.index, 3);
     assert.ok(batches.every(({ entries, results }) => entries === results));
@@ -114,7 +114,7 @@ describe('client writes', () => {
     );
   });
 
-  test('A-15 writes and membership changes go through a slow network', async (t) => {
+  test('A-15 writes and membership changes succeed on a slow network', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       learners: [2, 3],
@@ -166,7 +166,7 @@ describe('client writes', () => {
     }
   });
 
-  test('a follower refuses a write and names the leader', async (t) => {
+  test('a follower rejects a write and names the leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     const error = await cluster
       .node(2)
@@ -177,10 +177,10 @@ describe('client writes', () => {
     assert.equal(cluster.node(1).metrics().lastLogIndex, 2);
   });
 
-  test('what cannot be encoded or is too large never enters the log', async (t) => {
+  test('a request that cannot be encoded or is too large never enters the log', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: { maxRequestBytes: 1000 } });
     const node = cluster.node(1);
-    // The type says otherwise, as JavaScript callers would.
+    // A JavaScript caller can violate the type.
     const unencodable = { key: 'a', value: (() => 1) as unknown as number };
     await assert.rejects(node.raft.clientWrite(unencodable), SerializationError);
     await assert.rejects(node.propose(unencodable), SerializationError);
@@ -195,7 +195,7 @@ describe('client writes', () => {
     assert.equal(node.metrics().lastLogIndex, 3);
   });
 
-  test('a time limit that is no positive number is a mistake of the caller', async (t) => {
+  test('a timeout that is not a positive number is rejected as invalid', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     for (const timeoutMs of [0, -1, Number.NaN, Number.POSITIVE_INFINITY]) {

@@ -1,4 +1,4 @@
-/** From the first start over restarts to the end of a node. */
+/** The first start, restarts and shutdown of a `Raft`. */
 
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
@@ -84,7 +84,7 @@ function assertPassive(cluster: Cluster): void {
 }
 
 describe('first start', () => {
-  test('Y-01 nodes are passive until one of them is initialised', async (t) => {
+  test('Y-01 nodes are passive until one of them is initialized', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], isFormed: false });
     for (const id of cluster.ids) {
       await cluster.node(id).raft.trigger().elect();
@@ -110,7 +110,7 @@ describe('first start', () => {
     assert.ok(!clusterIds.has(null));
   });
 
-  test('Y-02 a node must be among those it forms a cluster of', async (t) => {
+  test('Y-02 initialize rejects a membership that does not include this node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], isFormed: false });
     for (const id of cluster.ids) {
       const call = cluster.node(id).raft.initialize(new Map([[9, { addr: addressOf(9) }]]));
@@ -125,7 +125,7 @@ describe('first start', () => {
     assertPassive(cluster);
   });
 
-  test('Y-03 a second initialisation is told apart from other failures and changes nothing', async (t) => {
+  test('Y-03 a second initialize fails with its own error and changes nothing', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     await cluster.applied(2);
@@ -142,7 +142,7 @@ describe('first start', () => {
     );
   });
 
-  test('a bootstrap that a crash cut short can be repeated, a cluster that was joined cannot', async (t) => {
+  test('a bootstrap can be repeated after a crash interrupted it, but not after joining a cluster', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], isFormed: false });
     for (const [id, makeId] of [
       [1, (instanceId: string) => `${instanceId}/made-here`],
@@ -163,7 +163,7 @@ describe('first start', () => {
   });
 });
 
-describe('the end of a node', () => {
+describe('stopping a node', () => {
   test('Y-06 after a shutdown every call fails promptly, and a second one is harmless', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const id of cluster.ids) {
@@ -181,19 +181,19 @@ describe('the end of a node', () => {
     }
   });
 
-  test('Y-06 nothing of a stopped node keeps the process alive', async () => {
+  test('Y-06 a stopped node does not keep the process alive', async () => {
     const child = fork(new URL('exit-after-shutdown.ts', import.meta.url));
     const [code, signal] = await once(child, 'exit');
     assert.deepEqual([code, signal], [0, null]);
   });
 
-  test('a call that nothing else waits for ends before the process does', async () => {
+  test('a pending call keeps the process alive until it settles', async () => {
     const child = fork(new URL('call-before-exit.ts', import.meta.url));
     const [code, signal] = await once(child, 'exit');
     assert.deepEqual([code, signal], [0, null]);
   });
 
-  test('requests of a node that is no member are refused, and leave nothing in the log', async (t) => {
+  test('requests from a non-member are rejected and leave nothing in the log', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     const { lastLogIndex } = raft.metrics();
@@ -203,7 +203,7 @@ describe('the end of a node', () => {
     assert.equal(raft.metrics().lastLogIndex, lastLogIndex);
   });
 
-  test('Y-07 an exception inside the node is fatal for the call under way and for all later ones', async (t) => {
+  test('Y-07 an internal exception fails the call in flight and all later calls with FATAL', async (t) => {
     let isBroken = false;
     const clock = override(systemClock, {
       wallMs: () => {
@@ -217,14 +217,14 @@ describe('the end of a node', () => {
     const { raft } = cluster.node(1);
     isBroken = true;
     const error = await raft.clientWrite({ key: 'a', value: 1 }).catch((e: unknown) => e);
-    // The turn broke before the core got the request: it was certainly not appended.
+    // The step failed before the core received the request, so it was certainly not appended.
     assert.ok(error instanceof FatalError, String(error));
     assert.match(error.message, /the clock is broken/);
     await assertAllReject(raft, FatalError);
     assert.ok(raft.metrics().stopped instanceof FatalError);
   });
 
-  test('where applies must not throw, an exception stops the node for good, and every other one that applies the request', async (t) => {
+  test('with fatalApplyErrors, an exception in apply stops every node that applies the request', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       fatalApplyErrors: true,
@@ -240,13 +240,13 @@ describe('the end of a node', () => {
     assert.ok(error instanceof IndeterminateError && error.cause instanceof FatalError, String(error));
     assert.match(error.cause.message, /apply failed/);
     await assertAllReject(raft, FatalError);
-    // The next leader commits it again and stops too; the last one is no quorum.
+    // The next leader commits the entry and stops too. The remaining node is not a quorum.
     const second = await Promise.any([2, 3].map((id) => cluster.node(id).raft.wait().state('shutdown')));
     assert.ok(second.stopped instanceof FatalError);
     assert.match(second.stopped.message, /apply failed/);
   });
 
-  test('one broken state machine does not stop the others', async (t) => {
+  test('a failing state machine on one node does not stop the other nodes', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       fatalApplyErrors: true,
@@ -264,7 +264,7 @@ describe('the end of a node', () => {
 });
 
 describe('restarts', () => {
-  test('Y-09 a single voter applies its whole log again when nothing says how far it was', async (t) => {
+  test('Y-09 a single voter reapplies its whole log when no applied index is stored', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       adapt: (parts) => ({ ...parts, logStore: override(parts.logStore, { saveCommitted: async () => undefined }) }),
@@ -278,7 +278,7 @@ describe('restarts', () => {
     assert.equal(cluster.member(1).journal.length, 1);
   });
 
-  test('Y-10 a single voter leads again at once, also with a vote it never used', async (t) => {
+  test('Y-10 a single voter becomes leader immediately after a restart, even with an unused vote', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       config: { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 4000 },
@@ -299,7 +299,7 @@ describe('restarts', () => {
     assert.equal(await node.propose({ key: 'a', value: 2 }), 1);
   });
 
-  test('Y-12 a vote for itself does not make a node without a membership a candidate', async (t) => {
+  test('Y-12 a stored vote for itself does not make a node without a membership a candidate', async (t) => {
     const cluster = await startCluster(t, { ids: [1], isFormed: false });
     await cluster.stop(1);
     const { logStore } = cluster.member(1);
@@ -313,7 +313,7 @@ describe('restarts', () => {
     assert.deepEqual([state, currentTerm, votedFor, currentLeader], ['learner', 1, 1, null]);
   });
 
-  test('Y-18 a whole cluster comes back with its membership and its data', async (t) => {
+  test('Y-18 a whole cluster restarts with its membership and data', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       spares: [3, 4],

@@ -1,4 +1,4 @@
-/** Every member is known by its store, whichever call made it a member: a replaced disk counts for nothing. */
+/** The membership records each member's store, however the member was added, so that a replaced disk cannot vote. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { NotLeaderError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
@@ -28,7 +28,7 @@ async function refusalOf(node: KvNode, peer: NodeId): Promise<PeerRefusedError> 
   throw new Error('the node stopped');
 }
 
-describe('a membership names the stores of its members', () => {
+describe('a membership records the store IDs of its members', () => {
   test('when they form the cluster together', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], isFormed: false });
     await cluster.node(2).raft.initialize(infos(1, 2, 3));
@@ -51,18 +51,18 @@ describe('a membership names the stores of its members', () => {
     ],
   ];
   for (const [name, add] of ways) {
-    test(`when one is added by ${name}`, async (t) => {
+    test(`when a member is added by ${name}`, async (t) => {
       const cluster = await startCluster(t, { ids: [1], spares: [2] });
       await add(cluster.node(1));
       assertNamed(cluster, cluster.node(1), [1, 2]);
     });
   }
 
-  test('and a change of address or metadata does not make it forget them', async (t) => {
+  test('and retains them when an address or metadata changes', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = cluster.node(1);
     await cluster.stop(2);
-    // Of a member that stays where it is nothing is asked: it may be down.
+    // A member whose address is unchanged is not contacted, so it may be down.
     const nodes = new Map([[2, { addr: addressOf(2), metadata: 'b' }]]);
     await raft.changeMembership({ type: 'set-nodes', nodes });
     assertNamed(cluster, cluster.node(1), [1, 2, 3]);
@@ -71,7 +71,7 @@ describe('a membership names the stores of its members', () => {
     assertNamed(cluster, cluster.node(1), [1, 2, 3]);
   });
 
-  test('a node that does not answer, or has another store than the member had, is refused', async (t) => {
+  test('and rejects a node that does not respond or has a different store', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], spares: [4] });
     const { raft } = cluster.node(1);
     const { lastLogIndex } = raft.metrics();
@@ -86,7 +86,7 @@ describe('a membership names the stores of its members', () => {
   });
 });
 
-/** Node 3 is away for a write, then node 1, and node 2 comes back with an empty disk. */
+/** Node 3 misses a write, then node 1 goes down, and node 2 restarts with an empty disk. */
 async function assertNothingIsLost(t: TestContext, form: (cluster: Cluster) => Promise<unknown>): Promise<void> {
   const cluster = await startCluster(t, { ids: [1, 2, 3], isFormed: false });
   await form(cluster);
@@ -107,19 +107,19 @@ async function assertNothingIsLost(t: TestContext, form: (cluster: Cluster) => P
   assert.equal(await behind.read(() => cluster.value(3, 'paid')), 'yes');
 }
 
-describe('a disk is replaced while the only other node that has a write is away', () => {
-  test('in a cluster that was formed at once', async (t) => {
+describe('a disk is replaced while the only other node that has a write is down', () => {
+  test('in a cluster that was initialized with all its voters', async (t) => {
     await assertNothingIsLost(t, (cluster) => cluster.node(1).raft.initialize(infos(1, 2, 3)));
   });
 
-  test('in a cluster whose nodes were set anew', async (t) => {
+  test('in a cluster whose nodes were replaced with set-nodes', async (t) => {
     await assertNothingIsLost(t, async (cluster) => {
       const node = cluster.node(1);
       await node.bootstrap();
       for (const id of [2, 3]) {
         await node.addVoter(id, addressOf(id));
       }
-      // What openraft's BasicNode has: an address.
+      // Only an address, like openraft's BasicNode.
       await node.raft.changeMembership({ type: 'set-nodes', nodes: infos(2) });
     });
   });

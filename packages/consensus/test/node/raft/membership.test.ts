@@ -1,4 +1,4 @@
-/** Membership changes of the engine on whole nodes. */
+/** Membership changes through `Raft`, on whole nodes. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import {
@@ -12,14 +12,14 @@ import { addressOf, type Cluster, startCluster, writeMany } from '../../support/
 
 const infoOf = (id: number): { addr: string } => ({ addr: addressOf(id) });
 
-/** The last membership that a node's state machine knows. */
+/** Returns the last membership that a node's state machine has applied. */
 function appliedMembership(cluster: Cluster, id: number): readonly unknown[] {
   const { logId, membership } = cluster.member(id).stateMachine.applied().membership;
   return [logId.index, membership.configs, [...membership.nodes.keys()]];
 }
 
 describe('learners', () => {
-  test('M-01 adding a learner that blocks ends when it holds what the leader holds', async (t) => {
+  test('M-01 a blocking addLearner resolves when the learner has the whole log', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     await raft.addLearner(1, infoOf(1));
@@ -38,7 +38,7 @@ describe('learners', () => {
     assert.deepEqual([...raft.metrics().membership.membership.nodes.keys()], [1, 2]);
   });
 
-  test('M-01 a learner catches up over a slow line, entry by entry', async (t) => {
+  test('M-01 a learner catches up over a slow connection, one entry at a time', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
@@ -50,7 +50,7 @@ describe('learners', () => {
     assert.equal(cluster.node(2).metrics().lastLogIndex, cluster.node(1).metrics().lastLogIndex);
   });
 
-  test('M-02 adding a learner that does not block ends when the membership is committed', async (t) => {
+  test('M-02 a non-blocking addLearner resolves when the membership is committed', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 100);
@@ -61,7 +61,7 @@ describe('learners', () => {
     assert.equal(status?.matchIndex, 0);
   });
 
-  test('a learner that does not catch up in time stays a learner, and the error says so', async (t) => {
+  test('a learner that does not catch up in time remains a learner, and the error reports that', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     cluster.hub.filter(() => 'unreachable');
@@ -75,7 +75,7 @@ describe('learners', () => {
     assert.deepEqual(cluster.node(1).learnerIds(), [2]);
   });
 
-  test('M-26 a learner that is started again without its leader stays a learner', async (t) => {
+  test('M-26 a learner that restarts without a leader remains a learner', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     const { lastLogIndex } = cluster.node(1).metrics();
@@ -132,7 +132,7 @@ describe('membership changes', () => {
     }
   });
 
-  test('every kind of change is to be had', async (t) => {
+  test('every type of change is supported', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3] });
     const { raft } = cluster.node(1);
     const shape = (): unknown => {
@@ -164,7 +164,7 @@ describe('membership changes', () => {
     assert.deepEqual(shape(), [[[1, 2]], [1, 2, 3]]);
   });
 
-  test('impossible changes are refused, and nothing is appended', async (t) => {
+  test('invalid changes are rejected, and nothing is appended', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2] });
     const { raft } = cluster.node(1);
     const { lastLogIndex } = raft.metrics();

@@ -1,4 +1,4 @@
-/** What a node tells about itself, and waiting for it. */
+/** A node's metrics, and waiting for conditions on them. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StoppedError, TimeoutError } from '../../../src/base/errors.ts';
@@ -21,8 +21,8 @@ describe('metrics', () => {
     );
   });
 
-  test('X-02 the age of the last contact with a quorum grows until a quorum answers', async (t) => {
-    // The clock of all nodes is moved by hand where the scenario waits; elections are off, so nothing else happens.
+  test('X-02 the time since the last quorum acknowledgement grows until a quorum responds', async (t) => {
+    // The test advances all clocks manually. Elections are disabled, so nothing else happens.
     let offsetMs = 0;
     const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
     const config = { heartbeatIntervalMs: 50, checkQuorum: false };
@@ -53,7 +53,7 @@ describe('metrics', () => {
     assert.equal(single.node(2).metrics().millisSinceQuorumAck, null);
   });
 
-  test('X-03 the purged position is that of the store', async (t) => {
+  test('X-03 the purged position matches the log store', async (t) => {
     const config = { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 };
     const cluster = await startCluster(t, { ids: [1, 2, 3], config });
     const { raft } = cluster.node(1);
@@ -69,7 +69,7 @@ describe('metrics', () => {
     await logStore.close();
   });
 
-  test('X-03 what the metrics call applied is in the state machine', async (t) => {
+  test('X-03 the applied position is never ahead of the state machine', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     const { lastLogIndex } = cluster.node(1).metrics();
     const seen = [1, 2].map(async (id) => {
@@ -83,7 +83,7 @@ describe('metrics', () => {
     assert.deepEqual(await Promise.all(seen), [1, 1]);
   });
 
-  test('X-08 a function can read the state of the core, until the node stops', async (t) => {
+  test('X-08 withRaftState reads the state of the core until the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 3);
@@ -101,7 +101,7 @@ describe('metrics', () => {
     );
   });
 
-  test('parts of the metrics are to be had alone', async (t) => {
+  test('dataMetrics and serverMetrics return subsets of the metrics', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     const all = raft.metrics();
@@ -110,7 +110,7 @@ describe('metrics', () => {
     assert.equal(raft.config().clusterName, 'test');
   });
 
-  test('a watch yields the latest metrics only, and ends with the node', async (t) => {
+  test('a watch yields only the latest metrics, and ends when the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     const watch = raft.watch();
@@ -135,7 +135,7 @@ describe('metrics', () => {
 });
 
 describe('waiting', () => {
-  test('X-06 a wait ends with its condition, its deadline, or the node', async (t) => {
+  test('X-06 a wait ends when its condition holds, its deadline passes or the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     await raft.wait().state('leader');
@@ -154,7 +154,7 @@ describe('waiting', () => {
     await assert.rejects(raft.wait().appliedIndex(3), StoppedError);
   });
 
-  test('every condition can be met', async (t) => {
+  test('every condition resolves once it holds', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2], config: { maxInSnapshotLogToKeep: 0 } });
     const { raft } = cluster.node(1);
     await raft.clientWrite({ key: 'a', value: 1 });
@@ -201,7 +201,7 @@ describe('waiting', () => {
     }
   });
 
-  test('a wait can be aborted, and a predicate that throws fails the wait alone', async (t) => {
+  test('a wait can be aborted, and a predicate that throws fails only that wait', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     const abort = new AbortController();
@@ -223,7 +223,7 @@ describe('waiting', () => {
     assert.equal(raft.metrics().state, 'leader');
   });
 
-  test('events are told in order and end with the node', async (t) => {
+  test('events are delivered in order, and end when the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     const listening = collect(raft.events());

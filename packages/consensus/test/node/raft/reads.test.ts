@@ -1,4 +1,4 @@
-/** Linearizable reads of the engine on whole nodes. */
+/** Linearizable reads through `Raft`, on whole nodes. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { LeaseExpiredError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../../src/base/errors.ts';
@@ -9,8 +9,8 @@ import { Gate } from '../../support/gate.ts';
 import { override } from '../../support/override.ts';
 
 describe('linearizable reads', () => {
-  test('L-01 only a leader that a quorum confirms can serve them', async (t) => {
-    // Nobody sends heartbeats here, so on a busy machine the leader would think itself cut off.
+  test('L-01 are served only by a leader that a quorum confirms', async (t) => {
+    // Heartbeats are disabled here, so on a busy machine the leader would conclude that it has lost its quorum.
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { checkQuorum: false } });
     for (const id of cluster.ids) {
       cluster.node(id).raft.runtimeConfig().elect(false);
@@ -35,7 +35,7 @@ describe('linearizable reads', () => {
     assert.deepEqual([error.voters, error.confirmed], [[1, 2, 3], [1]]);
   });
 
-  test('L-10 a read waits until what was acknowledged before it is applied here', async (t) => {
+  test('L-10 wait until previously acknowledged writes are applied locally', async (t) => {
     const gate = new Gate();
     let isSlow = false;
     const order: string[] = [];
@@ -60,7 +60,7 @@ describe('linearizable reads', () => {
       order.push('read');
       return { readLogId, value: cluster.value(1, 'a') };
     });
-    // The round of this later read ends after that of the first: its position is known, and only that is.
+    // This read's round ends after the first read's, so the first now waits only for the state machine.
     const { readLogId: position, applied } = await raft.getReadLogId();
     assert.deepEqual([position.index, applied.index], [lastLogIndex, lastLogIndex - 1]);
     order.push('gate opens');
@@ -71,7 +71,7 @@ describe('linearizable reads', () => {
     await writing;
   });
 
-  test('L-14 silent peers cost a heartbeat interval, not an RPC timeout', async (t) => {
+  test('L-14 fail after a heartbeat interval, not an RPC timeout, when peers do not respond', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       config: { heartbeatIntervalMs: 100, electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000, rpcTimeoutMs: 5000 },
@@ -85,7 +85,7 @@ describe('linearizable reads', () => {
     assert.ok(tookMs >= 50 && tookMs < 1000, `took ${tookMs} ms`);
   });
 
-  test('a read gives up at its deadline or with its signal', async (t) => {
+  test('fail at their deadline or on abort', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { heartbeatIntervalMs: 1000, electionTimeoutMinMs: 4000, electionTimeoutMaxMs: 5000 },
@@ -96,11 +96,11 @@ describe('linearizable reads', () => {
     const abort = new AbortController();
     const reading = raft.ensureLinearizable({ signal: abort.signal });
     abort.abort(new Error('no longer needed'));
-    await assert.rejects(reading, /not needed any more/);
-    await assert.rejects(raft.ensureLinearizable({ signal: abort.signal }), /not needed any more/);
+    await assert.rejects(reading, /no longer needed/);
+    await assert.rejects(raft.ensureLinearizable({ signal: abort.signal }), /no longer needed/);
   });
 
-  test('lease reads are off unless they are asked for, and need no round then', async (t) => {
+  test('use a lease only if enabled, and then need no round', async (t) => {
     const plain = await startCluster(t, { ids: [1] });
     await assert.rejects(plain.node(1).raft.ensureLinearizable({ policy: 'lease' }), LeaseExpiredError);
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { leaseReads: true } });

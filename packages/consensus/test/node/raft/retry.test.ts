@@ -5,7 +5,7 @@ import { retryOnLeader } from '../../../src/rpc/leadership.ts';
 import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 
-test('without a leader nothing is tried until there is one', async (t) => {
+test('makes no attempt until a leader is known', async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2] });
   await cluster.stop(1);
   const node = cluster.node(2);

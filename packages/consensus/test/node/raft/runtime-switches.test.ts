@@ -4,8 +4,8 @@ import { Status } from '../../../src/core/status.ts';
 import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 
-describe('switches of a running node', () => {
-  test('are at first as the configuration says, so that a single voter does not lead again by itself', async (t) => {
+describe('runtime switches', () => {
+  test('start as configured, so a restarted single voter does not elect itself', async (t) => {
     const config = { enableTick: false, enableHeartbeat: false, enableElect: false };
     const { raft } = await (await startCluster(t, { ids: [1], config })).restart(1);
     const switches = await raft.withRaftState(Status.stateOf);
@@ -18,14 +18,14 @@ describe('switches of a running node', () => {
     await raft.wait().state('leader');
   });
 
-  test('Y-20 without elections nobody campaigns; whose switch is on again wins', async (t) => {
+  test('Y-20 no node campaigns while elections are off, and the node that enables them wins', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { currentTerm } = cluster.node(1).metrics();
     for (const id of cluster.ids) {
       cluster.node(id).raft.runtimeConfig().elect(false);
     }
     cluster.isolate(1);
-    // It gives up after an election timeout without a quorum: by then the others would have campaigned.
+    // The leader steps down after an election timeout without a quorum. The others would have campaigned by then.
     await cluster.node(1).wait().state('follower');
     for (const id of [2, 3]) {
       const { state, currentTerm: term } = cluster.node(id).metrics();
@@ -37,7 +37,7 @@ describe('switches of a running node', () => {
     await cluster.node(3).wait().currentLeader(2);
   });
 
-  test('Y-20 without ticks there is no heartbeat, but proposals are replicated', async (t) => {
+  test('Y-20 no heartbeats are sent while ticks are off, but proposals are replicated', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { heartbeatIntervalMs: 10 } });
     const leader = cluster.node(1);
     for (const id of cluster.ids) {
@@ -58,7 +58,7 @@ describe('switches of a running node', () => {
       await leader.propose({ key: 'a', value });
     }
     await cluster.applied(leader.metrics().lastLogIndex);
-    // What tells the others of a commit repeats the last round; a heartbeat would start another.
+    // A commit notification repeats the last round number, whereas a heartbeat would start a new round.
     assert.ok(rounds.size <= 1, `rounds ${[...rounds].join(', ')}`);
     assert.equal(cluster.value(3, 'a'), value);
     for (const id of cluster.ids) {

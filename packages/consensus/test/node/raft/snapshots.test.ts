@@ -1,4 +1,4 @@
-/** Snapshots on whole nodes: built, sent, received, and what becomes of the log. */
+/** Building, sending and receiving snapshots on whole nodes, and the resulting compaction. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -22,7 +22,7 @@ function stateOf(cluster: Cluster, id: number): readonly unknown[] {
 }
 
 describe('building snapshots', () => {
-  test('S-03 without a policy none is built, but one can be asked for', async (t) => {
+  test('S-03 builds none without a policy, except on demand', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: NO_SNAPSHOTS });
     const { raft } = cluster.node(1);
     await writeConcurrently(cluster.node(1), 60, 100);
@@ -33,7 +33,7 @@ describe('building snapshots', () => {
     await raft.wait().snapshot({ term: 1, index: 6002 });
   });
 
-  test('S-04 every node builds its own on demand', async (t) => {
+  test('S-04 builds a snapshot on demand on every node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], config: NO_SNAPSHOTS });
     for (const id of [2, 1]) {
       const { raft } = cluster.node(id);
@@ -49,7 +49,7 @@ describe('building snapshots', () => {
     assert.equal(cluster.node(1).metrics().snapshot.index, 12);
   });
 
-  test('S-05 a second one without an entry in between is not needed, and does no harm', async (t) => {
+  test('S-05 skips a second snapshot if no entry was applied since the first', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: NO_SNAPSHOTS });
     const { raft } = cluster.node(1);
     const first = await raft.trigger().snapshot();
@@ -61,7 +61,7 @@ describe('building snapshots', () => {
     assert.equal(data, null);
   });
 
-  test('one that is asked for while another is being built holds what was written meanwhile', async (t) => {
+  test('includes later writes in a snapshot that is requested during another build', async (t) => {
     const gate = new Gate();
     const cluster = await startCluster(t, {
       ids: [1],
@@ -77,7 +77,7 @@ describe('building snapshots', () => {
     assert.deepEqual([(await earlier)?.meta.lastLogId.index, (await later)?.meta.lastLogId.index], [2, index]);
   });
 
-  test('S-07 while one is being built, entries are taken in', async (t) => {
+  test('S-07 accepts entries while a snapshot is being built', async (t) => {
     const gate = new Gate();
     const cluster = await startCluster(t, {
       ids: [1, 2],
@@ -88,7 +88,7 @@ describe('building snapshots', () => {
     await cluster.applied(3);
     const building = cluster.node(2).raft.trigger().snapshot();
     const startedMs = systemClock.nowMs();
-    // Committed by the only other voter, in whose state machine the snapshot is being read.
+    // The commit needs the only other voter, whose state machine is being snapshotted.
     await cluster.node(1).raft.clientWrite({ key: 'a', value: 2 });
     assert.ok(systemClock.nowMs() - startedMs < 500);
     assert.equal(cluster.node(2).metrics().lastLogIndex, 4);
@@ -97,7 +97,7 @@ describe('building snapshots', () => {
     await cluster.applied(4);
   });
 
-  test('large requests bring snapshots long before there are many of them, and the log stays small', async (t) => {
+  test('builds snapshots by log size when requests are large, so that the log stays small', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       config: { snapshotLogsSinceLast: 10_000, snapshotLogBytesSinceLast: 20_000 },
@@ -110,16 +110,16 @@ describe('building snapshots', () => {
     await node.wait().metrics(({ purged, snapshot }) => purged.index >= snapshot.index - 20, 'the log to be purged');
   });
 
-  test('the log of several lives counts, if it is still there', async (t) => {
+  test('counts log bytes from before a restart that are still retained', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       config: { snapshotLogsSinceLast: 10_000, snapshotLogBytesSinceLast: 20_000 },
     });
-    for (let life = 0; life < 3; life += 1) {
+    for (let run = 0; run < 3; run += 1) {
       for (let written = 0; written < 8; written += 1) {
         await cluster.node(1).propose({ key: 'k', value: 'x'.repeat(1000) });
       }
-      if (life < 2) {
+      if (run < 2) {
         await cluster.restart(1);
       }
     }
@@ -129,7 +129,7 @@ describe('building snapshots', () => {
       .metrics(({ snapshot }) => snapshot.index > 0, 'a snapshot');
   });
 
-  test('S-17 a snapshot holds the membership, wherever its entry went', async (t) => {
+  test('S-17 stores the membership in the snapshot, even if its entry was purged', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 3 },
@@ -152,7 +152,7 @@ describe('building snapshots', () => {
 });
 
 describe('sending snapshots', () => {
-  test('S-13 a follower that needs entries that are gone gets a snapshot, then entries', async (t) => {
+  test('S-13 sends a snapshot, and then entries, to a follower that needs purged entries', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
@@ -176,7 +176,7 @@ describe('sending snapshots', () => {
     assert.equal(received.at(-1), lastLogIndex + 1);
   });
 
-  test('S-27 a snapshot larger than a chunk arrives in several', async (t) => {
+  test('S-27 sends a large snapshot in several chunks', async (t) => {
     const sizes: number[] = [];
     const cluster = await startCluster(t, {
       ids: [1],
@@ -209,7 +209,7 @@ describe('receiving a whole snapshot through the API', () => {
     readonly header: (id: string) => SnapshotHeader;
   }
 
-  /** A node with a state and its snapshot, and one without anything that follows it. */
+  /** Sets up a node with a state and a snapshot, and an empty follower. */
   async function start(cluster: Cluster): Promise<Sender> {
     const node = cluster.node(1);
     await writeConcurrently(node, 5, 2);
@@ -229,7 +229,7 @@ describe('receiving a whole snapshot through the API', () => {
     return { node, bytes, header };
   }
 
-  /** Three bytes at a time; breaks off before `endOffset`. */
+  /** Yields three bytes at a time, and fails before `endOffset`. */
   async function* piecesOf(bytes: Uint8Array, fromOffset: number, endOffset: number): AsyncGenerator<Uint8Array> {
     for (let offset = fromOffset; offset < bytes.byteLength; offset += 3) {
       if (offset >= endOffset) {
@@ -239,7 +239,7 @@ describe('receiving a whole snapshot through the API', () => {
     }
   }
 
-  test('S-25 a broken stream is resumed where it broke, another snapshot starts from the beginning', async (t) => {
+  test('S-25 resumes an interrupted stream at its offset, and starts a different snapshot from the beginning', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);
@@ -259,13 +259,13 @@ describe('receiving a whole snapshot through the API', () => {
     assert.deepEqual([answer.type, answer.matchIndex], ['snapshot-response', index]);
     assert.equal(raft.metrics().lastApplied.index, index);
     assert.deepEqual(stateOf(cluster, 2), stateOf(cluster, 1));
-    // What is here already is not streamed again.
+    // Bytes that were already received are not streamed again.
     const again = (await send('ss3', Number.POSITIVE_INFINITY)) as SnapshotResponse;
     assert.equal(again.matchIndex, index);
     assert.equal(asked.length, 4);
   });
 
-  test('S-25 gaps and damage are noticed, and nothing is installed', async (t) => {
+  test('S-25 detects gaps and corruption, and installs nothing', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);
@@ -283,7 +283,7 @@ describe('receiving a whole snapshot through the API', () => {
     }
   });
 
-  test('ends when the node stops meanwhile, whatever it waits for', async (t) => {
+  test('ends at any stage when the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const unasked = cluster.node(2).raft.installFullSnapshot(1, header('ss1'), () => piecesOf(bytes, 0, 0));
@@ -298,12 +298,12 @@ describe('receiving a whole snapshot through the API', () => {
       });
     }
     const complete = raft.installFullSnapshot(1, header('ss1'), stopAtEnd);
-    // It may just have been in time.
+    // The install may have finished just before the shutdown.
     await complete.catch((error) => assert.ok(error instanceof StoppedError, String(error)));
     await stopped;
   });
 
-  test('S-25 an outdated leader is refused before it streams anything', async (t) => {
+  test('S-25 rejects a stale leader before it streams any data', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);

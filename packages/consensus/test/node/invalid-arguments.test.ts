@@ -1,10 +1,10 @@
-/** A wrong argument is refused in the call that takes it: nothing is written for it, and no node stops. */
+/** A call rejects invalid arguments itself: nothing is written, and no node stops. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConsensusError } from '../../src/base/errors.ts';
 import { type Cluster, type KvNode, startCluster } from '../support/cluster.ts';
 
-/** As in JavaScript, or with what comes from the environment: the compiler would refuse most of it. */
+/** Values from JavaScript or environment variables. The compiler would reject most of them. */
 type Untyped = (...given: readonly unknown[]) => unknown;
 
 const NO_IDS = [undefined, null, Number.NaN, 0, -1, 2.5, '2', 2n, {}, [2], 2 ** 60];
@@ -50,7 +50,7 @@ function circular(): object {
 
 interface Calls {
   readonly make: (node: KvNode) => Untyped;
-  /** Lists of arguments, each of which is wrong. */
+  /** Invalid argument lists. */
   readonly given: readonly (readonly unknown[])[];
 }
 
@@ -64,7 +64,7 @@ const call =
   <Target>(target: (node: KvNode) => Target, name: keyof Target) =>
   (node: KvNode): Untyped => {
     const owner = target(node);
-    // A cast, because this is what the compiler is there to prevent.
+    // The cast bypasses the compiler's checks on purpose.
     return (owner[name] as Untyped).bind(owner);
   };
 
@@ -275,7 +275,7 @@ const CALLS: Readonly<Record<string, Calls>> = {
 
 const REFUSALS: readonly unknown[] = ['CONFIG', 'MEMBERSHIP', 'SERIALIZATION', 'PROTOCOL'];
 
-/** What is wrong with how the call ended; `null` when the argument was refused as such. */
+/** Describes an unexpected outcome of the call, or returns `null` if it rejected the argument as invalid. */
 async function complaint(run: () => unknown): Promise<string | null> {
   try {
     return `is taken, and gives ${String(await run())}`;
@@ -315,7 +315,7 @@ function describe(value: unknown): string {
 }
 
 for (const [name, calls] of Object.entries(CALLS)) {
-  test(`${name} refuses what it can't use`, async (t) => {
+  test(`${name} rejects invalid arguments`, async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     assert.deepEqual(await complaints(cluster, calls), []);
     await cluster.node(1).propose(REQUEST);

@@ -1,4 +1,4 @@
-/** What a node is made of is looked at before anything is opened. */
+/** The builder validates a node's options and adapters before it opens anything. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConfigError } from '../../src/base/errors.ts';
@@ -30,7 +30,7 @@ async function build(part: string, value: unknown): Promise<unknown> {
     stateMachine: new MemStateMachine({ initialState: () => ({}), apply: () => null }),
     network: new MemHub().network('n1:1'),
   };
-  // Casts, because this is what the compiler is there to prevent.
+  // The casts bypass the compiler's checks on purpose.
   const given = { ...right, [part]: value } as typeof right & Readonly<Record<string, never>>;
   const { nodeId, address, storage, stateMachine, network, codec, logger, observer, clock, timers, random } = given;
   const builder = new ConsensusNodeBuilder(nodeId, address).withPorts({ clock, timers, random });
@@ -49,7 +49,7 @@ async function build(part: string, value: unknown): Promise<unknown> {
 }
 
 for (const [part, values] of Object.entries(WRONG)) {
-  test(`a node with a wrong ${part} is not built, and the error names it`, async () => {
+  test(`rejects an invalid ${part} with an error that names it`, async () => {
     for (const value of values) {
       await assert.rejects(build(part, value), (error) => {
         return error instanceof ConfigError && error.problems.some(({ field }) => field.startsWith(part));
@@ -58,6 +58,6 @@ for (const [part, values] of Object.entries(WRONG)) {
   });
 }
 
-test('a node is built of parts that are right', async () => {
+test('builds a node from valid options and adapters', async () => {
   await build('nodeId', 1);
 });

@@ -1,4 +1,4 @@
-/** What leaves a node: nobody can change by it what is inside, and it is the same whichever node was asked. */
+/** Values that a node returns are isolated from its state, and are the same on every node. */
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -14,7 +14,7 @@ interface Running<State, Response> {
   readonly machine: MemStateMachine<State, unknown, Response>;
 }
 
-/** Two nodes; the first one leads. */
+/** Starts two nodes, of which the first is the leader. */
 async function startTwo<State, Response>(
   t: TestContext,
   initialState: () => State,
@@ -34,7 +34,7 @@ async function startTwo<State, Response>(
   return [first, second];
 }
 
-test('what a request or a read returns belongs to its caller: changing it changes the state of no node', async (t) => {
+test('does not change the state when a caller modifies the result of a write or read', async (t) => {
   const nodes = await startTwo(
     t,
     () => new Map<unknown, { tags: string[] }>(),
@@ -61,7 +61,7 @@ test('what a request or a read returns belongs to its caller: changing it change
   }
 });
 
-test('a response is what it was when its request was applied, whatever later ones do to it', async (t) => {
+test('returns a response as it was when applied, even if later requests modify it', async (t) => {
   const nodes = await startTwo(
     t,
     () => ({ count: 0 }),
@@ -79,7 +79,7 @@ test('a response is what it was when its request was applied, whatever later one
   }
 });
 
-test('an apply may keep the LogId that it gets, and count it on', async (t) => {
+test('lets apply retain and modify the LogId that it receives', async (t) => {
   const nodes = await startTwo(
     t,
     () => ({ version: { term: 0, index: 0 } }),
@@ -102,7 +102,7 @@ test('an apply may keep the LogId that it gets, and count it on', async (t) => {
   }
 });
 
-test('an Error that an apply returns is an answer, the same from every node', async (t) => {
+test('treats an Error that apply returns as a response, identically on every node', async (t) => {
   const nodes = await startTwo(
     t,
     () => ({}),
@@ -118,14 +118,14 @@ test('an Error that an apply returns is an answer, the same from every node', as
   }
 });
 
-test('an apply may throw a part of the state, and change it later', async (t) => {
+test('reports a thrown part of the state as it was, even if apply modifies it later', async (t) => {
   const nodes = await startTwo(
     t,
     () => new Map([['apples', { left: 0 }]]),
     (stock, add) => {
       const item = stock.get('apples') ?? { left: 0 };
       if (add === 0) {
-        // biome-ignore lint/style/useThrowOnlyError: what applications do
+        // biome-ignore lint/style/useThrowOnlyError: applications can throw any value
         throw { code: 'OUT_OF_STOCK', item, stock };
       }
       item.left += Number(add);
@@ -139,7 +139,7 @@ test('an apply may throw a part of the state, and change it later', async (t) =>
   }
 });
 
-test('a response that can not travel is refused by every node, also by the one that has it', async (t) => {
+test('rejects a response that cannot be encoded, even on the node that computed it', async (t) => {
   const nodes = await startTwo(
     t,
     () => ({}),
@@ -153,7 +153,7 @@ test('a response that can not travel is refused by every node, also by the one t
   }
 });
 
-test('metrics, events and memberships can not change the node that they come from', async (t) => {
+test('does not change the node when a caller modifies metrics, events or memberships', async (t) => {
   const [{ node }] = await startTwo(
     t,
     () => ({}),
@@ -176,7 +176,7 @@ test('metrics, events and memberships can not change the node that they come fro
       try {
         change();
       } catch {
-        // Refused, which is as good as a change of a copy.
+        // A frozen value is as safe as a copy.
       }
     }
   };
