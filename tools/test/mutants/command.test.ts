@@ -83,7 +83,7 @@ describe('npm run mutants', () => {
     const misfit = { ...HARMLESS, patches: [{ ...HARMLESS.patches[0], search: 'no such text' }] };
     const { status, stderr } = runFile(t, [misfit], '--seeds', '1');
     assert.equal(status, 4, stderr);
-    assert.match(stderr, /majority\.ts must have this exactly once, but has it 0 times/);
+    assert.match(stderr, /quorum\.ts must contain this text exactly once, but contains it 0 times/);
   });
 
   test('exits with 1 on a usage error', () => {
