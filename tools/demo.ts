@@ -1,4 +1,4 @@
-/** `npm run demo` shows the key-value store, `npm run demo -- sqlite` the shop. Other arguments are the demo's own. */
+/** `npm run demo` runs the key-value demo, and `npm run demo -- sqlite` the SQLite demo. Other arguments are passed on. */
 const isSqlite = process.argv[2] === 'sqlite';
 if (isSqlite) {
   process.argv.splice(2, 1);

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:compare -- BEFORE AFTER`: two commits under the same load, alternating in one run, as ratios. BEFORE is
- * measured twice in every round; how far it lies from itself is what a difference has to exceed to mean anything.
+ * `npm run bench:compare -- BEFORE AFTER`: runs the same load on two commits alternately, and prints the ratios. BEFORE
+ * runs twice in each round. The ratio of those two runs is the noise that a real difference must exceed.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createCommand, integer, repeatable, runCommand } from '../shared/command.ts';
-import { compareRounds, comparisonHeading, comparisonRow, perSecond } from './support/comparison.ts';
+import { compareRounds, comparisonHeading, comparisonRow, perSecond, type Round } from './support/comparison.ts';
 
 const scratch = mkdtempSync(join(tmpdir(), 'compare-'));
 const worktrees: string[] = [];
@@ -39,7 +39,7 @@ await runCommand(async (argv) => {
 });
 
 function compare([before, after]: readonly [string, string], load: readonly string[], rounds: number): void {
-  const results: Parameters<typeof compareRounds>[0][number][] = [];
+  const results: Round[] = [];
   for (let round = 0; round < rounds; round += 1) {
     results.push({ before: measure(before, load), after: measure(after, load), again: measure(before, load) });
   }
@@ -49,7 +49,7 @@ function compare([before, after]: readonly [string, string], load: readonly stri
   }
 }
 
-/** By the name of the figure. */
+/** Runs the benchmark in a checkout, and returns the rates by figure name. */
 function measure(folder: string, load: readonly string[]): ReadonlyMap<string, number> {
   const path = join(scratch, 'results.json');
   execute('npm', ['run', '--silent', 'bench', '--', ...load, '--repeats', '1', '--json', path], folder);
@@ -65,18 +65,18 @@ function measure(folder: string, load: readonly string[]): ReadonlyMap<string, n
   return measured;
 }
 
-function checkout(place: string): string {
-  if (statSync(place, { throwIfNoEntry: false })?.isDirectory() === true) {
-    return resolve(place);
+function checkout(revision: string): string {
+  if (statSync(revision, { throwIfNoEntry: false })?.isDirectory() === true) {
+    return resolve(revision);
   }
-  const folder = join(scratch, place.replaceAll('/', '-'));
-  execute('git', ['worktree', 'add', '--detach', folder, place], '.');
+  const folder = join(scratch, revision.replaceAll('/', '-'));
+  execute('git', ['worktree', 'add', '--detach', folder, revision], '.');
   worktrees.push(folder);
   execute('npm', ['ci', '--no-audit', '--no-fund'], folder);
   return folder;
 }
 
-/** @throws Error with all that the command printed when it fails */
+/** @throws Error with the output of the command if it fails */
 function execute(command: string, args: readonly string[], cwd: string): void {
   const { status, stdout, stderr } = spawnSync(command, args, { cwd, encoding: 'utf8' });
   if (status !== 0) {

@@ -1,4 +1,4 @@
-/** One node as a process of its own: served over HTTP, commanded and put under load by the process that forked it. */
+/** Runs one node, served over HTTP. The parent process controls it by RPC; the load is generated in this process. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -6,30 +6,35 @@ import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zl
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { serveRpc } from '../shared/rpc.ts';
-import { type KvRequest, type KvResponse, keyOf, kvInMemory, kvOnDisk, requestSource } from './support/key-value.ts';
-import { ownMemoryBytes } from './support/linux-process.ts';
-import { runLoad } from './support/load.ts';
-import { liveBytes } from './support/memory.ts';
-import type { NodeCommands, NodeStatus } from './support/node-commands.ts';
-import { offer } from './support/offer.ts';
-import { slowDown } from './support/slow-disk.ts';
-import { proposeUntilDone } from './support/until-done.ts';
+import { slowDown } from './support/disk.ts';
+import {
+  type KvRequest,
+  type KvResponse,
+  keyOf,
+  kvInMemory,
+  kvOnDisk,
+  proposeUntilDone,
+  requestSource,
+} from './support/key-value.ts';
+import { offer, runLoad } from './support/load.ts';
+import { anonymousMemoryBytes, liveBytes } from './support/machine.ts';
+import type { NodeMethods, NodeStatus } from './support/node-methods.ts';
 
-/** Longer than anything takes that is waited for here. */
-const PATIENCE_MS = 60_000;
+/** The timeout for catching up, longer than any scenario needs. */
+const CATCH_UP_TIMEOUT_MS = 60_000;
 
 let kv = kvInMemory();
 const server = createServer();
 let stopService = async (): Promise<void> => undefined;
 let started: ConsensusNode<KvRequest, KvResponse> | null = null;
 
-/** The address must be known before the node is built: the server listens first. */
-async function start({ nodeId, ...setup }: NodeCommands['start']['params']): Promise<NodeCommands['start']['result']> {
+/** The server listens first, because the node needs its address. */
+async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Promise<NodeMethods['start']['result']> {
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
     server.listen(setup.port ?? 0, '127.0.0.1', resolve);
   });
-  // An address with a port, because it listens on one.
+  // Safe: the server listens on a TCP port.
   const { port } = server.address() as AddressInfo;
   const address = `127.0.0.1:${port}`;
   const startedMs = performance.now();
@@ -53,7 +58,7 @@ async function start({ nodeId, ...setup }: NodeCommands['start']['params']): Pro
 
 function node(): ConsensusNode<KvRequest, KvResponse> {
   if (started === null) {
-    throw new Error('the node was not started');
+    throw new Error('the node has not been started');
   }
   return started;
 }
@@ -75,7 +80,7 @@ function status(): NodeStatus {
     isLeader: node().isLeader(),
     appliedIndex: node().metrics().lastApplied.index,
     cpuUs: user + system,
-    ownMemoryBytes: ownMemoryBytes(),
+    anonymousMemoryBytes: anonymousMemoryBytes(),
   };
 }
 
@@ -87,7 +92,7 @@ async function stop(): Promise<null> {
   return null;
 }
 
-serveRpc<NodeCommands>({
+serveRpc<NodeMethods>({
   start,
   stop,
   async bootstrap() {
@@ -99,7 +104,7 @@ serveRpc<NodeCommands>({
     return null;
   },
   async 'add-learner'({ nodeId, address }) {
-    await node().addLearner(nodeId, address, { blocking: true, timeoutMs: PATIENCE_MS });
+    await node().addLearner(nodeId, address, { blocking: true, timeoutMs: CATCH_UP_TIMEOUT_MS });
     return null;
   },
   async propose({ bytes, keys, load }) {
@@ -121,7 +126,7 @@ serveRpc<NodeCommands>({
     return null;
   },
   async 'wait-applied'({ index }) {
-    await node().raft.wait(PATIENCE_MS).appliedIndexAtLeast(index);
+    await node().raft.wait(CATCH_UP_TIMEOUT_MS).appliedIndexAtLeast(index);
     return null;
   },
   status: async () => status(),

@@ -1,9 +1,9 @@
-/** Runs one scenario in a process of its own. */
+/** The child process in which one scenario runs. */
 import { notifyParent, serveRpc } from '../shared/rpc.ts';
 import { findScenario } from './scenarios.ts';
-import type { ScenarioCommands } from './support/scenario.ts';
+import type { ScenarioMethods } from './support/scenario.ts';
 
-serveRpc<ScenarioCommands>({
+serveRpc<ScenarioMethods>({
   async measure({ name, ...settings }) {
     for await (const figure of findScenario(name).measure(settings)) {
       notifyParent(figure);

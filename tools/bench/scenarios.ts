@@ -1,4 +1,4 @@
-/** All scenarios, in the order they are run. */
+/** All scenarios, in the order in which they run. */
 import { UsageError } from '../shared/command.ts';
 import { durableRecovery } from './scenarios/durable-recovery.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
@@ -18,7 +18,7 @@ import { sessionWrites } from './scenarios/session-writes.ts';
 import { snapshotPause } from './scenarios/snapshot-pause.ts';
 import type { Scenario } from './support/scenario.ts';
 
-export const USUAL_SCENARIOS: readonly Scenario[] = [
+export const DEFAULT_SCENARIOS: readonly Scenario[] = [
   memoryWrites,
   memoryReads,
   sessionWrites,
@@ -35,13 +35,15 @@ export const USUAL_SCENARIOS: readonly Scenario[] = [
   durableRecovery,
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...USUAL_SCENARIOS, overload, peers];
+export const SCENARIOS: readonly Scenario[] = [...DEFAULT_SCENARIOS, overload, peers];
 
-/** @throws UsageError naming the scenarios there are */
+/** @throws UsageError if no scenario has this name */
 export function findScenario(name: string): Scenario {
   const scenario = SCENARIOS.find((candidate) => candidate.name === name);
   if (scenario !== undefined) {
     return scenario;
   }
-  throw new UsageError(`no scenario '${name}'; there are ${SCENARIOS.map((known) => known.name).join(', ')}`);
+  throw new UsageError(
+    `unknown scenario '${name}'; valid scenarios are ${SCENARIOS.map((known) => known.name).join(', ')}`,
+  );
 }

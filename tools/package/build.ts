@@ -1,4 +1,4 @@
-/** Compiles the package in the working directory: `npm run build` in it, or at the root for all. */
+/** Compiles the package in the working directory. `npm run build` at the root runs this for every package. */
 import { execFileSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';

@@ -1,4 +1,4 @@
-/** Checks what the packages publish, after `npm run build`: that every entry point leads somewhere, and its types too. */
+/** Checks that the entry points and type declarations of each published package resolve. Run `npm run build` first. */
 import { execFile } from 'node:child_process';
 import { globSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,19 +13,19 @@ try {
 }
 
 async function checkPackage(path: string): Promise<void> {
-  // Its scripts would build it once more.
+  // Without --ignore-scripts, packing would build the package again.
   const tarball = await run('npm', 'pack', `./${path}`, '--ignore-scripts', '--silent', '--pack-destination', folder);
   await run('attw', join(folder, tarball.trim()), '--profile', 'esm-only');
-  // Not of the packed files: the sources, which only this repository uses, are not among them.
+  // Lint the folder rather than the tarball, which lacks the sources that the `zlayer-source` condition refers to.
   await run('publint', '--strict', '--pack', 'false', path);
 }
 
-/** What it prints matters to others only when it fails. */
+/** Returns the standard output of a command. The output is printed only if the command fails. */
 async function run(command: string, ...args: readonly string[]): Promise<string> {
   try {
     return (await promisify(execFile)(command, args)).stdout;
   } catch (error) {
-    // A cast: an error of a process has what that has printed.
+    // Safe: `execFile` attaches the output of the process to its error.
     const { stdout = '', stderr = '' } = error as { readonly stdout?: string; readonly stderr?: string };
     process.stderr.write(`${stdout}${stderr}`);
     throw error;

@@ -1,7 +1,6 @@
 /**
- * Lets one node of three meet every fault that a disk can have, and prints what it did, as a table in Markdown:
- * `npx node --conditions=zlayer-source tools/proofs/fault-table.ts`.
- * Exit code 1 when a node did something else than it should.
+ * Injects each kind of disk fault into one of three nodes, and prints the outcomes as a Markdown table: `npx node
+ * --conditions=zlayer-source tools/proofs/fault-table.ts`. Exits with 1 if an outcome is not the expected one.
  */
 import { runFaultScenario } from '../test/faults/fault-scenario.ts';
 import { FAULT_SCENARIOS, fieldsOf } from '../test/faults/fault-table.ts';

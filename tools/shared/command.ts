@@ -49,8 +49,8 @@ export function decimal(range: Range): (text: string) => number {
 }
 
 /**
- * Creates an option that collects one value per occurrence; the first occurrence replaces `defaults`. Unlike commander's
- * variadic options, it does not consume the positional arguments that follow it.
+ * Creates an option that collects one value per occurrence; the first occurrence replaces `defaults`. Unlike
+ * commander's variadic options, it does not consume the positional arguments that follow it.
  */
 export function repeatable<Value>(
   flags: string,

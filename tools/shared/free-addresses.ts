@@ -1,8 +1,8 @@
-/** For programs that must know where the others are before any of them runs. */
+/** Allocates addresses for processes that must know each other's ports before they start. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 
-/** Addresses on this machine that were free a moment ago. */
+/** Returns loopback addresses that are currently free. They are not reserved, so another process may take one. */
 export async function freeAddresses(count: number): Promise<string[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
   await Promise.all(servers.map((server) => once(server, 'listening')));

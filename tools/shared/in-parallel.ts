@@ -1,13 +1,11 @@
-/** Works on items, some at a time. */
-
-/** Resolves with the results in the order of the items. After a failure no other item is begun. */
+/** Maps items with at most `limit` calls in flight, preserving their order. No further item is started after a failure. */
 export async function inParallel<Item, Result>(
   items: Iterable<Item>,
   limit: number,
   work: (item: Item) => Promise<Result>,
 ): Promise<readonly Result[]> {
   const results: Result[] = [];
-  // All loops take from this one, and it ends for all when one of them fails.
+  // The loops share one generator. A loop that throws closes it, which also stops the other loops.
   const rest = numbered(items);
   const loop = async (): Promise<void> => {
     for (const [position, item] of rest) {

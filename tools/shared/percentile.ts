@@ -1,13 +1,13 @@
 /**
- * The value below which `share` (0 to 1) of the ascending values lie, interpolated between neighbours: 0.5 is the median.
- * @throws RangeError when there are no values
+ * Returns the `share` quantile (0 to 1; 0.5 is the median) of values in ascending order, with linear interpolation.
+ * @throws RangeError if `sorted` is empty
  */
 export function percentile(sorted: ArrayLike<number>, share: number): number {
   const position = (sorted.length - 1) * share;
   const below = sorted[Math.floor(position)];
   const above = sorted[Math.ceil(position)];
   if (below === undefined || above === undefined) {
-    throw new RangeError('nothing was measured: there are no values');
+    throw new RangeError('cannot compute a percentile of an empty list');
   }
   return below + (above - below) * (position - Math.floor(position));
 }

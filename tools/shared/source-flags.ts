@@ -1,5 +1,5 @@
 /**
- * With these flags Node.js runs the sources as they are, and takes them for the packages of this repository, with no build
- * in between. Node.js 22 warns about that in every process.
+ * Node.js flags that resolve the packages of this repository to their TypeScript sources, so that no build is needed.
+ * They also silence the warning about type stripping that Node.js 22 prints in every process.
  */
 export const SOURCE_FLAGS: readonly string[] = ['--conditions=zlayer-source', '--disable-warning=ExperimentalWarning'];

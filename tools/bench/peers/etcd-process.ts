@@ -1,4 +1,4 @@
-/** A member of the etcd that this machine has, with its callers beside it: they take the commands of a node. */
+/** Runs one member of the installed etcd, and generates its load over gRPC. Serves the same RPC methods as a node. */
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { type ClientHttp2Session, connect } from 'node:http2';
@@ -7,13 +7,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BusyError } from 'zlayer-consensus';
 import { serveRpc } from '../../shared/rpc.ts';
 import { keyOf } from '../support/key-value.ts';
-import { runLoad } from '../support/load.ts';
-import { offer } from '../support/offer.ts';
-import type { MemberCommands } from './systems.ts';
+import { offer, runLoad } from '../support/load.ts';
+import type { MemberMethods } from './systems.ts';
 
-/** Beyond so many that wait, calls count as refused, which spares this process and the member. */
+/** Calls beyond this many in flight count as rejected, which protects this process and the member. */
 const CALLS_MAX = 20_000;
-const REFUSAL = new BusyError('requests', 'too many requests');
+const REJECTION = new BusyError('requests', 'too many requests');
 const RESOURCE_EXHAUSTED = '8';
 const TICK_US = 10_000;
 
@@ -22,14 +21,14 @@ let clientUrl = '';
 let pid: number | undefined;
 let [calls, waiting] = [0, 0];
 
-/** A field of protobuf with less than 2 MiB. */
+/** Encodes a length-delimited protobuf field. `text` must be ASCII and shorter than 2 MiB. */
 function field(number: number, text: string): Buffer {
   const { length } = text;
   const head = [(number << 3) | 2, length | 0x80, (length >> 7) | 0x80, length >> 14];
   return Buffer.concat([Buffer.from(head), Buffer.from(text)]);
 }
 
-/** Calls for `keys` keys in turn. Without `bytes` they read. */
+/** Returns a function that cycles through `keys` keys. It writes values if `bytes` is set, and reads otherwise. */
 function caller({ keys, bytes }: { keys: number; bytes?: number }, timeout = '10S'): () => Promise<void> {
   const value = bytes === undefined ? [] : [field(2, 'v'.repeat(bytes - keyOf(0).length))];
   const path = `/etcdserverpb.KV/${bytes === undefined ? 'Range' : 'Put'}`;
@@ -37,7 +36,7 @@ function caller({ keys, bytes }: { keys: number; bytes?: number }, timeout = '10
   return () =>
     new Promise((resolve, reject) => {
       if (waiting >= CALLS_MAX) {
-        throw REFUSAL;
+        throw REJECTION;
       }
       calls += 1;
       waiting += 1;
@@ -54,13 +53,13 @@ function caller({ keys, bytes }: { keys: number; bytes?: number }, timeout = '10
         if (status === '0') {
           resolve();
         } else {
-          reject(status === RESOURCE_EXHAUSTED ? REFUSAL : new Error(`a call ended with status ${status}`));
+          reject(status === RESOURCE_EXHAUSTED ? REJECTION : new Error(`the call failed with gRPC status ${status}`));
         }
       });
     });
 }
 
-serveRpc<MemberCommands>({
+serveRpc<MemberMethods>({
   async start({ nodeId, directory, addresses, clientAddress }) {
     const address = addresses[nodeId - 1] ?? '';
     clientUrl = `http://${clientAddress}`;
@@ -70,19 +69,19 @@ serveRpc<MemberCommands>({
       ...[`--listen-peer-urls=http://${address}`, `--initial-advertise-peer-urls=http://${address}`],
       `--initial-cluster=${addresses.map((each, at) => `n${at + 1}=http://${each}`).join(',')}`,
     ];
-    // It dies with this process, also when that is killed.
+    // With pdeathsig, the kernel kills etcd when this process exits, even after a SIGKILL.
     const child = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...flags], { stdio: ['ignore', 'ignore', 'pipe'] });
     pid = child.pid;
     await new Promise<void>((resolve, reject) => {
-      child.once('error', reject).once('exit', (code) => reject(new Error(`etcd ended with code ${code}`)));
+      child.once('error', reject).once('exit', (code) => reject(new Error(`etcd exited with code ${code}`)));
       createInterface({ input: child.stderr }).on('line', (line) => line.includes('ready to serve') && resolve());
     });
     session = connect(clientUrl, { maxSessionMemory: 1024 });
     return { address, startMs: 0 };
   },
-  propose: (given) => runLoad(caller(given), given.load),
+  propose: (params) => runLoad(caller(params), params.load),
   read: ({ keys, load }) => runLoad(caller({ keys }), load),
-  offer: (given) => offer(caller(given), given.load),
+  offer: (params) => offer(caller(params), params.load),
   async 'propose-until-done'({ bytes }) {
     const put = caller({ keys: 1, bytes }, '200m');
     while ((await put().catch(() => 'failed')) === 'failed') {

@@ -1,31 +1,30 @@
-/** The library and the other Raft systems that this machine can run, each as three processes that take the same commands. */
+/** The systems under comparison. Each runs as three processes that serve the same RPC methods. */
 import { type ChildProcess, execFileSync, fork, spawn, spawnSync } from 'node:child_process';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { freeAddresses } from '../../shared/free-addresses.ts';
-import { HttpCluster } from '../support/http-cluster.ts';
-import type { NodeCommands, NodeStatus } from '../support/node-commands.ts';
-import { NodeHandle } from '../support/node-handle.ts';
-import { makeScratch } from '../support/scratch.ts';
+import { makeScratch } from '../support/disk.ts';
+import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
+import type { NodeMethods, NodeStatus } from '../support/node-methods.ts';
 
-/** The commands that the members of every system take. */
-export type MemberCommands = Pick<NodeCommands, 'propose' | 'read' | 'offer' | 'propose-until-done'> & {
+/** The RPC methods that the members of every system serve. */
+export type MemberMethods = Pick<NodeMethods, 'propose' | 'read' | 'offer' | 'propose-until-done'> & {
   readonly start: {
     readonly params: { nodeId: number; directory: string; addresses: readonly string[]; clientAddress: string };
-    readonly result: NodeCommands['start']['result'];
+    readonly result: NodeMethods['start']['result'];
   };
   readonly status: { readonly params: null; readonly result: Pick<NodeStatus, 'isLeader' | 'term' | 'cpuUs'> };
 };
 
 export interface System {
   readonly name: string;
-  /** Does a follower take writes? */
+  /** True if followers forward writes to the leader. */
   readonly isForwarding: boolean;
   open(directory: string): Promise<HttpCluster>;
 }
 
-/** The defaults of etcd and of hashicorp/raft. */
+/** The default timeouts of etcd and hashicorp/raft. */
 export const ONE_SECOND = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000 } as const;
 
 export const OURS: System = {
@@ -34,13 +33,16 @@ export const OURS: System = {
   open: (directory) => HttpCluster.open(3, { directory, config: ONE_SECOND }),
 };
 
-/** No Raft system: what one in Node.js could do at best. It takes loads only. */
-export const FLOOR: System = {
-  ...peer('bare Node.js', () => fork(new URL('floor-process.ts', import.meta.url))),
+/** Replication without Raft, as an upper bound for Node.js. It supports only closed-loop loads. */
+export const BASELINE: System = {
+  ...peer('bare Node.js', () => fork(new URL('baseline-process.ts', import.meta.url))),
   isForwarding: false,
 };
 
-/** The `etcd` on the path, called over gRPC; with Go also hashicorp/raft and etcd 3.6, called within their processes. */
+/**
+ * Finds `etcd` in PATH, called over gRPC. If Go is installed, also builds hashicorp/raft and etcd 3.6, called
+ * in-process.
+ */
 export function findPeers(): System[] {
   const found: System[] = [];
   if (spawnSync('go', ['version']).status === 0) {
@@ -56,8 +58,8 @@ export function findPeers(): System[] {
   return found;
 }
 
-/** Runs `work` on a new cluster, of which nothing stays. */
-export async function onCluster<T>(open: System['open'], work: (cluster: HttpCluster) => Promise<T>): Promise<T> {
+/** Runs `work` on a new cluster, and then removes its processes and data. */
+export async function withCluster<T>(open: System['open'], work: (cluster: HttpCluster) => Promise<T>): Promise<T> {
   const scratch = await makeScratch();
   try {
     const cluster = await open(scratch.directory);
@@ -68,10 +70,10 @@ export async function onCluster<T>(open: System['open'], work: (cluster: HttpClu
 }
 
 function peer(name: string, launch: () => ChildProcess): System {
-  const open = async (place: string): Promise<HttpCluster> => {
+  const open = async (directory: string): Promise<HttpCluster> => {
     const free = await freeAddresses(6);
     const starts = free.slice(3).map(async (clientAddress, at) => {
-      const setup = { directory: join(place, `node-${at + 1}`), addresses: free.slice(0, 3), clientAddress };
+      const setup = { directory: join(directory, `node-${at + 1}`), addresses: free.slice(0, 3), clientAddress };
       await mkdir(setup.directory, { recursive: true, mode: 0o700 });
       return await NodeHandle.start(at + 1, setup, launch());
     });
@@ -82,7 +84,7 @@ function peer(name: string, launch: () => ChildProcess): System {
         return new HttpCluster([...nodes.slice(at), ...nodes.slice(0, at)]);
       }
     }
-    throw new Error(`${name} elected no leader`);
+    throw new Error(`${name} did not elect a leader within 30 s`);
   };
   return { name, isForwarding: true, open };
 }

@@ -1,31 +1,27 @@
-/** Writes to three processes over HTTP, each write on two disks before it is acknowledged. */
+/** Measures writes to three processes over HTTP. Each write is durable on two nodes before it is acknowledged. */
 import { join } from 'node:path';
-import { commitCount } from '../support/commit-count.ts';
-import { measureDisk } from '../support/disk-limit.ts';
-import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
+import { batchCount, makeScratch, measureDisk } from '../support/disk.ts';
+import { type Figure, loadFigure, plainFigure, summarize } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import { deviceBytes } from '../support/linux-process.ts';
 import type { LoadOptions, LoadResult } from '../support/load.ts';
-import { chosenLevels, measureLoad, repeat } from '../support/measure.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
-import { makeScratch } from '../support/scratch.ts';
-import { summarise } from '../support/statistics.ts';
+import { deviceBytes } from '../support/machine.ts';
+import { chosenLevels, measureLoad, repeat, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 const IN_FLIGHT = [1, 16, 64, 256, 1024];
 const SMALL_BYTES = 256;
 const LARGE_BYTES = 4096;
-/** With this many in flight, so many writes per second at least. */
-const FLOOR_IN_FLIGHT = 256;
-const FLOOR_PER_SECOND = 30_000;
-/** One write at a time may take so long, or so many times what the disk takes by itself. */
-const FLOOR_ALONE_MS = 1;
-const FLOOR_ALONE_DISK_TIMES = 4;
+/** The throughput target, and the concurrency at which it applies. */
+const TARGET_IN_FLIGHT = 256;
+const TARGET_PER_SECOND = 30_000;
+/** The latency target for a single write: 1 ms or a multiple of the raw disk latency, whichever is higher. */
+const TARGET_LATENCY_MS = 1;
+const TARGET_DISK_FACTOR = 4;
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const disk = await repeat(settings.repeats, () => measureDisk(SMALL_BYTES, settings.isQuick ? 200 : 1500));
   yield loadFigure('the disk alone: append 256 B + fdatasync', disk);
-  const diskMs = summarise(disk.map(({ p50Ms }) => p50Ms)).median;
+  const diskMs = summarize(disk.map(({ p50Ms }) => p50Ms)).median;
   const scratch = await makeScratch();
   const { directory } = scratch;
   try {
@@ -35,7 +31,7 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
         const figures = await measureWrites({ settings, cluster, directory, bytes, inFlight });
         yield* figures;
         if (bytes === SMALL_BYTES && inFlight === 1) {
-          yield alone(figures[0]?.p50Ms ?? [], diskMs);
+          yield singleWriteFigure(figures[0]?.p50Ms ?? [], diskMs);
         }
       }
     }
@@ -45,9 +41,9 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   }
 }
 
-/** The latency of a single write, beside what the disk allows. */
-function alone(p50Ms: readonly number[], diskMs: number): Figure {
-  const atMost = Math.max(FLOOR_ALONE_MS, FLOOR_ALONE_DISK_TIMES * diskMs);
+/** Reports the latency of a single write, with a target that depends on the raw disk latency. */
+function singleWriteFigure(p50Ms: readonly number[], diskMs: number): Figure {
+  const atMost = Math.max(TARGET_LATENCY_MS, TARGET_DISK_FACTOR * diskMs);
   return plainFigure('  one 256 B write at a time, p50', 'ms', p50Ms, { atMost });
 }
 
@@ -59,25 +55,25 @@ interface Writes {
   readonly inFlight: number;
 }
 
-/** Throughput, and what each entry costs the disk: syncs of the leader, bytes of the average node. */
+/** Measures throughput and the disk cost per entry: syncs on the leader, and bytes written per node. */
 async function measureWrites({ settings, cluster, directory, bytes, inFlight }: Writes): Promise<Figure[]> {
   const syncs: number[] = [];
   const written: number[] = [];
-  const place = join(directory, 'node-1');
+  const leaderDirectory = join(directory, 'node-1');
   const run = async (load: LoadOptions): Promise<LoadResult> => {
-    const commitsBefore = await commitCount(place);
-    const bytesBefore = deviceBytes(place);
+    const batchesBefore = await batchCount(leaderDirectory);
+    const bytesBefore = deviceBytes(leaderDirectory);
     const result = await cluster.load(cluster.leader, 'propose', { bytes, keys: HOT_KEYS, load });
-    const bytesAfter = deviceBytes(place);
-    syncs.push(((await commitCount(place)) - commitsBefore) / result.operations);
+    const bytesAfter = deviceBytes(leaderDirectory);
+    syncs.push(((await batchCount(leaderDirectory)) - batchesBefore) / result.operations);
     written.push((bytesAfter - bytesBefore) / cluster.nodes.length / result.operations);
     return result;
   };
-  const isFloor = bytes === SMALL_BYTES && inFlight === FLOOR_IN_FLIGHT;
-  const floor = isFloor ? { floor: { atLeast: FLOOR_PER_SECOND } } : {};
+  const hasTarget = bytes === SMALL_BYTES && inFlight === TARGET_IN_FLIGHT;
+  const target = hasTarget ? { target: { atLeast: TARGET_PER_SECOND } } : {};
   const name = `${bytes} B, ${inFlight} in flight`;
-  const throughput = await measureLoad(settings, { name: `propose ${name}`, inFlight, ...floor }, run);
-  // The first run is the one that nobody counts.
+  const throughput = await measureLoad(settings, { name: `propose ${name}`, inFlight, ...target }, run);
+  // The first sample is from the warm-up run.
   return [
     throughput,
     plainFigure(`  device syncs per entry, ${name}`, '', syncs.slice(1)),
@@ -87,7 +83,6 @@ async function measureWrites({ settings, cluster, directory, bytes, inFlight }: 
 
 export const durableWrites: Scenario = {
   name: 'durable-writes',
-  title:
-    'proposals; three processes over loopback, logs on one disk, each write of a group durable; callers with the leader',
+  title: 'durable proposals; three processes over loopback, all logs on one disk; callers in the leader process',
   measure,
 };

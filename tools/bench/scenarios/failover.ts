@@ -1,20 +1,18 @@
-/** How long nobody can write when the leader is lost, or goes. */
+/** Measures how long writes are unavailable after a leader failure or a leadership transfer. */
 import type { ConsensusConfig } from 'zlayer-consensus';
 import { type Figure, plainFigure } from '../support/figure.ts';
-import { requestSource } from '../support/key-value.ts';
-import { repeat, timeMs } from '../support/measure.ts';
+import { proposeUntilDone, requestSource } from '../support/key-value.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
-import { proposeUntilDone } from '../support/until-done.ts';
+import { repeat, type Scenario, type ScenarioSettings, timeMs } from '../support/scenario.ts';
 
-/** A cluster in one data centre that wants to be back quickly. */
+/** Timeouts for fast failover within one data center. */
 const FAST: Partial<ConsensusConfig> = {
   heartbeatIntervalMs: 50,
   electionTimeoutMinMs: 150,
   electionTimeoutMaxMs: 300,
 };
 
-/** The wait is random: a median of few says little. */
+/** Election timeouts are random, so the median needs more samples than usual. */
 const REPEATS_FACTOR = 3;
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
@@ -25,14 +23,18 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   ];
   for (const [name, config] of configs) {
     const cluster = await MemCluster.open({ size: 3, config });
-    yield plainFigure(`leader cut off, ${name} timeout`, 'ms', await repeat(repeats, () => cutOffLeader(cluster)));
-    yield plainFigure(`leadership handed over, ${name} timeout`, 'ms', await repeat(repeats, () => handOver(cluster)));
+    yield plainFigure(`leader isolated, ${name} timeout`, 'ms', await repeat(repeats, () => isolateLeader(cluster)));
+    yield plainFigure(
+      `leadership transfer, ${name} timeout`,
+      'ms',
+      await repeat(repeats, () => transferLeadership(cluster)),
+    );
     await cluster.close();
   }
 }
 
-/** Until a write is acknowledged by the other two. */
-async function cutOffLeader(cluster: MemCluster): Promise<number> {
+/** Isolates the leader, and returns the time until the other two nodes commit a write. */
+async function isolateLeader(cluster: MemCluster): Promise<number> {
   const { node: lost } = cluster.leader();
   const { node: survivor } = cluster.follower();
   const nextRequest = requestSource(256);
@@ -41,26 +43,26 @@ async function cutOffLeader(cluster: MemCluster): Promise<number> {
     await proposeUntilDone(survivor, nextRequest);
   });
   cluster.hub.heal();
-  await settled(cluster);
+  await waitUntilStable(cluster);
   return elapsedMs;
 }
 
-/** Until a write is acknowledged that was sent to the old leader. */
-async function handOver(cluster: MemCluster): Promise<number> {
+/** Transfers leadership, and returns the time until a write through the old leader is acknowledged. */
+async function transferLeadership(cluster: MemCluster): Promise<number> {
   const { node } = cluster.leader();
   const nextRequest = requestSource(256);
   const elapsedMs = await timeMs(async () => {
     await node.transferLeadership();
     await proposeUntilDone(node, nextRequest);
   });
-  await settled(cluster);
+  await waitUntilStable(cluster);
   return elapsedMs;
 }
 
-/** All nodes agree on one leader and have applied what it has. */
-async function settled(cluster: MemCluster): Promise<void> {
-  const anyone = cluster.follower().node;
-  await proposeUntilDone(anyone, requestSource(256));
+/** Waits until the cluster has a leader and all nodes have caught up with it. */
+async function waitUntilStable(cluster: MemCluster): Promise<void> {
+  const follower = cluster.follower().node;
+  await proposeUntilDone(follower, requestSource(256));
   const { index } = cluster.leader().node.metrics().lastApplied;
   for (const { node } of cluster.members) {
     await node.wait().appliedIndexAtLeast(index);
@@ -69,6 +71,6 @@ async function settled(cluster: MemCluster): Promise<void> {
 
 export const failover: Scenario = {
   name: 'failover',
-  title: 'until the next acknowledged write; three nodes in one process',
+  title: 'time until the next acknowledged write; three nodes in one process',
   measure,
 };

@@ -1,9 +1,8 @@
-/** Linearizable reads from three processes over HTTP. */
+/** Measures linearizable reads on three processes over HTTP. */
 import type { Figure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import { chosenLevels, measureLoad } from '../support/measure.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { chosenLevels, measureLoad, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 const IN_FLIGHT = [1, 16, 64, 256];
 
@@ -12,11 +11,11 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const { leader, follower } = cluster;
   const filling = { inFlight: 64, length: { operations: HOT_KEYS } };
   await leader.call('propose', { bytes: 256, keys: HOT_KEYS, load: filling });
-  const places = [
+  const cases = [
     { where: 'on the leader', on: leader },
     { where: 'on a follower', on: follower },
   ];
-  for (const { where, on } of places) {
+  for (const { where, on } of cases) {
     for (const inFlight of chosenLevels(settings, IN_FLIGHT)) {
       yield await measureLoad(
         settings,
@@ -30,6 +29,6 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
 
 export const httpReads: Scenario = {
   name: 'http-reads',
-  title: 'linearizable reads; three processes over loopback; callers in the process of the leader, or of a follower',
+  title: 'linearizable reads; three processes over loopback; callers in the leader or a follower process',
   measure,
 };

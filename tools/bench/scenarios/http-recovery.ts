@@ -1,11 +1,9 @@
-/** A killed leader, and a learner that starts with nothing, over HTTP. */
+/** Measures failover after the leader is killed, and the catch-up of an empty learner, over HTTP. */
 import type { ConsensusConfig } from 'zlayer-consensus';
 import { ONE_SECOND } from '../peers/systems.ts';
 import { type Figure, plainFigure } from '../support/figure.ts';
-import { HttpCluster } from '../support/http-cluster.ts';
-import { repeat, timeMs } from '../support/measure.ts';
-import { NodeHandle } from '../support/node-handle.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
+import { repeat, type Scenario, type ScenarioSettings, timeMs } from '../support/scenario.ts';
 
 const REQUEST_BYTES = 256;
 
@@ -17,14 +15,14 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
   );
   yield plainFigure('leader killed, default timeout, next write', 'ms', await repeat(repeats, () => killLeader({})));
   const keys = isQuick ? 10_000 : 100_000;
-  const of = keys.toLocaleString('en-US');
+  const label = keys.toLocaleString('en-US');
   const byLog = await repeat(repeats, () => joinByLog(keys));
-  yield plainFigure(`new learner, log of ${of} entries`, 'entr./s', byLog);
+  yield plainFigure(`new learner, log of ${label} entries`, 'entry/s', byLog);
   const bySnapshot = await repeat(repeats, () => joinBySnapshot(keys));
-  yield plainFigure(`new learner, snapshot of ${of} keys`, 'MB/s', bySnapshot);
+  yield plainFigure(`new learner, snapshot of ${label} keys`, 'MB/s', bySnapshot);
 }
 
-/** Until a write is acknowledged that is sent to a follower all the time. */
+/** Kills the leader, and returns the time until a write that is retried on a follower is acknowledged. */
 async function killLeader(config: Partial<ConsensusConfig>): Promise<number> {
   const { nodes, leader, follower } = await HttpCluster.open(3, { config });
   const request = { bytes: REQUEST_BYTES };
@@ -37,7 +35,7 @@ async function killLeader(config: Partial<ConsensusConfig>): Promise<number> {
   return elapsedMs;
 }
 
-/** In entries/s. */
+/** Returns the catch-up speed in entries/s. */
 async function joinByLog(entries: number): Promise<number> {
   const cluster = await filled({ snapshotLogsSinceLast: 0 }, entries);
   const elapsedMs = await timeJoin(cluster);
@@ -45,7 +43,7 @@ async function joinByLog(entries: number): Promise<number> {
   return (entries / elapsedMs) * 1000;
 }
 
-/** In MB/s. */
+/** Returns the catch-up speed in MB/s. */
 async function joinBySnapshot(keys: number): Promise<number> {
   const cluster = await filled({ snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 }, keys);
   const { sizeBytes } = await cluster.leader.call('snapshot', null);
@@ -54,7 +52,7 @@ async function joinBySnapshot(keys: number): Promise<number> {
   return sizeBytes / 1000 / elapsedMs;
 }
 
-/** A cluster of one, with that many keys, each written once. */
+/** Starts a single-node cluster, and writes `keys` keys once each. */
 async function filled(config: Partial<ConsensusConfig>, keys: number): Promise<HttpCluster> {
   const cluster = await HttpCluster.open(1, { config });
   const load = { inFlight: 256, length: { operations: keys } };
@@ -62,7 +60,7 @@ async function filled(config: Partial<ConsensusConfig>, keys: number): Promise<H
   return cluster;
 }
 
-/** From adding a new learner until it has applied what the leader has. */
+/** Adds a learner, and returns the time until it has caught up with the leader. */
 async function timeJoin({ leader }: HttpCluster): Promise<number> {
   const learner = await NodeHandle.start(2);
   const { nodeId, address } = learner;

@@ -1,21 +1,20 @@
-/** Writes to three processes over HTTP: what the library and its transport cost, without disk. */
+/** Measures writes to three processes over HTTP: the cost of the library and its transport, without a disk. */
 import type { Figure } from '../support/figure.ts';
 import { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import { chosenLevels, measureLoad } from '../support/measure.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { chosenLevels, measureLoad, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 const IN_FLIGHT = [1, 16, 64, 256, 1024];
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const cluster = await HttpCluster.open(3);
   const { leader, follower } = cluster;
-  const places = [
+  const cases = [
     { where: '', on: leader, bytes: 256 },
     { where: '', on: leader, bytes: 4096 },
     { where: ' forwarded', on: follower, bytes: 256 },
   ];
-  for (const { where, on, bytes } of places) {
+  for (const { where, on, bytes } of cases) {
     for (const inFlight of chosenLevels(settings, IN_FLIGHT)) {
       yield await measureLoad(
         settings,
@@ -29,6 +28,6 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
 
 export const httpWrites: Scenario = {
   name: 'http-writes',
-  title: 'proposals; three processes over loopback, in memory; callers in the process of the leader, or of a follower',
+  title: 'proposals; three processes over loopback, in memory; callers in the leader or a follower process',
   measure,
 };

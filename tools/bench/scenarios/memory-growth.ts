@@ -1,20 +1,19 @@
-/** What grows with the log: nothing but the log itself, until it is compacted. */
+/** Checks that memory use and the cost per write do not grow with the log, apart from the retained entries. */
 import type { ConsensusConfig } from 'zlayer-consensus';
-import { type Figure, type Floor, loadFigure, plainFigure } from '../support/figure.ts';
+import { type Figure, loadFigure, plainFigure, type Target } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { type LoadResult, runLoad } from '../support/load.ts';
-import { repeat } from '../support/measure.ts';
+import { liveBytes } from '../support/machine.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
-import { liveBytes } from '../support/memory.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { repeat, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 const REQUEST_BYTES = 256;
 const IN_FLIGHT = 256;
 
-/** In MB, while 230 MB of requests go through: more than noise, and far from a leak. */
-const FLAT: Floor = { atMost: 4 };
+/** In MB, over 230 MB of requests. This is above the noise, but far below what a leak would cause. */
+const FLAT: Target = { atMost: 4 };
 
-/** What was seen between one number of entries and the next. */
+/** The results of the writes that bring the log to `entries` entries. */
 interface Stage {
   readonly entries: number;
   readonly load: LoadResult;
@@ -32,15 +31,15 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
     return plainFigure(`memory after ${entries.toLocaleString('en-US')} entries, compacted`, 'MB', megabytes);
   });
   yield plainFigure('memory growth in the last stage, compacted', 'MB', compacted.map(growth), FLAT);
-  const kept = await repeat(settings.repeats, () => grow(3, { snapshotLogsSinceLast: 0 }, stages));
-  yield* stageFigures('all kept', kept);
+  const retained = await repeat(settings.repeats, () => grow(3, { snapshotLogsSinceLast: 0 }, stages));
+  yield* stageFigures('not compacted', retained);
   const alone = await repeat(settings.repeats, () => grow(1, { snapshotLogsSinceLast: 0 }, stages));
-  const keptEntries = (stages.at(-1) ?? 0) - (stages.at(-2) ?? 0);
-  const perEntry = alone.map((run) => (growth(run) * 1e6) / keptEntries);
-  yield plainFigure('memory per kept entry, one node', 'B', perEntry);
+  const retainedEntries = (stages.at(-1) ?? 0) - (stages.at(-2) ?? 0);
+  const perEntry = alone.map((run) => (growth(run) * 1e6) / retainedEntries);
+  yield plainFigure('memory per retained entry, one node', 'B', perEntry);
 }
 
-/** Fills a new cluster, stage by stage. */
+/** Fills a new cluster in stages, and measures each stage. */
 async function grow(
   size: number,
   config: Partial<ConsensusConfig>,
@@ -49,19 +48,19 @@ async function grow(
   const cluster = await MemCluster.open({ size, config });
   const { node } = cluster.leader();
   const nextRequest = requestSource(REQUEST_BYTES);
-  const seen: Stage[] = [];
+  const results: Stage[] = [];
   let done = 0;
   for (const entries of stages) {
     const length = { operations: entries - done };
     const load = await runLoad(() => node.propose(nextRequest()), { inFlight: IN_FLIGHT, length });
     done = entries;
-    seen.push({ entries, load, liveBytes: await liveBytes() });
+    results.push({ entries, load, liveBytes: await liveBytes() });
   }
   await cluster.close();
-  return seen;
+  return results;
 }
 
-/** The cost of an operation within each stage: it must not depend on how many came before. */
+/** Reports the throughput of each stage, which should not depend on the number of earlier writes. */
 function stageFigures(kind: string, runs: readonly (readonly Stage[])[]): Figure[] {
   return (runs[0] ?? []).map(({ entries }, stage) => {
     const loads = runs.flatMap((run) => run[stage]?.load ?? []);
@@ -69,11 +68,11 @@ function stageFigures(kind: string, runs: readonly (readonly Stage[])[]): Figure
   });
 }
 
-/** In MB, from the end of the last stage but one, when all is warm, to the end of the last. */
+/** Returns the memory growth during the last stage, in MB. The earlier stages serve as warm-up. */
 function growth(stages: readonly Stage[]): number {
   const [from, to] = stages.slice(-2);
   if (from === undefined || to === undefined) {
-    throw new RangeError('growth needs two stages');
+    throw new RangeError('measuring growth requires at least two stages');
   }
   return (to.liveBytes - from.liveBytes) / 1e6;
 }

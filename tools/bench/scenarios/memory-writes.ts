@@ -1,15 +1,14 @@
-/** Writes to three nodes in one process: what the library itself costs, without disk and sockets. */
-import type { Figure, Floor } from '../support/figure.ts';
+/** Measures writes to three nodes in one process: the cost of the library alone, without disks or sockets. */
+import type { Figure, Target } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
-import { chosenLevels, measureLoad } from '../support/measure.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { chosenLevels, measureLoad, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 const IN_FLIGHT = [1, 16, 64, 256, 1024];
 
-/** By request size and proposals in flight. */
-const FLOORS: ReadonlyMap<string, Floor> = new Map([
+/** Keyed by request size and concurrency. */
+const TARGETS: ReadonlyMap<string, Target> = new Map([
   ['256/1', { atLeast: 20_000 }],
   ['256/256', { atLeast: 150_000 }],
 ]);
@@ -20,8 +19,8 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
     const { node } = cluster.leader();
     const nextRequest = requestSource(bytes);
     for (const inFlight of chosenLevels(settings, IN_FLIGHT)) {
-      const floor = FLOORS.get(`${bytes}/${inFlight}`);
-      const load = { name: `propose ${bytes} B, ${inFlight} in flight`, inFlight, ...(floor && { floor }) };
+      const target = TARGETS.get(`${bytes}/${inFlight}`);
+      const load = { name: `propose ${bytes} B, ${inFlight} in flight`, inFlight, ...(target && { target }) };
       yield await measureLoad(settings, load, (options) => runLoad(() => node.propose(nextRequest()), options));
     }
     await cluster.close();

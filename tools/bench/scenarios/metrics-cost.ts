@@ -1,6 +1,7 @@
 /**
- * What metrics cost a proposal. They can't be switched off, and cost less than two runs differ by: so all that a node
- * measured under load is measured again, alone, with a look at the clock for each value.
+ * Measures the CPU cost of metrics per proposal. Metrics cannot be disabled, and cost less than the noise between runs.
+ * The scenario therefore captures all observations made under load, and replays them in isolation with one clock read
+ * each.
  */
 import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
@@ -33,9 +34,9 @@ async function* measure({ repeats }: ScenarioSettings): AsyncGenerator<Figure, v
     const { user, system } = process.cpuUsage(before);
     return (user + system) / ROUNDS / operations;
   };
-  // Nobody counts the first: code is compiled.
+  // The first run warms up the JIT compiler.
   cpuUs();
-  yield plainFigure('metrics of a proposal, CPU', 'us', Array.from({ length: repeats }, cpuUs), { atMost: 0.1 });
+  yield plainFigure('metrics CPU per proposal', 'us', Array.from({ length: repeats }, cpuUs), { atMost: 0.1 });
 }
 
 export const metricsCost: Scenario = {

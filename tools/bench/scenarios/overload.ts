@@ -1,25 +1,23 @@
-/** What is left of a cluster's capacity when it is asked for many times as much. */
+/** Measures how much of its capacity a cluster retains when the offered load far exceeds it. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
-import { findPeers, onCluster, type System } from '../peers/systems.ts';
-import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
-import { HttpCluster } from '../support/http-cluster.ts';
+import { findPeers, type System, withCluster } from '../peers/systems.ts';
+import { type Figure, plainFigure, type Target } from '../support/figure.ts';
+import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import { chosenCases, repeat } from '../support/measure.ts';
-import type { NodeSetup } from '../support/node-commands.ts';
-import { NodeHandle } from '../support/node-handle.ts';
-import { commonP99Ms, type OfferResult } from '../support/offer.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { combinedP99Ms, type OfferResult } from '../support/load.ts';
+import type { NodeSetup } from '../support/node-methods.ts';
+import { chosenCases, repeat, type Scenario, type ScenarioSettings } from '../support/scenario.ts';
 
 interface Case {
   readonly name: string;
   readonly open: System['open'];
-  /** Twice the capacity comes from within the leader, or ten times from all other nodes. */
+  /** If true, the leader's process offers twice the capacity. Otherwise the other nodes together offer ten times. */
   readonly isFromLeader: boolean;
-  /** Instead, 1,024 callers send 1 MiB each, again and again. */
+  /** If true, the load is 1,024 closed-loop callers with 1 MiB requests instead. */
   readonly isLarge?: boolean;
-  /** Another system: it has no goals, and nothing is known of its inside. */
+  /** True for other Raft implementations. They have no targets, and report neither memory nor event loop delay. */
   readonly isPeer?: boolean;
 }
 
@@ -30,43 +28,45 @@ const SETUPS: Readonly<Record<string, NodeSetup>> = {
   'slow leader': { slowDiskOf: 1 },
 };
 
-const GOALS = {
-  capacity: { unit: 'ops/s', floor: null },
-  offered: { unit: 'x', floor: null },
-  done: { unit: '%', floor: { atLeast: 80 } },
-  'p99 of the accepted': { unit: 'ms', floor: { atMost: 1000 } },
-  'worst p99 of a node': { unit: 'ms', floor: { atMost: 1000 } },
-  'failed, not refused': { unit: 'calls', floor: { atMost: 0 } },
-  'changes of leader': { unit: '', floor: { atMost: 0 } },
-  'event loop p99': { unit: 'ms', floor: { atMost: DEFAULT_CONFIG.heartbeatIntervalMs } },
-  'memory in use': { unit: 'x', floor: { atMost: 1.3 } },
-} satisfies Record<string, { unit: string; floor: Floor | null }>;
+const FIGURES = {
+  capacity: { unit: 'ops/s', target: null },
+  offered: { unit: 'x', target: null },
+  done: { unit: '%', target: { atLeast: 80 } },
+  'p99 of accepted calls': { unit: 'ms', target: { atMost: 1000 } },
+  'worst p99 of a node': { unit: 'ms', target: { atMost: 1000 } },
+  'failed, excluding BUSY': { unit: 'calls', target: { atMost: 0 } },
+  'leader changes': { unit: '', target: { atMost: 0 } },
+  'event loop p99': { unit: 'ms', target: { atMost: DEFAULT_CONFIG.heartbeatIntervalMs } },
+  'memory in use': { unit: 'x', target: { atMost: 1.3 } },
+} satisfies Record<string, { unit: string; target: Target | null }>;
 
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const peers = settings.hasPeers ? findPeers() : [];
   const cases: Case[] = [
-    ...Object.entries(SETUPS).flatMap(([name, setup]) => bothWays({ name, open: withLearner(setup) })),
+    ...Object.entries(SETUPS).flatMap(([name, setup]) => withBothLoads({ name, open: withLearner(setup) })),
     { name: '1,024 x 1 MiB', open: withLearner({}), isFromLeader: true, isLarge: true },
     ...peers.flatMap((peer) =>
-      bothWays({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
+      withBothLoads({ ...peer, isPeer: true }).filter(({ isFromLeader }) => isFromLeader || peer.isForwarding),
     ),
   ];
   const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 2 : 60));
   for (const each of chosenCases(settings, cases)) {
-    const runs = await repeat(settings.repeats, () => onCluster(each.open, (on) => overrun(on, each, durationMs)));
-    for (const [what, { unit, floor }] of Object.entries(GOALS)) {
-      const values = runs.flatMap((run) => run[what] ?? []);
+    const runs = await repeat(settings.repeats, () =>
+      withCluster(each.open, (on) => measureOverload(on, each, durationMs)),
+    );
+    for (const [label, { unit, target }] of Object.entries(FIGURES)) {
+      const values = runs.flatMap((run) => run[label] ?? []);
       if (values.length > 0) {
-        yield plainFigure(`${each.name}: ${what}`, unit, values, each.isPeer === true ? null : floor);
+        yield plainFigure(`${each.name}: ${label}`, unit, values, each.isPeer === true ? null : target);
       }
     }
   }
 }
 
-function bothWays(given: Omit<Case, 'isFromLeader'>): Case[] {
+function withBothLoads(loadCase: Omit<Case, 'isFromLeader'>): Case[] {
   return [
-    { ...given, name: `${given.name}, 10x`, isFromLeader: false },
-    { ...given, name: `${given.name}, 2x`, isFromLeader: true },
+    { ...loadCase, name: `${loadCase.name}, 10x`, isFromLeader: false },
+    { ...loadCase, name: `${loadCase.name}, 2x`, isFromLeader: true },
   ];
 }
 
@@ -79,8 +79,12 @@ function withLearner(setup: NodeSetup): System['open'] {
   };
 }
 
-async function overrun(cluster: HttpCluster, given: Case, durationMs: number): Promise<Record<string, number>> {
-  const { isFromLeader, isLarge = false, isPeer = false } = given;
+async function measureOverload(
+  cluster: HttpCluster,
+  loadCase: Case,
+  durationMs: number,
+): Promise<Record<string, number>> {
+  const { isFromLeader, isLarge = false, isPeer = false } = loadCase;
   const callers = cluster.nodes.filter((node) => (node === cluster.leader) === isFromLeader);
   const request = isLarge ? { bytes: 1024 * 1024, keys: 8 } : { bytes: 256, keys: HOT_KEYS };
   const capacityMs = Math.min(durationMs, 3000);
@@ -89,32 +93,32 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
   const memory = async (ms: number): Promise<number> => (isPeer ? 0 : await memoryDuring(cluster, ms));
   const term = async (): Promise<number> => Math.max(...(await cluster.statuses()).map((status) => status.term));
 
-  // Until the code is compiled a node does less than it can, and twice that would be no overload.
+  // Warm up first. A cold node is slower, and twice its cold capacity might not be an overload.
   await saturate();
   const [, memoryBefore] = await Promise.all([saturate(), memory(capacityMs)]);
-  // For a second or two, queues hide a slow disk.
+  // Measure for longer, because queues hide a slow disk for a second or two.
   const capacity = await saturate(2 * capacityMs);
-  // The flood meets a cluster that has little to do.
+  // Let the queues drain, so that the overload starts on a nearly idle cluster.
   await capacityOf(callers, { ...request, inFlight: 1, durationMs: 500, isPeer });
   const termBefore = await term();
   const excess = isLarge ? { callers: 1024 } : { perSecond: ((isFromLeader ? 2 : 10) * capacity) / callers.length };
-  // Nodes without callers tell how their event loop fares.
+  // Nodes without callers get an empty load, so that they still report their event loop delay.
   const offers = (isPeer ? callers : cluster.nodes).map((node) =>
     node.call('offer', { ...request, load: { ...(callers.includes(node) && excess), durationMs } }),
   );
   const [results, memoryNow] = await Promise.all([Promise.all(offers), memory(durationMs)]);
   for (const { failed, failure } of results.filter((result) => result.failure !== undefined)) {
-    console.error(`${given.name}: ${failed} calls of a node failed, the first with ${failure}`);
+    console.error(`${loadCase.name}: ${failed} calls failed on one node; first error: ${failure}`);
   }
   const sum = (value: (result: OfferResult) => number): number => results.reduce((all, each) => all + value(each), 0);
   return {
     capacity,
-    offered: sum(({ done, refused, failed }) => done + refused + failed) / (durationMs / 1000) / capacity,
+    offered: sum(({ done, rejected, failed }) => done + rejected + failed) / (durationMs / 1000) / capacity,
     done: (100 * sum(({ done, seconds }) => done / seconds)) / capacity,
-    'p99 of the accepted': commonP99Ms(results),
+    'p99 of accepted calls': combinedP99Ms(results),
     'worst p99 of a node': Math.max(...results.map(({ p99Ms }) => p99Ms)),
-    'failed, not refused': sum(({ failed }) => failed),
-    'changes of leader': (await term()) - termBefore,
+    'failed, excluding BUSY': sum(({ failed }) => failed),
+    'leader changes': (await term()) - termBefore,
     ...(!isPeer && {
       'event loop p99': Math.max(...results.map(({ loopDelayP99Ms }) => loopDelayP99Ms)),
       'memory in use': memoryNow / memoryBefore,
@@ -122,7 +126,7 @@ async function overrun(cluster: HttpCluster, given: Case, durationMs: number): P
   };
 }
 
-/** What closed loops get done per second, in the processes that then offer more. A slow node of ours refuses even these. */
+/** Measures closed-loop throughput. Our nodes use `offer`, which tolerates the rejections that a slow node returns. */
 async function capacityOf(
   callers: readonly NodeHandle[],
   {
@@ -141,12 +145,12 @@ async function capacityOf(
   return (await Promise.all(rates)).reduce((total, rate) => total + rate);
 }
 
-/** The most that any node has in heap and buffers after a collection, looked at twice while a load of that length runs. */
+/** Returns the highest live memory of any node, sampled twice per node during a load of `durationMs`. */
 async function memoryDuring({ nodes }: HttpCluster, durationMs: number): Promise<number> {
-  const looks = nodes.flatMap((node, at) =>
+  const samples = nodes.flatMap((node, at) =>
     [0.5, 0.7].map((share) => sleep((share + at / 20) * durationMs).then(() => node.call('live-bytes', null))),
   );
-  return Math.max(...(await Promise.all(looks)));
+  return Math.max(...(await Promise.all(samples)));
 }
 
 export const overload: Scenario = {

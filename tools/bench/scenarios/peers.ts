@@ -1,27 +1,33 @@
-/** The library beside other Raft systems and beside disk and bare Node.js: the same load on each, in turns. */
+/** Compares the library with other Raft implementations, the raw disk and bare Node.js, in alternating runs. */
 import { join } from 'node:path';
-import { FLOOR, findPeers, OURS, onCluster, type System } from '../peers/systems.ts';
-import { measureDisk } from '../support/disk-limit.ts';
+import { BASELINE, findPeers, OURS, type System, withCluster } from '../peers/systems.ts';
+import { makeScratch, measureDisk } from '../support/disk.ts';
 import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
 import type { HttpCluster } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import type { LoadResult } from '../support/load.ts';
-import { chosenCases, chosenLevels, repeat, runLength, timeMs } from '../support/measure.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
-import { makeScratch } from '../support/scratch.ts';
+import {
+  chosenCases,
+  chosenLevels,
+  repeat,
+  runLength,
+  type Scenario,
+  type ScenarioSettings,
+  timeMs,
+} from '../support/scenario.ts';
 
 const CASES = [
-  { name: 'write 256 B', command: 'propose', on: 'leader', bytes: 256, levels: [1, 16, 64, 256] },
-  { name: 'write 4 KiB', command: 'propose', on: 'leader', bytes: 4096, levels: [256] },
-  { name: 'write 64 KiB', command: 'propose', on: 'leader', bytes: 65_536, levels: [16] },
-  { name: 'through a follower', command: 'propose', on: 'follower', bytes: 256, levels: [1, 256] },
-  { name: 'read', command: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
+  { name: 'write 256 B', method: 'propose', on: 'leader', bytes: 256, levels: [1, 16, 64, 256] },
+  { name: 'write 4 KiB', method: 'propose', on: 'leader', bytes: 4096, levels: [256] },
+  { name: 'write 64 KiB', method: 'propose', on: 'leader', bytes: 65_536, levels: [16] },
+  { name: 'through a follower', method: 'propose', on: 'follower', bytes: 256, levels: [1, 256] },
+  { name: 'read', method: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
 ] as const;
 
-/** V8 has compiled what runs once for each batch after some ten thousand of them; the others come compiled. */
+/** V8 optimizes per-batch code only after tens of thousands of batches. The Go systems need no warm-up. */
 const WARM_UP_MS = new Map([
   [OURS.name, 20_000],
-  [FLOOR.name, 5000],
+  [BASELINE.name, 5000],
 ]);
 
 type Case = (typeof CASES)[number];
@@ -29,28 +35,28 @@ type Case = (typeof CASES)[number];
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const systems = [OURS, ...findPeers()];
   if (systems.length === 1) {
-    throw new Error('there is nothing to compare with: install etcd (Debian: etcd-server), or Go');
+    throw new Error('no other Raft implementation was found; install etcd (Debian: etcd-server) or Go');
   }
   for (const each of chosenCases(settings, CASES)) {
     const scratch = await makeScratch();
     const clusters = new Map<string, HttpCluster>();
     try {
-      const able = [...systems, FLOOR].filter(({ isForwarding }) => isForwarding || each.on === 'leader');
+      const able = [...systems, BASELINE].filter(({ isForwarding }) => isForwarding || each.on === 'leader');
       for (const { name, open } of able) {
         const cluster = await open(join(scratch.directory, name));
         clusters.set(name, cluster);
-        const given = { bytes: each.bytes, keys: HOT_KEYS, load: { inFlight: 16, length: runLength(settings) } };
-        await cluster.load(cluster[each.on], 'propose', given);
+        const params = { bytes: each.bytes, keys: HOT_KEYS, load: { inFlight: 16, length: runLength(settings) } };
+        await cluster.load(cluster[each.on], 'propose', params);
         const durationMs = WARM_UP_MS.get(name);
         if (durationMs !== undefined && !settings.isQuick) {
-          await cluster.load(cluster[each.on], each.command, {
-            ...given,
+          await cluster.load(cluster[each.on], each.method, {
+            ...params,
             load: { inFlight: 2, length: { durationMs } },
           });
         }
       }
       for (const inFlight of chosenLevels(settings, each.levels)) {
-        yield* await inTurns(settings, clusters, { ...each, inFlight });
+        yield* await measureAlternately(settings, clusters, { ...each, inFlight });
       }
     } finally {
       await Promise.all([...clusters.values()].map((cluster) => cluster.kill()));
@@ -63,24 +69,24 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   }
 }
 
-async function inTurns(
+async function measureAlternately(
   settings: ScenarioSettings,
   clusters: ReadonlyMap<string, HttpCluster>,
-  { name, command, on, bytes, inFlight }: Case & { readonly inFlight: number },
+  { name, method, on, bytes, inFlight }: Case & { readonly inFlight: number },
 ): Promise<Figure[]> {
-  const given = { bytes, keys: HOT_KEYS, load: { inFlight, length: runLength(settings) } };
+  const params = { bytes, keys: HOT_KEYS, load: { inFlight, length: runLength(settings) } };
   const runs = new Map<string, LoadResult[]>([...clusters.keys()].map((system) => [system, []]));
   const disk: LoadResult[] = [];
-  // The first round does not count.
+  // The first round is a warm-up.
   for (let round = 0; round <= settings.repeats; round += 1) {
     for (const [system, cluster] of clusters) {
-      runs.get(system)?.push(await cluster.load(cluster[on], command, given));
+      runs.get(system)?.push(await cluster.load(cluster[on], method, params));
     }
-    if (command === 'propose' && round > 0) {
+    if (method === 'propose' && round > 0) {
       disk.push(await measureDisk(bytes * inFlight, 200));
     }
   }
-  const figures = disk.length === 0 ? [] : [loadFigure(`${name}, ${inFlight}: disk, whole groups`, disk)];
+  const figures = disk.length === 0 ? [] : [loadFigure(`${name}, ${inFlight}: raw disk, batches`, disk)];
   const ours = loadFigure('', runs.get(OURS.name)?.slice(1) ?? []).values;
   for (const [system, results] of runs) {
     const figure = loadFigure(`${name}, ${inFlight}: ${system}`, results.slice(1));
@@ -90,9 +96,9 @@ async function inTurns(
   return figures;
 }
 
-/** Until one of the survivors has a write acknowledged. */
+/** Kills the leader, and returns the time until a write on either remaining node is acknowledged. */
 function failover({ open }: System): Promise<number> {
-  return onCluster(open, async ({ leader, nodes }) => {
+  return withCluster(open, async ({ leader, nodes }) => {
     const request = { bytes: 256 };
     await leader.call('propose-until-done', request);
     return await timeMs(async () => {
@@ -104,6 +110,6 @@ function failover({ open }: System): Promise<number> {
 
 export const peers: Scenario = {
   name: 'peers',
-  title: 'beside etcd and hashicorp/raft, by calls in flight; three durable processes each, elections after 1 to 2 s',
+  title: 'comparison with etcd and hashicorp/raft; three durable processes each, election timeout 1 to 2 s',
   measure,
 };

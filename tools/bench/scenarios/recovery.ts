@@ -1,19 +1,18 @@
-/** Snapshots, and how long a node takes to come back or to catch up. */
+/** Measures the speed of building a snapshot, restarting, and catching up. */
 import type { ConsensusConfig } from 'zlayer-consensus';
 import { type Figure, plainFigure } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
-import { repeat, timeMs } from '../support/measure.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { repeat, type Scenario, type ScenarioSettings, timeMs } from '../support/scenario.ts';
 
 const REQUEST_BYTES = 256;
 
 /** Snapshots are built on demand only. */
-const KEEP_ALL: Partial<ConsensusConfig> = { snapshotLogsSinceLast: 0 };
+const RETAIN_LOG: Partial<ConsensusConfig> = { snapshotLogsSinceLast: 0 };
 
-/** A snapshot leaves no log behind, so that nothing but the snapshot is measured. */
-const KEEP_NOTHING: Partial<ConsensusConfig> = { ...KEEP_ALL, maxInSnapshotLogToKeep: 0 };
+/** Purges the whole log after a snapshot, so that only the snapshot is measured. */
+const PURGE_LOG: Partial<ConsensusConfig> = { ...RETAIN_LOG, maxInSnapshotLogToKeep: 0 };
 
 /** Speeds of one run, in MB/s. */
 interface SnapshotSpeeds {
@@ -36,43 +35,43 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
   for (const keys of sizes) {
     const speeds = await repeat(repeats, () => snapshotSpeeds(keys));
     const megabytes = speeds[0]?.sizeMegabytes ?? 0;
-    const of = `snapshot of ${keys.toLocaleString('en-US')} keys`;
-    yield plainFigure(`${of}, size`, 'MB', [megabytes]);
+    const label = `snapshot of ${keys.toLocaleString('en-US')} keys`;
+    yield plainFigure(`${label}, size`, 'MB', [megabytes]);
     yield plainFigure(
-      `${of}, build`,
+      `${label}, build`,
       'MB/s',
       speeds.map(({ build }) => build),
     );
     yield plainFigure(
-      `${of}, restart from it`,
+      `${label}, restart`,
       'MB/s',
       speeds.map(({ restore }) => restore),
     );
     yield plainFigure(
-      `${of}, new learner`,
+      `${label}, new learner`,
       'MB/s',
       speeds.map(({ join }) => join),
     );
   }
   for (const entries of sizes) {
     const speeds = await repeat(repeats, () => logSpeeds(entries));
-    const of = `log of ${entries.toLocaleString('en-US')} entries`;
+    const label = `log of ${entries.toLocaleString('en-US')} entries`;
     yield plainFigure(
-      `${of}, restart from it`,
-      'entr./s',
+      `${label}, restart`,
+      'entry/s',
       speeds.map(({ replay }) => replay),
     );
     yield plainFigure(
-      `${of}, new learner`,
-      'entr./s',
+      `${label}, new learner`,
+      'entry/s',
       speeds.map(({ join }) => join),
     );
   }
 }
 
-/** One node with that many keys. */
+/** Measures a single node with `keys` keys. */
 async function snapshotSpeeds(keys: number): Promise<SnapshotSpeeds> {
-  const cluster = await MemCluster.open({ size: 1, config: KEEP_NOTHING });
+  const cluster = await MemCluster.open({ size: 1, config: PURGE_LOG });
   const { node } = await fill(cluster, keys);
   let sizeBytes = 0;
   const buildMs = await timeMs(async () => {
@@ -90,9 +89,9 @@ async function snapshotSpeeds(keys: number): Promise<SnapshotSpeeds> {
   };
 }
 
-/** One node with a log of that many entries and no snapshot. */
+/** Measures a single node with a log of `entries` entries and no snapshot. */
 async function logSpeeds(entries: number): Promise<LogSpeeds> {
-  const cluster = await MemCluster.open({ size: 1, config: KEEP_ALL });
+  const cluster = await MemCluster.open({ size: 1, config: RETAIN_LOG });
   await fill(cluster, entries);
   const replayMs = await timeRestart(cluster);
   const joinMs = await timeJoin(cluster);
@@ -100,7 +99,7 @@ async function logSpeeds(entries: number): Promise<LogSpeeds> {
   return { replay: (entries / replayMs) * 1000, join: (entries / joinMs) * 1000 };
 }
 
-/** Writes that many keys, each once. */
+/** Writes `keys` keys, once each. */
 async function fill(cluster: MemCluster, keys: number): Promise<ReturnType<MemCluster['leader']>> {
   const leader = cluster.leader();
   const nextRequest = requestSource(REQUEST_BYTES, keys);
@@ -108,7 +107,7 @@ async function fill(cluster: MemCluster, keys: number): Promise<ReturnType<MemCl
   return leader;
 }
 
-/** From the start until everything is applied that was; then it may lead again. */
+/** Restarts the node, and returns the time until it has reapplied its state. Then waits until it is leader again. */
 async function timeRestart(cluster: MemCluster): Promise<number> {
   const member = cluster.leader();
   const { nodeId } = member.node;
@@ -123,7 +122,7 @@ async function timeRestart(cluster: MemCluster): Promise<number> {
   return elapsedMs;
 }
 
-/** From adding a new learner until it has applied what the leader has. */
+/** Adds a learner, and returns the time until it has caught up with the leader. */
 async function timeJoin(cluster: MemCluster): Promise<number> {
   const { node } = cluster.leader();
   const learner = await cluster.start(2);

@@ -1,13 +1,12 @@
-/** What a client session costs: the same requests with one and without, in turn, on a node that has nobody to ask. */
-import { type Figure, plainFigure } from '../support/figure.ts';
+/** Measures the CPU cost of a client session, by alternating writes with and without one on a single node. */
+import { type Figure, plainFigure, summarize } from '../support/figure.ts';
 import { requestSource } from '../support/key-value.ts';
 import { runLoad } from '../support/load.ts';
 import { MemCluster } from '../support/mem-cluster.ts';
 import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
-import { summarise } from '../support/statistics.ts';
 
 const IN_FLIGHT = 256;
-/** Pairs of short runs: what else the machine does changes more slowly. */
+/** Many pairs of short runs, so that background load affects both runs of a pair equally. */
 const PAIRS = 100;
 
 async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<Figure, void> {
@@ -21,22 +20,22 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
     return load.cpuUs / load.operations;
   };
   const plain: number[] = [];
-  const more: number[] = [];
+  const extra: number[] = [];
   for (let repeat = 0; repeat <= repeats; repeat += 1) {
     const pairs: (readonly [number, number])[] = [];
     for (let pair = 0; pair < PAIRS; pair += 1) {
-      // Neither is always the first.
+      // Alternate the order within a pair.
       const early = pair % 2 === 0 ? await cpuUs(session) : null;
       pairs.push([await cpuUs(node), early ?? (await cpuUs(session))]);
     }
-    // Nobody counts the first: code is compiled.
+    // The first repeat warms up the JIT compiler.
     if (repeat > 0) {
-      plain.push(summarise(pairs.map(([without]) => without)).median);
-      more.push(summarise(pairs.map(([without, within]) => within - without)).median);
+      plain.push(summarize(pairs.map(([without]) => without)).median);
+      extra.push(summarize(pairs.map(([without, within]) => within - without)).median);
     }
   }
   yield plainFigure('propose 256 B, CPU', 'us', plain);
-  yield plainFigure('more in a session, CPU', 'us', more, { atMost: 0.3 });
+  yield plainFigure('extra CPU with a session', 'us', extra, { atMost: 0.3 });
   await cluster.close();
 }
 

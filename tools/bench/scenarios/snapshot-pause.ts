@@ -1,22 +1,21 @@
-/** What a snapshot of a large state in memory holds up: the event loop, and proposals. */
+/** Measures how long a snapshot of a large in-memory state blocks the event loop and delays proposals. */
 import { PerformanceObserver } from 'node:perf_hooks';
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
-import { type Figure, type Floor, plainFigure } from '../support/figure.ts';
-import { Latencies } from '../support/latencies.ts';
-import { repeat, timeMs } from '../support/measure.ts';
-import type { Scenario, ScenarioSettings } from '../support/scenario.ts';
+import { type Figure, plainFigure, type Target } from '../support/figure.ts';
+import { Latencies } from '../support/load.ts';
+import { repeat, type Scenario, type ScenarioSettings, timeMs } from '../support/scenario.ts';
 
 const IN_FLIGHT = 16;
 const KEYS_PER_FILL = 1000;
 const ADDRESS = 'node-1:1';
 
-/** Snapshots are built on demand only, and leave no log behind: nothing but the snapshot is restored. */
+/** Snapshots are built on demand only and purge the whole log, so a restart restores only the snapshot. */
 const CONFIG: Partial<ConsensusConfig> = { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 };
 
-/** The default heartbeat interval: a loop that stands still for longer looks dead to others. */
-const HEARTBEAT: Floor = { atMost: 200 };
+/** The default heartbeat interval. A longer pause delays heartbeats. */
+const HEARTBEAT: Target = { atMost: 200 };
 
 interface Account {
   readonly number: number;
@@ -30,16 +29,15 @@ interface Fill {
   readonly toNumber: number;
 }
 
-/** Values are replaced, as the machine was promised, or for all it knows changed in place. */
+/** Whether the state machine may assume that values are only replaced, or must expect changes in place. */
 type Contract = 'replaced' | 'changed';
 
 interface Pauses {
   readonly loopMs: number;
-  /** Collections of garbage are part of it. */
-  readonly garbageMs: number;
+  /** The longest garbage collection. These pauses are included in `loopMs`. */
+  readonly gcMs: number;
 }
 
-/** What one run showed. */
 interface Run {
   readonly building: Pauses & { readonly megabytesPerSecond: number };
   readonly writing: Pauses & {
@@ -61,25 +59,25 @@ async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<
 }
 
 function* figures(contract: Contract, runs: readonly Run[]): Generator<Figure, void> {
-  const each = (name: string, unit: string, select: (run: Run) => number, floor: Floor | null = null): Figure =>
-    plainFigure(`values ${contract}: ${name}`, unit, runs.map(select), floor);
+  const each = (name: string, unit: string, select: (run: Run) => number, target: Target | null = null): Figure =>
+    plainFigure(`values ${contract}: ${name}`, unit, runs.map(select), target);
   yield each('build', 'MB/s', ({ building }) => building.megabytesPerSecond);
   yield each('build, loop pause', 'ms', ({ building }) => building.loopMs, HEARTBEAT);
-  yield each('build, GC pause', 'ms', ({ building }) => building.garbageMs);
+  yield each('build, GC pause', 'ms', ({ building }) => building.gcMs);
   yield {
-    ...each('writes meanwhile', 'ops/s', ({ writing }) => writing.perSecond),
+    ...each('concurrent writes', 'ops/s', ({ writing }) => writing.perSecond),
     p50Ms: runs.map(({ writing }) => writing.p50Ms),
     p99Ms: runs.map(({ writing }) => writing.p99Ms),
   };
   const longest = contract === 'replaced' ? HEARTBEAT : null;
-  yield each('writes meanwhile, longest', 'ms', ({ writing }) => writing.longestMs, longest);
-  yield each('writes meanwhile, loop pause', 'ms', ({ writing }) => writing.loopMs, HEARTBEAT);
-  yield each('restart from it', 'MB/s', ({ restoring }) => restoring.megabytesPerSecond);
+  yield each('concurrent writes, longest', 'ms', ({ writing }) => writing.longestMs, longest);
+  yield each('concurrent writes, loop pause', 'ms', ({ writing }) => writing.loopMs, HEARTBEAT);
+  yield each('restart', 'MB/s', ({ restoring }) => restoring.megabytesPerSecond);
   yield each('restart, loop pause', 'ms', ({ restoring }) => restoring.loopMs, HEARTBEAT);
-  yield each('restart, GC pause', 'ms', ({ restoring }) => restoring.garbageMs);
+  yield each('restart, GC pause', 'ms', ({ restoring }) => restoring.gcMs);
 }
 
-/** Builds a snapshot with nothing else to do and another one under load, and restarts from that. */
+/** Builds one snapshot while idle and one under load, and then restarts from a snapshot. */
 async function runOnce(contract: Contract, keys: number): Promise<Run> {
   const storage = new MemStorage();
   const node = await start(contract, storage);
@@ -94,7 +92,7 @@ async function runOnce(contract: Contract, keys: number): Promise<Run> {
   const { sizeBytes } = (await node.raft.trigger().snapshot()) ?? building;
   await node.shutdown();
   let restarted = node;
-  const restored = await watch(async () => {
+  const restored = await measurePauses(async () => {
     restarted = await start(contract, storage);
     await restarted.wait().appliedIndexAtLeast(index);
   });
@@ -122,13 +120,13 @@ async function start(contract: Contract, storage: MemStorage): Promise<Node> {
 
 async function build(node: Node): Promise<Run['building'] & { readonly sizeBytes: number }> {
   let sizeBytes = 0;
-  const { elapsedMs, ...pauses } = await watch(async () => {
+  const { elapsedMs, ...pauses } = await measurePauses(async () => {
     sizeBytes = (await node.raft.trigger().snapshot())?.sizeBytes ?? 0;
   });
   return { ...pauses, sizeBytes, megabytesPerSecond: sizeBytes / 1000 / elapsedMs };
 }
 
-/** With callers each of which overwrites one account after the other. */
+/** Builds a snapshot while concurrent callers overwrite accounts. */
 async function buildUnderLoad(node: Node, keys: number): Promise<Run['writing']> {
   const latencies = new Latencies();
   let [longestMs, isBuilt, number] = [0, false, 0];
@@ -140,7 +138,7 @@ async function buildUnderLoad(node: Node, keys: number): Promise<Run['writing']>
       longestMs = Math.max(longestMs, elapsedMs);
     }
   };
-  const { elapsedMs, ...pauses } = await watch(async () => {
+  const { elapsedMs, ...pauses } = await measurePauses(async () => {
     const callers = Array.from({ length: IN_FLIGHT }, caller);
     await node.raft.trigger().snapshot();
     isBuilt = true;
@@ -149,37 +147,37 @@ async function buildUnderLoad(node: Node, keys: number): Promise<Run['writing']>
   return { ...pauses, longestMs, ...latencies.percentiles(), perSecond: (latencies.count / elapsedMs) * 1000 };
 }
 
-/** Looks at every turn of the event loop while something runs. */
-async function watch(run: () => Promise<unknown>): Promise<Pauses & { readonly elapsedMs: number }> {
-  let [garbageMs, loopMs, isDone] = [0, 0, false];
+/** Measures the longest event loop pause and garbage collection during `run`. */
+async function measurePauses(run: () => Promise<unknown>): Promise<Pauses & { readonly elapsedMs: number }> {
+  let [gcMs, loopMs, isDone] = [0, 0, false];
   const collections = new PerformanceObserver((list) => {
     for (const { duration } of list.getEntries()) {
-      garbageMs = Math.max(garbageMs, duration);
+      gcMs = Math.max(gcMs, duration);
     }
   });
   collections.observe({ entryTypes: ['gc'] });
-  let turnMs = performance.now();
-  const look = (): void => {
+  let tickMs = performance.now();
+  const onTick = (): void => {
     const nowMs = performance.now();
-    loopMs = Math.max(loopMs, nowMs - turnMs);
-    turnMs = nowMs;
+    loopMs = Math.max(loopMs, nowMs - tickMs);
+    tickMs = nowMs;
     if (!isDone) {
-      setImmediate(look);
+      setImmediate(onTick);
     }
   };
-  look();
+  onTick();
   const elapsedMs = await timeMs(run);
   isDone = true;
   await new Promise<void>((resolve) => setImmediate(resolve));
   for (const { duration } of collections.takeRecords()) {
-    garbageMs = Math.max(garbageMs, duration);
+    gcMs = Math.max(gcMs, duration);
   }
   collections.disconnect();
-  return { elapsedMs, loopMs, garbageMs };
+  return { elapsedMs, loopMs, gcMs };
 }
 
 export const snapshotPause: Scenario = {
   name: 'snapshot-pause',
-  title: `what a snapshot of 10^6 small objects holds up; one node in memory, ${IN_FLIGHT} writes in flight`,
+  title: `pauses during a snapshot of 10^6 small objects; one node in memory, ${IN_FLIGHT} writes in flight`,
   measure,
 };

@@ -4,10 +4,10 @@ import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioSettings } from './scenario.ts';
 
 export interface BenchArguments extends ScenarioSettings {
-  /** Scenarios to run; empty for the usual ones. */
+  /** The scenarios to run; empty for the default set. */
   readonly only: readonly string[];
   readonly jsonPath: string;
-  /** Write and sum up a CPU profile of each process. */
+  /** Whether to write and summarize a CPU profile of each process. */
   readonly isProfiled: boolean;
 }
 

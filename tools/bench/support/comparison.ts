@@ -1,17 +1,17 @@
-/** Two commits beside each other: ratios of what was measured in the same round. */
+/** Compares two commits by the ratios of their results within each round, which cancels out slow drift. */
 import { formatRow } from '../../shared/table.ts';
-import { summarise } from './statistics.ts';
-import { formatNumber } from './table.ts';
+import { summarize } from './figure.ts';
+import { formatNumber } from './report.ts';
 
 const WIDTHS = [46, 9, 9, 6, 13, 16];
 
-/** Operations per second by the name of the figure. */
+/** Operations per second, by figure name. */
 type Measured = ReadonlyMap<string, number>;
 
 export interface Round {
   readonly before: Measured;
   readonly after: Measured;
-  /** The first commit once more. */
+  /** A second run of the `before` commit. */
   readonly again: Measured;
 }
 
@@ -19,13 +19,13 @@ export interface ComparedFigure {
   readonly name: string;
   readonly beforePerSecond: number;
   readonly afterPerSecond: number;
-  /** After to before, one for each round. */
+  /** The ratio of `after` to the mean of the two `before` runs, for each round. */
   readonly ratios: readonly number[];
-  /** Before to itself, one for each round. */
+  /** The ratio of the two `before` runs, for each round. This shows the noise. */
   readonly spread: readonly number[];
 }
 
-/** How often a second something was done, or could be: more is better then. `null` for what is neither rate nor time. */
+/** Converts a rate or a duration to a rate, so that higher is always better. Returns `null` for other units. */
 export function perSecond(value: number, unit: string): number | null {
   if (unit === 'ops/s') {
     return value;
@@ -33,7 +33,7 @@ export function perSecond(value: number, unit: string): number | null {
   return unit === 'ms' && value > 0 ? 1000 / value : null;
 }
 
-/** Figures that only one of the two commits has are left out. */
+/** Omits figures that only one of the two commits reports. */
 export function compareRounds(rounds: readonly Round[]): ComparedFigure[] {
   const names = [...(rounds[0]?.before.keys() ?? [])];
   return names.flatMap((name) => {
@@ -46,8 +46,8 @@ export function compareRounds(rounds: readonly Round[]): ComparedFigure[] {
     }
     return {
       name,
-      beforePerSecond: summarise(complete.flatMap(([before, , again]) => [before, again])).median,
-      afterPerSecond: summarise(complete.map(([, after]) => after)).median,
+      beforePerSecond: summarize(complete.flatMap(([before, , again]) => [before, again])).median,
+      afterPerSecond: summarize(complete.map(([, after]) => after)).median,
       ratios: complete.map(([before, after, again]) => (2 * after) / (before + again)),
       spread: complete.map(([before, , again]) => again / before),
     };
@@ -55,12 +55,12 @@ export function compareRounds(rounds: readonly Round[]): ComparedFigure[] {
 }
 
 export function comparisonHeading(): string {
-  return formatRow(['figure', 'before/s', 'after/s', 'ratio', '(min - max)', 'before to itself'], WIDTHS);
+  return formatRow(['figure', 'before/s', 'after/s', 'ratio', '(min - max)', 'noise'], WIDTHS);
 }
 
 export function comparisonRow({ name, beforePerSecond, afterPerSecond, ratios, spread }: ComparedFigure): string {
-  const ratio = summarise(ratios);
-  const self = summarise(spread);
+  const ratio = summarize(ratios);
+  const self = summarize(spread);
   return formatRow(
     [
       name,

@@ -1,6 +1,8 @@
-/** Sums up what the CPU profiler of Node.js recorded: which functions the time was spent in. */
+/** Summarizes the profiles that `node --cpu-prof` writes, by the self time of each function. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 
-/** The part of a `.cpuprofile` file that is needed here. */
+/** The fields of a `.cpuprofile` file that this module uses. */
 export interface CpuProfile {
   readonly nodes: readonly {
     readonly id: number;
@@ -8,7 +10,7 @@ export interface CpuProfile {
   }[];
   /** The node at the top of the stack, for each sample. */
   readonly samples: readonly number[];
-  /** Microseconds between a sample and the one before. */
+  /** Microseconds since the previous sample, for each sample. */
   readonly timeDeltas: readonly number[];
 }
 
@@ -17,13 +19,13 @@ export interface SelfTime {
   readonly name: string;
   /** Microseconds at the top of the stack. */
   readonly selfUs: number;
-  /** Of the time that the process was busy, 0 to 1. */
+  /** The fraction of the non-idle time, 0 to 1. */
   readonly share: number;
 }
 
 const IDLE = '(idle)';
 
-/** The functions of a profile by the time spent in them, longest first, idle time left out. */
+/** Returns the self time of each function, longest first, excluding idle time. */
 export function selfTimes({ nodes, samples, timeDeltas }: CpuProfile): readonly SelfTime[] {
   const names = new Map(nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
   const byName = new Map<string, number>();
@@ -49,4 +51,18 @@ function nameOf({ functionName, url, lineNumber }: CpuProfile['nodes'][number]['
   }
   const file = url.split('/').slice(-2).join('/');
   return `${name} ${file}:${lineNumber + 1}`;
+}
+
+/** The number of functions that are printed per profile. */
+const FUNCTIONS_MAX = 20;
+
+/** Prints the hottest functions of each profile in a folder. */
+export function printProfiles(folder: string): void {
+  for (const file of readdirSync(folder).filter((name) => name.endsWith('.cpuprofile'))) {
+    const functions = selfTimes(JSON.parse(readFileSync(join(folder, file), 'utf8')));
+    console.log(`\n${join(folder, file)}: self time, as a share of non-idle time`);
+    for (const { name, share, selfUs } of functions.slice(0, FUNCTIONS_MAX)) {
+      console.log(`${(share * 100).toFixed(1).padStart(6)} % ${(selfUs / 1000).toFixed(0).padStart(8)} ms  ${name}`);
+    }
+  }
 }

@@ -1,31 +1,38 @@
-/** One line of the report, and the figures that are measured by putting load on something. */
+/** A figure is one measured quantity, with one sample per repeat. It becomes one row of the report. */
+
+import { percentile } from '../../shared/percentile.ts';
 import type { LoadResult } from './load.ts';
 
-/** What a figure should reach on a machine with two cores. Missing it is reported, and fails nothing. */
-export type Floor = { readonly atLeast: number } | { readonly atMost: number };
+/** The expected value on a machine with two cores. A missed target is reported but does not fail the run. */
+export type Target = { readonly atLeast: number } | { readonly atMost: number };
 
 export interface Figure {
   /** What was measured, e.g. `propose 256 B, 64 in flight`; unique within its scenario. */
   readonly name: string;
-  /** Of the values, e.g. `ops/s`. */
+  /** The unit of `values`, e.g. `ops/s`. */
   readonly unit: string;
-  /** One for each repeat. */
+  /** One sample per repeat. */
   readonly values: readonly number[];
-  /** One for each repeat, microseconds of all processes that took part; empty when it was not measured. */
+  /** CPU microseconds of all participating processes, for each repeat; empty if not measured. */
   readonly cpuUsPerOperation: readonly number[];
-  /** One for each repeat; empty when it was not measured. */
+  /** The median latency of each repeat; empty if not measured. */
   readonly p50Ms: readonly number[];
   readonly p99Ms: readonly number[];
-  readonly floor: Floor | null;
+  readonly target: Target | null;
 }
 
-/** A figure that has values only. */
-export function plainFigure(name: string, unit: string, values: readonly number[], floor: Floor | null = null): Figure {
-  return { name, unit, values, cpuUsPerOperation: [], p50Ms: [], p99Ms: [], floor };
+/** Creates a figure without CPU or latency samples. */
+export function plainFigure(
+  name: string,
+  unit: string,
+  values: readonly number[],
+  target: Target | null = null,
+): Figure {
+  return { name, unit, values, cpuUsPerOperation: [], p50Ms: [], p99Ms: [], target };
 }
 
-/** The throughput of runs, with what an operation cost and how long it took. */
-export function loadFigure(name: string, runs: readonly LoadResult[], floor: Floor | null = null): Figure {
+/** Creates a throughput figure, with the CPU time and latency per operation. */
+export function loadFigure(name: string, runs: readonly LoadResult[], target: Target | null = null): Figure {
   return {
     name,
     unit: 'ops/s',
@@ -33,6 +40,24 @@ export function loadFigure(name: string, runs: readonly LoadResult[], floor: Flo
     cpuUsPerOperation: runs.map(({ operations, cpuUs }) => cpuUs / operations),
     p50Ms: runs.map(({ p50Ms }) => p50Ms),
     p99Ms: runs.map(({ p99Ms }) => p99Ms),
-    floor,
+    target,
   };
+}
+
+/** The median and range of a figure's samples. */
+export interface Summary {
+  readonly median: number;
+  readonly min: number;
+  readonly max: number;
+}
+
+/** @throws RangeError if `values` is empty */
+export function summarize(values: readonly number[]): Summary {
+  const sorted = Float64Array.from(values).sort();
+  const min = sorted[0];
+  const max = sorted[sorted.length - 1];
+  if (min === undefined || max === undefined) {
+    throw new RangeError('cannot summarize an empty list of samples');
+  }
+  return { median: percentile(sorted, 0.5), min, max };
 }

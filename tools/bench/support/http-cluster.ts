@@ -1,19 +1,87 @@
-/** A cluster of processes that talk over HTTP on the loopback interface. */
+/** A cluster with one process per node, connected by HTTP on the loopback interface. */
+
+import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
+import { RpcClient } from '../../shared/rpc.ts';
 import type { LoadResult } from './load.ts';
-import type { NodeCommands, NodeSetup, NodeStatus } from './node-commands.ts';
-import { NodeHandle } from './node-handle.ts';
+import type { NodeMethods, NodeSetup, NodeStatus } from './node-methods.ts';
+
+const NODE_PROCESS = new URL('../node-process.ts', import.meta.url);
+
+/** Longer than any load. It only ensures that a hung node fails its scenario. */
+const CALL_TIMEOUT_MS = 3_600_000;
+
+interface StartedNode {
+  readonly nodeId: number;
+  readonly address: string;
+  readonly startMs: number;
+}
+
+export class NodeHandle {
+  readonly nodeId: number;
+  readonly address: string;
+  /** The startup time of the node, excluding that of its process. */
+  readonly startMs: number;
+  readonly #child: ChildProcess;
+  readonly #rpc: RpcClient<NodeMethods>;
+
+  /** Starts a node in a new process. The node is uninitialized unless its directory already contains data. */
+  static async start(
+    nodeId: number,
+    setup: NodeSetup = {},
+    child: ChildProcess = fork(NODE_PROCESS),
+  ): Promise<NodeHandle> {
+    const rpc = new RpcClient<NodeMethods>(child);
+    const started = await rpc.call('start', { nodeId, ...setup }, CALL_TIMEOUT_MS);
+    return new NodeHandle(child, rpc, { nodeId, ...started });
+  }
+
+  private constructor(child: ChildProcess, rpc: RpcClient<NodeMethods>, { nodeId, address, startMs }: StartedNode) {
+    this.#child = child;
+    this.#rpc = rpc;
+    this.nodeId = nodeId;
+    this.address = address;
+    this.startMs = startMs;
+  }
+
+  /** @throws Error if the call failed or the process exited */
+  call<Name extends keyof NodeMethods>(
+    method: Name,
+    params: NodeMethods[Name]['params'],
+  ): Promise<NodeMethods[Name]['result']> {
+    return this.#rpc.call(method, params, CALL_TIMEOUT_MS);
+  }
+
+  /** Kills the process with SIGKILL, to simulate a crash. */
+  async kill(): Promise<void> {
+    if (this.#child.exitCode === null && this.#child.signalCode === null) {
+      await this.#end(() => this.#child.kill('SIGKILL'));
+    }
+  }
+
+  async stop(): Promise<void> {
+    await this.call('stop', null);
+    await this.#end(() => this.#child.disconnect());
+  }
+
+  #end(request: () => void): Promise<void> {
+    return new Promise((resolve) => {
+      this.#child.once('exit', () => resolve());
+      request();
+    });
+  }
+}
 
 export class HttpCluster {
-  /** The first one leads. */
+  /** The first node is the leader. */
   readonly nodes: readonly NodeHandle[];
 
-  /** Resolves when all nodes are voters. Each has a directory of its own in `directory`, if one is given. */
+  /** Resolves when all nodes are voters. If `directory` is set, each node stores its data in a subdirectory of it. */
   static async open(size: number, { directory, ...setup }: NodeSetup = {}): Promise<HttpCluster> {
     const nodes: NodeHandle[] = [];
     for (let nodeId = 1; nodeId <= size; nodeId += 1) {
-      const place = directory === undefined ? {} : { directory: join(directory, `node-${nodeId}`) };
-      nodes.push(await NodeHandle.start(nodeId, { ...setup, ...place }));
+      const storage = directory === undefined ? {} : { directory: join(directory, `node-${nodeId}`) };
+      nodes.push(await NodeHandle.start(nodeId, { ...setup, ...storage }));
     }
     const cluster = new HttpCluster(nodes);
     await cluster.leader.call('bootstrap', null);
@@ -36,16 +104,16 @@ export class HttpCluster {
   }
 
   /**
-   * Runs load in the process of a node; the result counts the time of all processes.
-   * @throws Error when the first node does not lead any more: the figures would be of something else
+   * Runs a load in the process of one node. The result includes the CPU time of all processes.
+   * @throws Error if the first node is no longer the leader, which would invalidate the result
    */
   async load<Name extends 'propose' | 'read'>(
     on: NodeHandle,
-    command: Name,
-    given: NodeCommands[Name]['params'],
+    method: Name,
+    params: NodeMethods[Name]['params'],
   ): Promise<LoadResult> {
     const before = await this.#cpuUs();
-    const result = await on.call(command, given);
+    const result = await on.call(method, params);
     const cpuUs = (await this.#cpuUs()) - before;
     const { isLeader } = await this.leader.call('status', null);
     if (!isLeader) {

@@ -1,6 +1,7 @@
-/** What the nodes replicate: a map from keys to text, and requests of a given size. */
+/** The benchmark workload: a replicated map of strings, and write requests of a chosen size. */
 
-import { msgpackCodec } from 'zlayer-consensus';
+import { setTimeout } from 'node:timers/promises';
+import { type ConsensusNode, msgpackCodec } from 'zlayer-consensus';
 import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
@@ -15,10 +16,10 @@ export type KvResponse = number;
 
 export type KvStateMachine = MemStateMachine<Map<string, string>, KvRequest, KvResponse>;
 
-/** So many keys are written in turn: the state stays small, and what is measured is the log. */
+/** Writes cycle through this many keys, so the state stays small and the cost of the log dominates. */
 export const HOT_KEYS = 1000;
 
-/** `applyMs`: for so long each request keeps the thread busy. */
+/** @param applyMs how long each request blocks the thread, to simulate a slow state machine */
 export function kvStateMachine(applyMs = 0): KvStateMachine {
   return new MemStateMachine<Map<string, string>, KvRequest, KvResponse>({
     initialState: () => new Map(),
@@ -32,19 +33,19 @@ export function kvStateMachine(applyMs = 0): KvStateMachine {
   });
 }
 
-/** A map of keys to text, wherever it is kept. */
-export interface KvPlace {
+/** A state machine with read access to its map, in memory or on disk. */
+export interface KvStore {
   readonly stateMachine: StateMachine<KvRequest, KvResponse>;
   get(key: string): string | undefined;
 }
 
-export function kvInMemory(applyMs = 0): KvPlace {
+export function kvInMemory(applyMs = 0): KvStore {
   const stateMachine = kvStateMachine(applyMs);
   return { stateMachine, get: (key) => stateMachine.state.get(key) };
 }
 
-/** The same map on the disk. Its response is 0: nobody counts rows there. */
-export function kvOnDisk(directory: string): KvPlace {
+/** Stores the map in LMDB. The response is always 0, because the table has no key count. */
+export function kvOnDisk(directory: string): KvStore {
   const stateMachine = new LmdbStateMachine<KvRequest, KvResponse>({
     directory,
     apply(transaction, { key, value }) {
@@ -58,14 +59,14 @@ export function kvOnDisk(directory: string): KvPlace {
   };
 }
 
-/** The key of that number; all keys have the same length. */
+/** Returns the key for a number. All keys have the same length. */
 export function keyOf(number: number): string {
   return `key-${String(number).padStart(8, '0')}`;
 }
 
 /**
- * Makes requests whose encoding has exactly so many bytes, for `keys` keys in turn.
- * @throws RangeError when a request can't be so small
+ * Returns a generator of requests that encode to exactly `encodedBytes` bytes and cycle through `keys` keys.
+ * @throws RangeError if no request has that size
  */
 export function requestSource(encodedBytes: number, keys: number = HOT_KEYS): () => KvRequest {
   const value = 'v'.repeat(valueLength(encodedBytes));
@@ -79,7 +80,7 @@ export function requestSource(encodedBytes: number, keys: number = HOT_KEYS): ()
 
 function valueLength(encodedBytes: number): number {
   const codec = msgpackCodec<KvRequest, KvResponse>();
-  // The header of a text takes 1 to 5 bytes, depending on its length.
+  // The header of a MessagePack string takes 1 to 5 bytes, depending on its length.
   for (let length = encodedBytes; length > 0; length -= 1) {
     const bytes = codec.encodeRequest({ key: keyOf(0), value: 'v'.repeat(length) }).byteLength;
     if (bytes === encodedBytes) {
@@ -89,5 +90,36 @@ function valueLength(encodedBytes: number): number {
       break;
     }
   }
-  throw new RangeError(`no request has ${encodedBytes} bytes`);
+  throw new RangeError(`cannot build a request of exactly ${encodedBytes} bytes`);
+}
+
+/** The timeout of one attempt, so that a write sent to a failed leader is retried soon. */
+const ATTEMPT_TIMEOUT_MS = 200;
+
+/** The delay between attempts, which is also the resolution of failover times. */
+const RETRY_DELAY_MS = 1;
+
+/** Longer than any election takes. */
+const RETRY_TIMEOUT_MS = 30_000;
+
+/**
+ * Retries a proposal until it is acknowledged. Used to measure how long a cluster is unavailable for writes.
+ * @throws the last error, after 30 seconds
+ */
+export async function proposeUntilDone(
+  node: ConsensusNode<KvRequest, KvResponse>,
+  nextRequest: () => KvRequest,
+): Promise<void> {
+  const deadlineMs = performance.now() + RETRY_TIMEOUT_MS;
+  for (;;) {
+    try {
+      await node.propose(nextRequest(), { timeoutMs: ATTEMPT_TIMEOUT_MS });
+      return;
+    } catch (error) {
+      if (performance.now() > deadlineMs) {
+        throw error;
+      }
+    }
+    await setTimeout(RETRY_DELAY_MS);
+  }
 }

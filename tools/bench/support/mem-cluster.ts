@@ -1,10 +1,9 @@
-/** A cluster in this process: nodes that talk over the network in memory and keep everything in memory. */
+/** A cluster in a single process, with in-memory storage and an in-memory network. */
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { type KvRequest, type KvResponse, type KvStateMachine, kvStateMachine } from './key-value.ts';
 
-/** A node with what it is made of. */
 export interface MemMember {
   readonly node: ConsensusNode<KvRequest, KvResponse>;
   readonly stateMachine: KvStateMachine;
@@ -21,7 +20,7 @@ export class MemCluster {
   readonly #config: Partial<ConsensusConfig>;
   readonly #members: MemMember[] = [];
 
-  /** Resolves when all nodes are voters and the first one leads. */
+  /** Resolves when all nodes are voters and the first node is the leader. */
   static async open({ size, config = {} }: MemClusterOptions): Promise<MemCluster> {
     const cluster = new MemCluster(config);
     const first = await cluster.start(1);
@@ -41,17 +40,17 @@ export class MemCluster {
     return this.#members;
   }
 
-  /** The member that leads. One that was cut off may believe that it still does: the newest term counts. */
+  /** Returns the leader with the highest term, because an isolated former leader may not have stepped down yet. */
   leader(): MemMember {
     const leaders = this.#members.filter(({ node }) => node.isLeader());
     const [leader] = leaders.sort((left, right) => termOf(right) - termOf(left));
     if (leader === undefined) {
-      throw new Error('the cluster has no leader at the moment');
+      throw new Error('the cluster has no leader');
     }
     return leader;
   }
 
-  /** Some member that does not lead. */
+  /** Returns any member other than the leader. */
   follower(): MemMember {
     const leader = this.leader();
     const follower = this.#members.find((member) => member !== leader);
@@ -61,7 +60,7 @@ export class MemCluster {
     return follower;
   }
 
-  /** Starts a node; a member of no cluster unless its storage comes from one. */
+  /** Starts a node. It is uninitialized unless `storage` already contains data. */
   async start(nodeId: number, storage: MemStorage = new MemStorage()): Promise<MemMember> {
     const stateMachine = kvStateMachine();
     const address = addressOf(nodeId);
@@ -73,7 +72,7 @@ export class MemCluster {
     return member;
   }
 
-  /** Stops one node; its storage keeps what it holds. */
+  /** Stops a node. Its storage can be reused for a restart. */
   async stop(member: MemMember): Promise<void> {
     this.#members.splice(this.#members.indexOf(member), 1);
     await member.node.shutdown();

@@ -1,31 +1,87 @@
-/** What a scenario is: a group of figures that are measured in a process of their own. */
-import type { Figure } from './figure.ts';
+/** The scenario interface, and helpers for writing scenarios. Each scenario measures its figures in its own process. */
+import { type Figure, loadFigure, type Target } from './figure.ts';
+import type { LoadOptions, LoadResult, RunLength } from './load.ts';
 
 export interface ScenarioSettings {
-  /** How often each figure is measured. */
+  /** The number of samples per figure. */
   readonly repeats: number;
-  /** Measure less, to see that everything runs: the figures are not worth comparing. */
+  /** Use small workloads, only to check that everything runs. The results are not comparable. */
   readonly isQuick: boolean;
-  /** Levels of load to measure; empty for all that the scenario has. */
+  /** The concurrency levels to measure; empty for all. */
   readonly inFlight: readonly number[];
-  /** Parts of the names of the cases to measure; empty for all. */
+  /** Substrings of the names of the cases to measure; empty for all. */
   readonly cases: readonly string[];
-  /** How long a load lasts; `null` leaves that to the scenario. */
+  /** The duration of each load; `null` for the scenario's default. */
   readonly seconds: number | null;
-  /** Measure other Raft systems, too. */
+  /** Whether to measure other Raft implementations too. */
   readonly hasPeers: boolean;
 }
 
 export interface Scenario {
-  /** As on the command line; the name of its file. */
+  /** The name on the command line, which is also the file name. */
   readonly name: string;
-  /** What is measured, on what, and where the load comes from. */
+  /** Describes the workload, the cluster, and where the callers run. */
   readonly title: string;
-  /** Yields each figure as soon as it is measured, so that a later failure loses none. */
+  /** Yields each figure as soon as it is measured, so that a later failure does not lose it. */
   measure(settings: ScenarioSettings): AsyncIterable<Figure>;
 }
 
-/** What the process of a scenario does. It tells each `Figure` unasked. */
-export type ScenarioCommands = {
+/** The RPC methods of a scenario process. It sends each `Figure` as an event. */
+export type ScenarioMethods = {
   readonly measure: { readonly params: ScenarioSettings & { readonly name: string }; readonly result: null };
 };
+
+/** Runs a load, in this process or in another one. */
+export type LoadRunner = (options: LoadOptions) => Promise<LoadResult>;
+
+export interface MeasuredLoad {
+  readonly name: string;
+  readonly inFlight: number;
+  readonly target?: Target;
+}
+
+/** Returns the length of one throughput run. The default covers several garbage collections. */
+export function runLength({ isQuick, seconds }: ScenarioSettings): RunLength {
+  return { durationMs: 1000 * (seconds ?? (isQuick ? 0.2 : 1.5)) };
+}
+
+/** Filters a scenario's concurrency levels by `--in-flight`. */
+export function chosenLevels({ inFlight }: ScenarioSettings, levels: readonly number[]): readonly number[] {
+  return inFlight.length === 0 ? levels : levels.filter((level) => inFlight.includes(level));
+}
+
+/** Filters a scenario's cases by `--case`. */
+export function chosenCases<Case extends { readonly name: string }>(
+  { cases }: ScenarioSettings,
+  all: readonly Case[],
+): readonly Case[] {
+  return all.filter(({ name }) => cases.length === 0 || cases.some((part) => name.includes(part)));
+}
+
+/** Runs the load once to warm up the JIT compiler and the buffers, and then once per repeat. */
+export async function measureLoad(
+  settings: ScenarioSettings,
+  { name, inFlight, target }: MeasuredLoad,
+  run: LoadRunner,
+): Promise<Figure> {
+  const options: LoadOptions = { inFlight, length: runLength(settings) };
+  await run(options);
+  const runs = await repeat(settings.repeats, () => run(options));
+  return loadFigure(name, runs, target);
+}
+
+/** Calls `run` sequentially, and returns all results. */
+export async function repeat<Result>(times: number, run: () => Promise<Result>): Promise<Result[]> {
+  const results: Result[] = [];
+  for (let time = 0; time < times; time += 1) {
+    results.push(await run());
+  }
+  return results;
+}
+
+/** Returns the duration of `run` in milliseconds. */
+export async function timeMs(run: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  await run();
+  return performance.now() - startMs;
+}

@@ -5,7 +5,7 @@ import { compareRounds, comparisonRow, perSecond } from '../../bench/support/com
 describe('the comparison of two commits', () => {
   const of = (perSecond: number, name = 'propose') => new Map([[name, perSecond]]);
 
-  test('a ratio is of the same round, against the mean of both runs around it', () => {
+  test('divides each result by the mean of the two surrounding baseline runs', () => {
     const [figure] = compareRounds([
       { before: of(100), after: of(120), again: of(140) },
       { before: of(200), after: of(300), again: of(200) },
@@ -20,12 +20,12 @@ describe('the comparison of two commits', () => {
     assert.match(comparisonRow(figure), /^propose +170 +210 +1\.250 +\(1\.00 - 1\.50\) +1\.00 - 1\.40$/);
   });
 
-  test('what took half as long counts as twice as good, and sizes are not compared', () => {
+  test('converts durations to rates, and ignores sizes', () => {
     assert.deepEqual([perSecond(500, 'ops/s'), perSecond(500, 'ms'), perSecond(250, 'ms')], [500, 2, 4]);
     assert.equal(perSecond(500, 'MiB'), null);
   });
 
-  test('a figure that one commit lacks is left out', () => {
+  test('omits a figure that only one commit reports', () => {
     assert.deepEqual(compareRounds([{ before: of(1), after: of(1, 'other'), again: of(1) }]), []);
   });
 });

@@ -4,22 +4,22 @@ import { setImmediate } from 'node:timers/promises';
 import { runLoad } from '../../bench/support/load.ts';
 
 describe('the load generator', () => {
-  test('keeps as many operations in flight as wanted, and runs as many as wanted', async () => {
+  test('runs the requested number of operations at the requested concurrency', async () => {
     let inFlight = 0;
-    let most = 0;
+    let peak = 0;
     let started = 0;
     const operation = async (): Promise<void> => {
       started += 1;
       inFlight += 1;
-      most = Math.max(most, inFlight);
+      peak = Math.max(peak, inFlight);
       await setImmediate();
       inFlight -= 1;
     };
     const { operations } = await runLoad(operation, { inFlight: 7, length: { operations: 100 } });
-    assert.deepEqual({ operations, started, most, inFlight }, { operations: 100, started: 100, most: 7, inFlight: 0 });
+    assert.deepEqual({ operations, started, peak, inFlight }, { operations: 100, started: 100, peak: 7, inFlight: 0 });
   });
 
-  test('starts nothing after its time is over, and makes no figure of it', async () => {
+  test('starts no operation and rejects when the duration is zero', async () => {
     let started = 0;
     const operation = async (): Promise<void> => {
       started += 1;
@@ -28,7 +28,7 @@ describe('the load generator', () => {
     assert.equal(started, 0);
   });
 
-  test('ends with the first failure', async () => {
+  test('stops at the first failure', async () => {
     let started = 0;
     const operation = async (): Promise<void> => {
       started += 1;

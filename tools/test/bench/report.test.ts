@@ -3,11 +3,11 @@ import { describe, test } from 'node:test';
 import { parseArguments } from '../../bench/support/arguments.ts';
 import { selfTimes } from '../../bench/support/cpu-profile.ts';
 import { loadFigure, plainFigure } from '../../bench/support/figure.ts';
-import { formatNumber, meetsFloor, tableHeading, tableRow } from '../../bench/support/table.ts';
+import { formatNumber, meetsTarget, tableHeading, tableRow } from '../../bench/support/report.ts';
 import { UsageError } from '../../shared/command.ts';
 
-describe('the report of the benchmark', () => {
-  test('a row shows median, spread, cost, latency and floor below its headings', () => {
+describe('the benchmark report', () => {
+  test('aligns median, range, CPU time, latency and target with their headings', () => {
     const run = { operations: 1000, seconds: 0.01, cpuUs: 12_000, p50Ms: 0.5, p99Ms: 2 };
     const figure = loadFigure('propose', [run, { ...run, seconds: 0.02 }, { ...run, seconds: 0.005 }], {
       atLeast: 150_000,
@@ -18,23 +18,23 @@ describe('the report of the benchmark', () => {
     assert.equal(row.indexOf('ops/s') + 'ops/s'.length, headings.indexOf('unit') + 'unit'.length);
   });
 
-  test('what was not measured stays empty', () => {
+  test('leaves columns empty that were not measured', () => {
     assert.match(tableRow(plainFigure('size', 'MB', [3])), /^size +3\.00 +MB +3\.00 - 3\.00$/);
   });
 
-  test('a floor is met at its limit, in its direction', () => {
+  test('treats the limits of a target as inclusive', () => {
     assert.deepEqual(
       [
-        meetsFloor({ atLeast: 5 }, 5),
-        meetsFloor({ atLeast: 5 }, 4),
-        meetsFloor({ atMost: 5 }, 5),
-        meetsFloor({ atMost: 5 }, 6),
+        meetsTarget({ atLeast: 5 }, 5),
+        meetsTarget({ atLeast: 5 }, 4),
+        meetsTarget({ atMost: 5 }, 5),
+        meetsTarget({ atMost: 5 }, 6),
       ],
       [true, false, true, false],
     );
   });
 
-  test('numbers keep three significant digits', () => {
+  test('formats numbers with three significant digits', () => {
     assert.deepEqual([0, 0.1234, 1.234, 12.34, 123.4, 1234567, -5.678].map(formatNumber), [
       '0',
       '0.123',
@@ -48,7 +48,7 @@ describe('the report of the benchmark', () => {
 });
 
 describe('the command line of the benchmark', () => {
-  test('has defaults, of which --quick lowers the repeats', () => {
+  test('applies the defaults, with fewer repeats for --quick', () => {
     const defaults = {
       only: [],
       isQuick: false,
@@ -68,7 +68,7 @@ describe('the command line of the benchmark', () => {
     assert.deepEqual(parseArguments(['--in-flight', '1', '--in-flight', '256']).inFlight, [1, 256]);
   });
 
-  test('refuses what it does not know and what makes no sense', () => {
+  test('rejects unknown options and invalid values', () => {
     assert.throws(() => parseArguments(['--fast']), UsageError);
     assert.throws(() => parseArguments(['--repeats', '0']), UsageError);
     assert.throws(() => parseArguments(['--repeats', 'many']), UsageError);
@@ -77,7 +77,7 @@ describe('the command line of the benchmark', () => {
 });
 
 describe('the summary of a CPU profile', () => {
-  test('adds the samples of a function up, longest first, and leaves idle time out', () => {
+  test('sums the samples per function, sorts by self time, and omits idle time', () => {
     const frame = (functionName: string) => ({ functionName, url: 'file:///a/src/codec/x.ts', lineNumber: 9 });
     const nodes = [
       { id: 1, callFrame: { functionName: '(idle)', url: '', lineNumber: -1 } },

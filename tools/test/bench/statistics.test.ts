@@ -1,43 +1,43 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { Latencies } from '../../bench/support/latencies.ts';
-import { summarise } from '../../bench/support/statistics.ts';
+import { summarize } from '../../bench/support/figure.ts';
+import { Latencies } from '../../bench/support/load.ts';
 import { percentile } from '../../shared/percentile.ts';
 
 const values = fc.array(fc.double({ noNaN: true, noDefaultInfinity: true, min: -1e9, max: 1e9 }), { minLength: 1 });
 
-describe('statistics of repeats', () => {
-  test('the summary holds the middle value and both ends, whatever the order', () => {
-    assert.deepEqual(summarise([9, 1, 5]), { median: 5, min: 1, max: 9 });
+describe('summary statistics', () => {
+  test('returns the median, minimum and maximum of unsorted values', () => {
+    assert.deepEqual(summarize([9, 1, 5]), { median: 5, min: 1, max: 9 });
   });
 
-  test('the median of an even number of values lies between the two in the middle', () => {
-    assert.equal(summarise([4, 1, 3, 10]).median, 3.5);
+  test('averages the two middle values for an even count', () => {
+    assert.equal(summarize([4, 1, 3, 10]).median, 3.5);
   });
 
-  test('a percentile is interpolated between its neighbours', () => {
+  test('interpolates a percentile between adjacent values', () => {
     assert.equal(percentile(Float64Array.of(0, 10, 20, 30, 40), 0.99), 39.6);
   });
 
-  test('the median lies within the spread, and half of the values on either side', () => {
+  test('returns a median within the range, with half of the values on each side', () => {
     fc.assert(
-      fc.property(values, (given) => {
-        const { median, min, max } = summarise(given);
+      fc.property(values, (samples) => {
+        const { median, min, max } = summarize(samples);
         assert.ok(min <= median && median <= max);
-        assert.ok(given.filter((value) => value <= median).length * 2 >= given.length);
-        assert.ok(given.filter((value) => value >= median).length * 2 >= given.length);
+        assert.ok(samples.filter((value) => value <= median).length * 2 >= samples.length);
+        assert.ok(samples.filter((value) => value >= median).length * 2 >= samples.length);
       }),
     );
   });
 
-  test('there is no summary of nothing', () => {
-    assert.throws(() => summarise([]), RangeError);
+  test('throws for an empty list', () => {
+    assert.throws(() => summarize([]), RangeError);
   });
 });
 
-describe('latencies of a run', () => {
-  test('percentiles count every duration, also those beyond the initial capacity', () => {
+describe('Latencies', () => {
+  test('includes samples beyond the initial capacity in its percentiles', () => {
     const latencies = new Latencies();
     const count = 300_001;
     for (let duration = count - 1; duration >= 0; duration -= 1) {

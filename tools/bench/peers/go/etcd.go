@@ -18,14 +18,14 @@ type etcd struct {
 	client *clientv3.Client
 }
 
-func startEtcd(g given) (member, error) {
+func startEtcd(p params) (member, error) {
 	var all []string
-	for at, address := range g.Addresses {
+	for at, address := range p.Addresses {
 		all = append(all, fmt.Sprintf("n%d=http://%s", at+1, address))
 	}
-	peer, client := []url.URL{{Scheme: "http", Host: g.Addresses[g.NodeID-1]}}, []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+	peer, client := []url.URL{{Scheme: "http", Host: p.Addresses[p.NodeID-1]}}, []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	config := embed.NewConfig()
-	config.Name, config.Dir, config.InitialCluster = fmt.Sprintf("n%d", g.NodeID), g.Directory, strings.Join(all, ",")
+	config.Name, config.Dir, config.InitialCluster = fmt.Sprintf("n%d", p.NodeID), p.Directory, strings.Join(all, ",")
 	config.ListenPeerUrls, config.AdvertisePeerUrls = peer, peer
 	config.ListenClientUrls, config.AdvertiseClientUrls = client, client
 	config.QuotaBackendBytes, config.LogLevel = 8<<30, "fatal"
@@ -42,7 +42,7 @@ func (e *etcd) put(key, value string, limit time.Duration) error {
 	defer cancel()
 	_, err := e.client.Put(limited, key, value)
 	if err != nil && strings.Contains(err.Error(), "too many requests") {
-		return errRefused
+		return errRejected
 	}
 	return err
 }

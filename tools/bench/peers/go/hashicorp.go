@@ -14,25 +14,25 @@ import (
 
 const keyBytes = 12
 
-// hashicorp/raft on raft-wal with its defaults, and a map as its state.
+// hashicorp/raft with its default configuration, raft-wal as the log store, and a map as the state.
 type hashicorp struct {
 	raft   *raft.Raft
 	lock   sync.RWMutex
 	values map[string]string
 }
 
-func startHashicorp(g given) (member, error) {
-	log, logErr := wal.Open(g.Directory)
+func startHashicorp(p params) (member, error) {
+	log, logErr := wal.Open(p.Directory)
 	cache, cacheErr := raft.NewLogCache(4096, log)
-	snapshots, snapshotsErr := raft.NewFileSnapshotStore(g.Directory, 1, io.Discard)
-	transport, transportErr := raft.NewTCPTransport(g.Addresses[g.NodeID-1], nil, 3, callLimit, io.Discard)
+	snapshots, snapshotsErr := raft.NewFileSnapshotStore(p.Directory, 1, io.Discard)
+	transport, transportErr := raft.NewTCPTransport(p.Addresses[p.NodeID-1], nil, 3, callTimeout, io.Discard)
 	if err := errors.Join(logErr, cacheErr, snapshotsErr, transportErr); err != nil {
 		return nil, err
 	}
 	config := raft.DefaultConfig()
-	config.LocalID, config.LogOutput = raft.ServerID(strconv.Itoa(g.NodeID)), io.Discard
+	config.LocalID, config.LogOutput = raft.ServerID(strconv.Itoa(p.NodeID)), io.Discard
 	var all raft.Configuration
-	for at, address := range g.Addresses {
+	for at, address := range p.Addresses {
 		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(at + 1)), Address: raft.ServerAddress(address)})
 	}
 	h := &hashicorp{values: map[string]string{}}

@@ -14,7 +14,7 @@ type load struct {
 	DurationMs float64
 }
 
-// Each caller that waits has a stack. Beyond so many, calls count as refused, which spares the machine and the member.
+// Each waiting caller needs a goroutine stack. Calls beyond this many in flight count as rejected, to bound memory use.
 const callersMax = 100_000
 
 func msSince(start time.Time) float64 { return time.Since(start).Seconds() * 1000 }
@@ -27,7 +27,7 @@ func percentile(ms []float64, share float64) float64 {
 	return ms[int(float64(len(ms)-1)*share)]
 }
 
-// As ../../support/load.ts.
+// The equivalent of runLoad in ../../support/load.ts.
 func closedLoop(operation func() error, l load) (any, error) {
 	each, failures := make([][]float64, l.InFlight), make([]error, l.InFlight)
 	var callers sync.WaitGroup
@@ -47,10 +47,10 @@ func closedLoop(operation func() error, l load) (any, error) {
 	return result, errors.Join(failures...)
 }
 
-// As ../../support/offer.ts.
+// The equivalent of offer in ../../support/load.ts.
 func openLoop(operation func() error, l load) any {
 	var ms []float64
-	var refused, failed, waiting int
+	var rejected, failed, waiting int
 	var counting sync.Mutex
 	var callers sync.WaitGroup
 	call := func(sent time.Time) {
@@ -60,8 +60,8 @@ func openLoop(operation func() error, l load) any {
 		waiting--
 		if err == nil {
 			ms = append(ms, msSince(sent))
-		} else if errors.Is(err, errRefused) {
-			refused++
+		} else if errors.Is(err, errRejected) {
+			rejected++
 		} else {
 			failed++
 		}
@@ -72,20 +72,20 @@ func openLoop(operation func() error, l load) any {
 		due, lastMs = due+min(nowMs-lastMs, 50)*l.PerSecond/1000, nowMs
 		counting.Lock()
 		taken := min(int(due), callersMax-waiting)
-		waiting, refused, due = waiting+taken, refused+int(due)-taken, due-float64(int(due))
+		waiting, rejected, due = waiting+taken, rejected+int(due)-taken, due-float64(int(due))
 		counting.Unlock()
 		for range taken {
 			callers.Go(func() { call(sent) })
 		}
 	}
-	// The time limit of hashicorp/raft covers only the wait for its queue. A call that outlasts it here counts as failed.
+	// The timeout of hashicorp/raft covers only enqueueing, so calls that are still pending after it count as failed.
 	ended := make(chan struct{})
 	go func() { callers.Wait(); close(ended) }()
 	select {
 	case <-ended:
-	case <-time.After(callLimit + time.Second):
+	case <-time.After(callTimeout + time.Second):
 	}
 	counting.Lock()
 	defer counting.Unlock()
-	return map[string]any{"done": len(ms), "refused": refused, "failed": failed + waiting, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
+	return map[string]any{"done": len(ms), "rejected": rejected, "failed": failed + waiting, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
 }

@@ -1,5 +1,6 @@
-// A member of another Raft system that takes the commands of ../../support/node-commands.ts, over the channel that Node.js
-// opens to a child: lines of JSON on descriptor 3. The load runs in this process, as it does for the library.
+// Runs one member of another Raft implementation. It serves the methods of ../../support/node-methods.ts in the format of
+// tools/shared/rpc.ts, on the Node.js IPC channel: one JSON message per line on file descriptor 3. The load is generated
+// in this process, as it is for the library.
 package main
 
 import (
@@ -20,7 +21,7 @@ type member interface {
 	status() (isLeader bool, term uint64)
 }
 
-type given struct {
+type params struct {
 	NodeID    int
 	Directory string
 	Addresses []string
@@ -29,30 +30,30 @@ type given struct {
 	Load      load
 }
 
-// As `proposeTimeoutMs` of the library.
-const callLimit = 10 * time.Second
+// The same as the library's default `proposeTimeoutMs`.
+const callTimeout = 10 * time.Second
 
-// What a member answers when it did not take a request.
-var errRefused = errors.New("refused")
+// The member rejected the request because it is overloaded.
+var errRejected = errors.New("rejected")
 
 var started member
 
-func answer(command string, g given) (any, error) {
+func handle(method string, p params) (any, error) {
 	var count atomic.Uint64
-	key := func() string { return fmt.Sprintf("key-%08d", count.Add(1)%max(1, g.Keys)) }
-	value := strings.Repeat("v", max(0, g.Bytes-len(key())))
-	put := func() error { return started.put(key(), value, callLimit) }
+	key := func() string { return fmt.Sprintf("key-%08d", count.Add(1)%max(1, p.Keys)) }
+	value := strings.Repeat("v", max(0, p.Bytes-len(key())))
+	put := func() error { return started.put(key(), value, callTimeout) }
 	var err error
-	switch command {
+	switch method {
 	case "start":
-		started, err = map[string]func(given) (member, error){"hashicorp": startHashicorp, "etcd": startEtcd}[os.Args[1]](g)
-		return map[string]any{"address": g.Addresses[g.NodeID-1], "startMs": 0}, err
+		started, err = map[string]func(params) (member, error){"hashicorp": startHashicorp, "etcd": startEtcd}[os.Args[1]](p)
+		return map[string]any{"address": p.Addresses[p.NodeID-1], "startMs": 0}, err
 	case "propose":
-		return closedLoop(put, g.Load)
+		return closedLoop(put, p.Load)
 	case "read":
-		return closedLoop(func() error { return started.get(key()) }, g.Load)
+		return closedLoop(func() error { return started.get(key()) }, p.Load)
 	case "offer":
-		return openLoop(put, g.Load), nil
+		return openLoop(put, p.Load), nil
 	case "propose-until-done":
 		for started.put(key(), value, 200*time.Millisecond) != nil {
 			time.Sleep(time.Millisecond)
@@ -64,31 +65,31 @@ func answer(command string, g given) (any, error) {
 		isLeader, term := started.status()
 		return map[string]any{"isLeader": isLeader, "term": term, "cpuUs": (usage.Utime.Nano() + usage.Stime.Nano()) / 1000}, err
 	}
-	return nil, fmt.Errorf("there is no command %q", command)
+	return nil, fmt.Errorf("unknown method %q", method)
 }
 
 func main() {
 	channel := os.NewFile(3, "channel")
-	questions, replies := json.NewDecoder(channel), json.NewEncoder(channel)
+	requests, responses := json.NewDecoder(channel), json.NewEncoder(channel)
 	var writing sync.Mutex
 	for {
-		var question struct {
-			ID      int
-			Command string
-			Given   given
+		var request struct {
+			ID     int
+			Method string
+			Params params
 		}
-		if questions.Decode(&question) != nil {
+		if requests.Decode(&request) != nil {
 			return
 		}
 		go func() {
-			result, err := answer(question.Command, question.Given)
-			reply := map[string]any{"id": question.ID, "type": "done", "answer": result}
+			result, err := handle(request.Method, request.Params)
+			response := map[string]any{"id": request.ID, "type": "done", "result": result}
 			if err != nil {
-				reply = map[string]any{"id": question.ID, "type": "failed", "code": "", "message": err.Error()}
+				response = map[string]any{"id": request.ID, "type": "failed", "code": "", "message": err.Error()}
 			}
 			writing.Lock()
 			defer writing.Unlock()
-			if replies.Encode(reply) != nil {
+			if responses.Encode(response) != nil {
 				os.Exit(1)
 			}
 		}()

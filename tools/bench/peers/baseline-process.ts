@@ -1,6 +1,7 @@
 /**
- * What Node.js and this machine allow at best: the first process writes bytes and sends them to two others that write
- * them too, and a read waits for one round trip. No terms, checksums, codec or state, and no regard for failures.
+ * An upper bound for replication in Node.js on this machine. The first process writes bytes and sends them to two
+ * others, which also write them; a read waits for one round trip. There are no terms, checksums, codec, state or fault
+ * handling.
  */
 import { once } from 'node:events';
 import { constants, openSync, write, writeFileSync } from 'node:fs';
@@ -8,9 +9,9 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { serveRpc } from '../../shared/rpc.ts';
 import { runLoad } from '../support/load.ts';
-import type { MemberCommands } from './systems.ts';
+import type { MemberMethods } from './systems.ts';
 
-/** Written ahead, and from its beginning again when it is full. */
+/** The log file is preallocated, and overwritten from the start when it is full. */
 const FILE_BYTES = 64 * 1024 * 1024;
 const READ = Buffer.from('r');
 
@@ -19,23 +20,23 @@ let unwritten: Buffer[] = [];
 let others: readonly string[] = [];
 let isLeader = false;
 
-/** `onDurable` gets the bytes of each write; what comes meanwhile goes into the next one. */
+/** Group commit: bytes that arrive during a write go into the next one. `onDurable` receives the size of each write. */
 function store(bytes: Buffer | null, onDurable: (count: number) => void): void {
   unwritten.push(...(bytes === null ? [] : [bytes]));
   if (isWriting || unwritten.length === 0) {
     return;
   }
-  const group = Buffer.concat(unwritten);
+  const batch = Buffer.concat(unwritten);
   [unwritten, isWriting] = [[], true];
-  offset = offset + group.length > FILE_BYTES ? 0 : offset;
-  write(file, group, 0, group.length, offset, () => {
-    [offset, isWriting] = [offset + group.length, false];
-    onDurable(group.length);
+  offset = offset + batch.length > FILE_BYTES ? 0 : offset;
+  write(file, batch, 0, batch.length, offset, () => {
+    [offset, isWriting] = [offset + batch.length, false];
+    onDurable(batch.length);
     store(null, onDurable);
   });
 }
 
-/** Answers with how many bytes it has stored; a connection that begins with `READ` gets back what it sends. */
+/** Acknowledges writes with the total number of durable bytes, and echoes data that starts with `READ`. */
 function follow(socket: Socket): void {
   let stored = 0;
   const acknowledge = (count: number): void => {
@@ -46,28 +47,28 @@ function follow(socket: Socket): void {
   socket.on('data', (bytes: Buffer) => (bytes[0] === READ[0] ? socket.write(bytes) : store(bytes, acknowledge)));
 }
 
-function placeOf(address: string): { readonly host: string; readonly port: number } {
+function parseAddress(address: string): { readonly host: string; readonly port: number } {
   const { hostname, port } = new URL(`tcp://${address}`);
   return { host: hostname, port: Number(port) };
 }
 
-async function lines(): Promise<Socket[]> {
-  const sockets = others.map((address) => connect({ ...placeOf(address), noDelay: true }));
+async function connectAll(): Promise<Socket[]> {
+  const sockets = others.map((address) => connect({ ...parseAddress(address), noDelay: true }));
   await Promise.all(sockets.map((socket) => once(socket, 'connect')));
   return sockets;
 }
 
-/** The calls of a turn are one group, and share what `send` returns. */
-function inGroups(send: (count: number) => Promise<void>): () => Promise<void> {
-  let [count, group]: [number, Promise<void> | null] = [0, null];
+/** Batches the calls of one event-loop tick into a single call of `send`. */
+function batched(send: (count: number) => Promise<void>): () => Promise<void> {
+  let [count, batch]: [number, Promise<void> | null] = [0, null];
   return () => {
     count += 1;
-    group ??= new Promise<void>((resolve) => setImmediate(resolve)).then(() => {
+    batch ??= new Promise<void>((resolve) => setImmediate(resolve)).then(() => {
       const sent = send(count);
-      [count, group] = [0, null];
+      [count, batch] = [0, null];
       return sent;
     });
-    return group;
+    return batch;
   };
 }
 
@@ -75,7 +76,7 @@ function writer(sockets: readonly Socket[], bytes: number): () => Promise<void> 
   const stored = [0, 0, 0];
   const waiting: { readonly end: number; readonly resolve: () => void }[] = [];
   let sent = 0;
-  const note = (member: number, count: number): void => {
+  const onStored = (member: number, count: number): void => {
     stored[member] = count;
     const [, committed = 0] = stored.toSorted((left, right) => left - right);
     while ((waiting[0]?.end ?? Number.POSITIVE_INFINITY) <= committed) {
@@ -83,15 +84,15 @@ function writer(sockets: readonly Socket[], bytes: number): () => Promise<void> 
     }
   };
   for (const [at, socket] of sockets.entries()) {
-    socket.on('data', (answers: Buffer) => note(at + 1, answers.readDoubleLE(answers.length - 8)));
+    socket.on('data', (acks: Buffer) => onStored(at + 1, acks.readDoubleLE(acks.length - 8)));
   }
-  return inGroups((count) => {
-    const group = Buffer.alloc(count * bytes, 'w');
+  return batched((count) => {
+    const batch = Buffer.alloc(count * bytes, 'w');
     for (const socket of sockets) {
-      socket.write(group);
+      socket.write(batch);
     }
-    store(group, (written) => note(0, (stored[0] ?? 0) + written));
-    sent += group.length;
+    store(batch, (written) => onStored(0, (stored[0] ?? 0) + written));
+    sent += batch.length;
     return new Promise((resolve) => waiting.push({ end: sent, resolve }));
   });
 }
@@ -99,32 +100,32 @@ function writer(sockets: readonly Socket[], bytes: number): () => Promise<void> 
 function reader([socket]: readonly Socket[]): () => Promise<void> {
   const waiting: (() => void)[] = [];
   socket?.on('data', ({ length }: Buffer) => waiting.splice(0, length).map((resolve) => resolve()));
-  return inGroups(() => {
+  return batched(() => {
     socket?.write(READ);
     return new Promise((resolve) => waiting.push(resolve));
   });
 }
 
-let proposer: (() => Promise<void>) | null = null;
-let asker: (() => Promise<void>) | null = null;
+let writeBatcher: (() => Promise<void>) | null = null;
+let readBatcher: (() => Promise<void>) | null = null;
 
-serveRpc<Omit<MemberCommands, 'offer' | 'propose-until-done'>>({
+serveRpc<Omit<MemberMethods, 'offer' | 'propose-until-done'>>({
   async start({ nodeId, directory, addresses }) {
     const path = join(directory, 'log');
     writeFileSync(path, Buffer.alloc(FILE_BYTES), { flush: true });
     file = openSync(path, constants.O_WRONLY | constants.O_DSYNC);
     [isLeader, others] = [nodeId === 1, addresses.slice(1)];
     const address = addresses[nodeId - 1] ?? '';
-    await once(createServer({ noDelay: true }, follow).listen(placeOf(address)), 'listening');
+    await once(createServer({ noDelay: true }, follow).listen(parseAddress(address)), 'listening');
     return { address, startMs: 0 };
   },
   async propose({ bytes, load }) {
-    proposer ??= writer(await lines(), bytes);
-    return await runLoad(proposer, load);
+    writeBatcher ??= writer(await connectAll(), bytes);
+    return await runLoad(writeBatcher, load);
   },
   async read({ load }) {
-    asker ??= reader(await lines());
-    return await runLoad(asker, load);
+    readBatcher ??= reader(await connectAll());
+    return await runLoad(readBatcher, load);
   },
   async status() {
     const { user, system } = process.cpuUsage();

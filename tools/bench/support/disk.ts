@@ -1,0 +1,64 @@
+/** Disk helpers for the benchmarks: scratch directories, the raw disk baseline, and a simulated slow disk. */
+import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LogView } from 'zlayer-consensus/internal';
+import type { LogStore } from 'zlayer-consensus/ports';
+import { Latencies, type LoadResult } from './load.ts';
+
+/** In the working directory, because the system's temporary directory may be in memory. */
+const FOLDER = resolve('.bench');
+
+export interface Scratch {
+  readonly directory: string;
+  remove(): Promise<void>;
+}
+
+export async function makeScratch(): Promise<Scratch> {
+  await mkdir(FOLDER, { recursive: true });
+  const directory = await mkdtemp(join(FOLDER, 'scratch-'));
+  return { directory, remove: () => rm(directory, { recursive: true, force: true, maxRetries: 3 }) };
+}
+
+/** Measures the disk alone: appends `bytes` to a file and calls fdatasync, repeatedly and sequentially. */
+export async function measureDisk(bytes: number, durationMs: number): Promise<LoadResult> {
+  const scratch = await makeScratch();
+  const file = await open(join(scratch.directory, 'disk-limit'), 'a');
+  const data = Buffer.alloc(bytes, 1);
+  const latencies = new Latencies();
+  const cpu = process.cpuUsage();
+  const startMs = performance.now();
+  let nowMs = startMs;
+  while (nowMs < startMs + durationMs) {
+    const sentMs = nowMs;
+    await file.write(data);
+    await file.datasync();
+    nowMs = performance.now();
+    latencies.record(nowMs - sentMs);
+  }
+  await file.close();
+  await scratch.remove();
+  const { user, system } = process.cpuUsage(cpu);
+  const seconds = (nowMs - startMs) / 1000;
+  return { operations: latencies.count, seconds, cpuUs: user + system, ...latencies.percentiles() };
+}
+
+const SYNC_MS = 10;
+const BYTES_PER_MS = 4000;
+
+/** Simulates a slow disk: each append takes at least 10 ms, and throughput is limited to 4 MB/s. */
+export function slowDown(store: LogStore): void {
+  const append = store.append.bind(store);
+  let busyUntilMs = 0;
+  store.append = async (entries) => {
+    const nowMs = performance.now();
+    const bytes = entries.reduce((sum, { payload }) => sum + payload.byteLength, 0);
+    busyUntilMs = Math.max(busyUntilMs, nowMs) + bytes / BYTES_PER_MS;
+    await Promise.all([append(entries), sleep(busyUntilMs - nowMs + SYNC_MS)]);
+  };
+}
+
+/** Returns the number of batches in a node's log; each took one synchronous write. The node may be running. */
+export async function batchCount(directory: string): Promise<number> {
+  return await LogView.use(join(directory, 'log'), true, async ({ log }) => log.end.batchNumber);
+}

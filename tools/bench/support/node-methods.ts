@@ -1,0 +1,77 @@
+/** The RPC methods of a node process. `peers/go/main.go` implements a subset of them. */
+import type { ConsensusConfig } from 'zlayer-consensus';
+import type { LocalIdentity } from 'zlayer-consensus/ports';
+import type { LoadOptions, LoadResult, OfferOptions, OfferResult } from './load.ts';
+
+export interface NodeSetup {
+  readonly config?: Partial<ConsensusConfig>;
+  /** The data directory. Default: in-memory storage. */
+  readonly directory?: string;
+  /** Whether the state is stored in LMDB, in `directory`. Default: `false`. */
+  readonly isStateOnDisk?: boolean;
+  /** How long an in-memory state machine blocks for each request. Default: 0. */
+  readonly applyMs?: number;
+  /** The ID of the node that gets a simulated slow disk. Default: none. */
+  readonly slowDiskOf?: number;
+  /** The port to listen on after a restart. Default: any free port. */
+  readonly port?: number;
+}
+
+export interface NodeStatus {
+  readonly identity: LocalIdentity;
+  readonly term: number;
+  readonly isLeader: boolean;
+  readonly appliedIndex: number;
+  /** User and system time since the process started. */
+  readonly cpuUs: number;
+  /** Anonymous resident memory, excluding mapped files; 0 outside Linux. */
+  readonly anonymousMemoryBytes: number;
+}
+
+/** A method without a result. */
+interface VoidMethod<Params> {
+  readonly params: Params;
+  readonly result: null;
+}
+
+interface Member {
+  readonly nodeId: number;
+  readonly address: string;
+}
+
+export type NodeMethods = {
+  /** `startMs` is the startup time of the node, excluding that of its process. */
+  readonly start: {
+    readonly params: NodeSetup & { readonly nodeId: number };
+    readonly result: { readonly address: string; readonly startMs: number };
+  };
+  readonly bootstrap: VoidMethod<null>;
+  readonly 'add-voter': VoidMethod<Member>;
+  /** Waits until the learner has caught up. */
+  readonly 'add-learner': VoidMethod<Member>;
+  /** Runs a closed-loop load of proposals of `bytes` bytes that cycle through `keys` keys. */
+  readonly propose: {
+    readonly params: { readonly bytes: number; readonly keys: number; readonly load: LoadOptions };
+    readonly result: LoadResult;
+  };
+  /** Like `propose`, but with an open-loop load. */
+  readonly offer: {
+    readonly params: { readonly bytes: number; readonly keys: number; readonly load: OfferOptions };
+    readonly result: OfferResult;
+  };
+  /** Runs a closed-loop load of linearizable reads. */
+  readonly read: {
+    readonly params: { readonly keys: number; readonly load: LoadOptions };
+    readonly result: LoadResult;
+  };
+  /** Retries one proposal until it is acknowledged. */
+  readonly 'propose-until-done': VoidMethod<{ readonly bytes: number }>;
+  readonly snapshot: { readonly params: null; readonly result: { readonly sizeBytes: number } };
+  /** Purges the log up to `index`, and returns when the purge is durable. */
+  readonly purge: VoidMethod<{ readonly index: number }>;
+  readonly 'wait-applied': VoidMethod<{ readonly index: number }>;
+  readonly status: { readonly params: null; readonly result: NodeStatus };
+  /** Runs a garbage collection, and returns the memory that is still in use. */
+  readonly 'live-bytes': { readonly params: null; readonly result: number };
+  readonly stop: VoidMethod<null>;
+};
