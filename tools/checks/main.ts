@@ -1,13 +1,10 @@
-/**
- * Runs every check of the project and changes nothing: `npm run check`, or only the parts named, or all but some:
- * `npm run check -- format types`, `npm run check -- --without=test`.
- */
+/** `npm run check`: runs all checks, or some: `npm run check -- format types`, `npm run check -- --without=test`. */
 
 import { exec } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { Argument, Option, program } from 'commander';
 
-/** Part names and the npm script of each, cheapest first. As many run at a time as there are cores. */
+/** The npm script of each part, cheapest first. One part runs per core. */
 const parts: ReadonlyMap<string, string> = new Map([
   ['format', 'check:format'],
   ['layers', 'check:layers'],
@@ -20,7 +17,7 @@ const parts: ReadonlyMap<string, string> = new Map([
   ['test', 'test'],
 ]);
 
-/** Packing lays files among the sources for a moment, and the tests take all cores by themselves. */
+/** These run one at a time: packing temporarily adds files to the source tree, and the tests use all cores. */
 const ALONE = new Set(['exports', 'test']);
 
 const names = [...parts.keys()];
@@ -44,7 +41,7 @@ if (failed.length > 0) {
   process.exitCode = 1;
 }
 
-/** Takes one after the other until none is left. */
+/** Runs parts from a shared queue until it is empty. */
 async function runAll(list: [string, string][]): Promise<void> {
   for (let part = list.shift(); part !== undefined; part = list.shift()) {
     const [name, script] = part;

@@ -1,10 +1,10 @@
-/** Prints which required behaviours no test shows yet, and fails when the list of open ones is not exact. */
+/** `npm run check -- scenarios`: fails if a scenario has no test, unless it is listed as open. */
 import { globSync, readFileSync } from 'node:fs';
 import { compareCoverage, findScenarioIds } from './lint/scenario-coverage.ts';
 import areas from './scenarios/ids.json' with { type: 'json' };
 import open from './scenarios/open.json' with { type: 'json' };
 
-// tools/test/checks is left out: the tests of this comparison name ids without showing anything.
+// tools/test/checks is excluded, because the tests of this check use IDs only as sample data.
 const paths = globSync(
   [
     '{packages/*/,}test/**/*.test.ts',
@@ -24,15 +24,16 @@ for (const path of paths.sort()) {
   }
 }
 
-const ids = areas.flatMap((area) => area.ids);
-const { uncoveredIds, problems } = compareCoverage({ ids, open, mentions });
-for (const { area, ids: areaIds } of areas) {
+const scenarios = new Map(Object.values(areas).flatMap((area) => Object.entries(area)));
+const { uncoveredIds, problems } = compareCoverage({ scenarios, open, mentions });
+for (const [area, descriptions] of Object.entries(areas)) {
+  const areaIds = Object.keys(descriptions);
   const missing = areaIds.filter((id) => uncoveredIds.includes(id));
   if (missing.length > 0) {
-    console.log(`${area}: ${areaIds.length - missing.length} of ${areaIds.length} shown; open: ${missing.join(' ')}`);
+    console.log(`${area}: ${areaIds.length - missing.length} of ${areaIds.length} covered; open: ${missing.join(' ')}`);
   }
 }
-console.log(`${ids.length - uncoveredIds.length} of ${ids.length} behaviours have a test`);
+console.log(`${scenarios.size - uncoveredIds.length} of ${scenarios.size} scenarios have a test`);
 for (const problem of problems) {
   console.error(problem);
 }

@@ -1,15 +1,56 @@
 /**
- * Keeps real time, randomness and concurrency out of where they would break replay: the whole library must run as a
- * function of one seed, so only the adapters in src/system/ may touch the machine's clock, timers and random
- * source, and core, which is a plain function, may not even wait.
+ * Bans real time and randomness where they would break deterministic replay. The simulator runs the whole library from
+ * one seed, so only the adapters in src/system/ may use the machine's clock, timers and random source. The core is a
+ * synchronous function, so it may not use promises or I/O either.
  */
-import ts from 'typescript';
-import { lineOf, type Violation } from './source-files.ts';
 
-const timeAdvice = 'time comes from the clock port, or into core as nowMs';
-const randomAdvice = 'randomness comes from the random port, or into core with its input';
-const waitAdvice = 'core is synchronous: return an effect and take the answer as an input';
-const ioAdvice = 'core does no I/O: return an effect';
+import { globSync, readFileSync } from 'node:fs';
+import ts from 'typescript';
+
+export interface Violation {
+  readonly path: string;
+  readonly line: number;
+  readonly message: string;
+}
+
+/** Returns the sorted paths of the TypeScript files in these folders, with forward slashes, excluding fixtures. */
+export function listSourceFiles(folders: readonly string[]): readonly string[] {
+  return globSync(folders.map((folder) => `${folder}/**/*.ts`))
+    .map((path) => path.replaceAll('\\', '/'))
+    .filter((path) => !path.split('/').includes('fixtures'))
+    .sort();
+}
+
+/** Parses a file without resolving types. */
+export function parseSource(path: string, text: string): ts.SourceFile {
+  return ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true);
+}
+
+/** Runs a check on each file and prints the violations. Sets the exit code to 1 if there are any. */
+export function runCheck(
+  paths: readonly string[],
+  findViolations: (source: ts.SourceFile) => readonly Violation[],
+): void {
+  const violations = paths.flatMap((path) => findViolations(parseSource(path, readFileSync(path, 'utf8'))));
+  for (const { path, line, message } of violations) {
+    console.error(`${path}:${line} ${message}`);
+  }
+  if (violations.length > 0) {
+    process.exitCode = 1;
+  }
+  console.log(`${paths.length} files, ${violations.length} violations`);
+}
+
+/** Returns the 1-based line on which a node starts, excluding its docstring. */
+function lineOf(node: ts.Node): number {
+  const source = node.getSourceFile();
+  return source.getLineAndCharacterOfPosition(node.getStart(source)).line + 1;
+}
+
+const timeAdvice = 'use the Clock port, or nowMs in core';
+const randomAdvice = 'use the Random port, or a value from the input in core';
+const waitAdvice = 'core is synchronous; return an effect and receive the result as an input';
+const ioAdvice = 'core performs no I/O; return an effect';
 
 const timerGlobals: ReadonlyMap<string, string> = new Map([
   ['setTimeout', timeAdvice],
@@ -38,7 +79,7 @@ const bannedMembers: ReadonlyMap<string, string> = new Map([
   ['Math.random', randomAdvice],
 ]);
 
-/** Member and import names that draw random numbers, whatever the module is called where they are used. */
+/** Functions that return random values. They are matched by name, regardless of the module alias. */
 const randomFunctions: ReadonlySet<string> = new Set([
   'randomUUID',
   'randomBytes',
@@ -57,7 +98,7 @@ const bannedModules: ReadonlyMap<string, string> = new Map([
 type Zone = 'core' | 'system' | 'source' | 'other';
 
 function zoneOf(pathInRepository: string): Zone {
-  // The command line never runs in the simulator.
+  // The command-line package never runs in the simulator.
   if (pathInRepository.startsWith('packages/cli/')) {
     return 'other';
   }
@@ -71,7 +112,7 @@ function zoneOf(pathInRepository: string): Zone {
   return /^src\/|^tools\/simulator\/(?!cli\/|main)/.test(path) ? 'source' : 'other';
 }
 
-/** Every use of a banned name in one file; which names are banned depends on the folder. */
+/** Returns every use of a banned name in a file. The file's folder determines which names are banned. */
 export function findDeterminismViolations(source: ts.SourceFile): readonly Violation[] {
   const zone = zoneOf(source.fileName);
   const violations: Violation[] = [];
@@ -99,10 +140,10 @@ function describeViolation(node: ts.Node, zone: Zone): string | null {
   );
 }
 
-/** Node.js 22 runs sources by type stripping and does not know `using`; tests must run there too. */
+/** Node.js 22 runs the sources by type stripping and does not support `using`. The tests must run there too. */
 function describeUsing(node: ts.Node): string | null {
   const isUsing = ts.isVariableDeclarationList(node) && (node.flags & ts.NodeFlags.BlockScoped) >= ts.NodeFlags.Using;
-  return isUsing ? '`using` does not run on Node.js 22 as it is: dispose in a finally block' : null;
+  return isUsing ? '`using` is not supported by Node.js 22; dispose in a finally block' : null;
 }
 
 function describeImport(node: ts.Node, zone: Zone): string | null {
@@ -140,7 +181,7 @@ function describeName(node: ts.Node, zone: Zone): string | null {
   return advice === undefined ? null : `${node.text}: ${advice}`;
 }
 
-/** Whether an identifier stands for a variable or type, not for a member, a key or a declared name. */
+/** True if the identifier refers to a variable or type, rather than naming a member, key or declaration. */
 function isGlobalReference(node: ts.Identifier): boolean {
   const { parent } = node;
   if (ts.isPropertyAccessExpression(parent)) {
@@ -168,12 +209,12 @@ function describeMember(node: ts.Node): string | null {
   return advice === undefined ? null : `${name}: ${advice}`;
 }
 
-/** `Math` of `globalThis.Math`; the empty string for anything that is not a member of globalThis. */
+/** Returns `Math` for `globalThis.Math`, and an empty string for anything that is not a member of `globalThis`. */
 function lastNameOf(node: ts.Expression): string {
   return ts.isPropertyAccessExpression(node) && isNamed(node.expression, 'globalThis') ? node.name.text : '';
 }
 
-/** Outside core a Date may be made from a given time, but not from the clock. */
+/** Outside the core, a `Date` may be constructed from an explicit time, but not from the system clock. */
 function describeDate(node: ts.Node): string | null {
   const isCall = ts.isCallExpression(node) || ts.isNewExpression(node);
   if (!isCall || !isNamed(node.expression, 'Date')) {

@@ -1,25 +1,25 @@
 /**
- * Compares the catalogue of required behaviours with the tests that name them. Each behaviour has an id such as `E-01`;
- * a test that shows it carries the id in its name, a script in its text. What nothing shows yet is listed as open, with
- * the reason, and that list must be exact, so that it can only shrink as tests are written.
+ * Checks that every scenario in `scenarios/ids.json` has a test. A test covers a scenario by including its ID, such as
+ * `E-01`, in the title; a script may include it anywhere. Scenarios without a test must be listed in
+ * `scenarios/open.json` with a reason, and must be removed from that list once they have one.
  */
 import ts from 'typescript';
 
-/** A behaviour that no test shows yet. */
+/** A scenario that has no test yet. */
 export interface OpenScenario {
   readonly id: string;
   readonly why: string;
 }
 
-/** What to compare. */
 export interface CoverageInput {
-  readonly ids: readonly string[];
+  /** The description of each scenario, by ID. */
+  readonly scenarios: ReadonlyMap<string, string>;
   readonly open: readonly OpenScenario[];
-  /** The ids that tests name, each with the files that do. */
+  /** The test files that mention each ID. */
   readonly mentions: ReadonlyMap<string, readonly string[]>;
 }
 
-/** The outcome; without problems the list of open scenarios is exact. */
+/** If `problems` is empty, the open list contains exactly the uncovered scenarios. */
 export interface CoverageReport {
   readonly uncoveredIds: readonly string[];
   readonly problems: readonly string[];
@@ -27,7 +27,7 @@ export interface CoverageReport {
 
 const idPattern = /\b[EPRCALMGQSYFTXDNKI]-\d\d\b/g;
 
-/** The ids in a file's string literals, or, when it is not TypeScript, anywhere in it. Comments do not count. */
+/** Returns the IDs in the string literals of a TypeScript file, or anywhere in any other file. */
 export function findScenarioIds(path: string, text: string): ReadonlySet<string> {
   const ids = new Set<string>();
   const collect = (part: string): void => {
@@ -49,32 +49,34 @@ export function findScenarioIds(path: string, text: string): ReadonlySet<string>
   return ids;
 }
 
-/** Every mismatch between catalogue, open list and tests. */
-export function compareCoverage({ ids, open, mentions }: CoverageInput): CoverageReport {
-  const known = new Set(ids);
+/** Reports every mismatch between the catalog, the open list and the tests. */
+export function compareCoverage({ scenarios, open, mentions }: CoverageInput): CoverageReport {
   const openIds = new Set(open.map(({ id }) => id));
   const problems: string[] = [];
-  for (const id of ids) {
+  for (const [id, description] of scenarios) {
+    if (description.trim() === '') {
+      problems.push(`${id} has no description`);
+    }
     const files = mentions.get(id) ?? [];
     if (files.length === 0 && !openIds.has(id)) {
-      problems.push(`${id} has no test and is not listed as open`);
+      problems.push(`${id} has no test and is not listed as open: ${description}`);
     }
     if (files.length > 0 && openIds.has(id)) {
-      problems.push(`${id} is listed as open but has a test in ${files.join(', ')}: take it off the list`);
+      problems.push(`${id} is listed as open but has a test in ${files.join(', ')}; remove it from open.json`);
     }
   }
   for (const [id, files] of mentions) {
-    if (!known.has(id)) {
-      problems.push(`${id} is named in ${files.join(', ')} but is not in the catalogue`);
+    if (!scenarios.has(id)) {
+      problems.push(`${id} is mentioned in ${files.join(', ')} but is not in the catalog`);
     }
   }
   for (const { id, why } of open) {
-    if (!known.has(id) || why.trim() === '') {
-      problems.push(`${id} is listed as open, but is not in the catalogue or has no reason`);
+    if (!scenarios.has(id) || why.trim() === '') {
+      problems.push(`${id} is listed as open, but is not in the catalog or has no reason`);
     }
   }
   if (openIds.size !== open.length) {
-    problems.push('an id is listed as open twice');
+    problems.push('an ID is listed as open twice');
   }
-  return { uncoveredIds: ids.filter((id) => !mentions.has(id)), problems };
+  return { uncoveredIds: [...scenarios.keys()].filter((id) => !mentions.has(id)), problems };
 }

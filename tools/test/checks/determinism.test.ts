@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { findDeterminismViolations } from '../../checks/lint/determinism.ts';
-import { parseSource } from '../../checks/lint/source-files.ts';
+import { findDeterminismViolations, parseSource } from '../../checks/lint/determinism.ts';
 
 function countViolations(path: string, text: string): number {
   return findDeterminismViolations(parseSource(path, text)).length;
@@ -80,25 +79,25 @@ describe('findDeterminismViolations', () => {
     test(`allows outside core: ${text}`, () => assert.equal(countViolations('src/engine/a.ts', text), 0));
   }
 
-  test('holds what packages/ has to the same rules', () => {
+  test('applies the same rules to the other packages', () => {
     assert.equal(countViolations('packages/sqlite/src/a.ts', 'Date.now();'), 1);
     assert.equal(countViolations('packages/sqlite/test/a.test.ts', 'Date.now();'), 0);
   });
 
-  test('bans using, which Node.js 22 does not know, in sources and tests', () => {
+  test('bans using in sources and tests, because Node.js 22 does not support it', () => {
     const text = 'async function f() { await using a = b; using c = d; }';
     assert.equal(countViolations('src/system/a.ts', text), 2);
     assert.equal(countViolations('test/a.test.ts', text), 2);
     assert.equal(countViolations('test/a.test.ts', 'const a = 1; let b = 2; var c = 3;'), 0);
   });
 
-  test('says where and what to do instead', () => {
+  test('reports the location and a remedy', () => {
     const source = parseSource('src/engine/a.ts', '/** Doc. */\nfunction f() {\n  return Date.now();\n}\n');
     assert.deepEqual(findDeterminismViolations(source), [
       {
         path: 'src/engine/a.ts',
         line: 3,
-        message: 'Date.now: time comes from the clock port, or into core as nowMs',
+        message: 'Date.now: use the Clock port, or nowMs in core',
       },
     ]);
   });

@@ -27,19 +27,19 @@ describe('the packages', () => {
     folder,
     manifest: { name, version, dependencies, peerDependencies, exports },
   } of packages) {
-    test(`${name} has the version of all, and asks for the same of the others`, () => {
+    test(`${name} has the shared version, and depends on that version of the other packages`, () => {
       const versions = Object.entries({ ...dependencies, ...peerDependencies }).filter(([key]) =>
         key.startsWith('zlayer'),
       );
       assert.deepEqual(new Set([version, ...versions.map(([, wanted]) => wanted)]), new Set([manifest.version]));
     });
 
-    // A package that is only a part of another one has none.
+    // A package that is only bundled into another one has no exports.
     for (const [entry, target] of Object.entries(exports ?? {})) {
       if (typeof target === 'string') {
         continue;
       }
-      test(`${name} points the entry ${entry} at a source file and at what the build makes of it`, () => {
+      test(`${name} maps the entry point ${entry} to a source file and its build output`, () => {
         const source = target['zlayer-source'] ?? '';
         assert.ok(existsSync(fileURLToPath(new URL(`packages/${folder}/${source}`, root))), `${source} is missing`);
         if (target['types'] === undefined) {
@@ -54,20 +54,20 @@ describe('the packages', () => {
 });
 
 describe('package.json', () => {
-  test('supports the Node.js line of its lowest type definitions, and pins the one it is developed on', () => {
+  test('supports Node.js 22, uses its type definitions, and pins Node.js 24 for development', () => {
     assert.equal(manifest.engines.node, '>=22.12');
     assert.match(manifest.devDependencies['@types/node'], /^22\.\d+\.\d+$/);
     assert.match(manifest.devDependencies.node, /^24\.\d+\.\d+$/);
   });
 
-  test('pins TypeScript and every other development tool to one version', () => {
+  test('pins every development dependency to an exact version', () => {
     for (const [name, version] of Object.entries(manifest.devDependencies)) {
       assert.match(version, /^(npm:\w+@)?\d+\.\d+\.\d+$/, name);
     }
     assert.match(manifest.devDependencies.typescript, /^6\.0\./);
   });
 
-  test('lets only the node package run an install script', () => {
+  test('allows only the node package to run an install script', () => {
     const approved = Object.entries(manifest.allowScripts).filter(([, isAllowed]) => isAllowed);
     assert.deepEqual(approved, [['node', true]]);
   });
@@ -80,14 +80,14 @@ describe('package-lock.json', () => {
     assert.doesNotMatch(text, /"resolved": "http/);
   });
 
-  // npm install leaves out what the registry does not have, and npm ci then refuses the lock file.
+  // `npm install` omits packages that the registry lacks, and `npm ci` then rejects the lock file.
   test('lists the optional packages of every platform', () => {
     const { packages } = JSON.parse(text) as LockFile;
     const paths = Object.keys(packages);
     for (const [path, { optionalDependencies = {} }] of Object.entries(packages)) {
       for (const name of Object.keys(optionalDependencies)) {
         const isListed = paths.some((listed) => listed.endsWith(`node_modules/${name}`));
-        assert.ok(isListed, `${path} needs ${name}: use a version whose platform packages can all be had`);
+        assert.ok(isListed, `${path} needs ${name}; use a version that is published for all platforms`);
       }
     }
   });
