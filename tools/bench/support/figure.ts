@@ -7,7 +7,7 @@ import type { LoadResult } from './load.ts';
 export type Target = { readonly atLeast: number } | { readonly atMost: number };
 
 export interface Figure {
-  /** What was measured, e.g. `propose 256 B, 64 in flight`; unique within its scenario. */
+  /** The label, e.g. `propose 256 B, 64 in flight`; unique within its scenario. */
   readonly name: string;
   /** The unit of `values`, e.g. `ops/s`. */
   readonly unit: string;
