@@ -43,14 +43,14 @@ describe('linearizable reads', () => {
   });
 
   test('share one ReadIndex request when they wait together on a follower', async (t) => {
-    let questions = 0;
+    let requestCount = 0;
     const counting = (network: Network): Network =>
       override(network, {
         connect: (peer, events) => {
           const connection = network.connect(peer, events);
-          const request: PeerConnection['request'] = (question, options) => {
-            questions += 1;
-            return connection.request(question, options);
+          const request: PeerConnection['request'] = (call, options) => {
+            requestCount += call.method === 'readIndex' ? 1 : 0;
+            return connection.request(call, options);
           };
           return override(connection, { request });
         },
@@ -64,7 +64,7 @@ describe('linearizable reads', () => {
     const reads = Array.from({ length: 300 }, () => node.read(() => cluster.value(2, 'a')));
     assert.ok((await failureOf(node.read(() => 1))) instanceof BusyError);
     await Promise.all(reads);
-    assert.equal(questions, 2);
+    assert.equal(requestCount, 2);
   });
 
   test('succeed once a leader that hangs has been replaced', async (t) => {

@@ -61,7 +61,7 @@ describe('setAddress', () => {
     });
     await writeFile(join(directory, 'moved.json'), '{ "two": 2 }');
     await assert.rejects(openDurableStorage({ directory }), (error) => {
-      return error instanceof CorruptionError && /moved\.json must hold the addresses/.test(error.message);
+      return error instanceof CorruptionError && /moved\.json must map node IDs to addresses/.test(error.message);
     });
   });
 });
