@@ -83,7 +83,7 @@ describe('docs/reference/configuration.md', () => {
     const wrong = { noSuchOption: 1, stateMachine: {} } as unknown as Parameters<typeof startNode>[0];
     // The error for an unknown option lists the known ones.
     await assert.rejects(startNode(wrong), ({ message }: Error) => {
-      assert.deepEqual([...listed, 'stateMachine'], message.split('there are ')[1]?.split(', '));
+      assert.deepEqual([...listed, 'stateMachine'], message.split('valid options are ')[1]?.split(', '));
       return true;
     });
   });
