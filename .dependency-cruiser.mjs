@@ -40,14 +40,13 @@ const layers = [
   { name: 'lmdb', from: '^packages/lmdb/src/', mayImport: [entryPoints, internal, '^packages/lmdb/src/'] },
   { name: 'testing', from: '^packages/testing/src/', mayImport: [entryPoints, internal, '^packages/testing/src/'] },
   {
-    name: 'coordination',
-    from: '^packages/coordination/src/',
-    mayImport: [entryPoints, internal, '^packages/coordination/'],
+    name: 'consumers',
+    from: '^packages/(sqlite|coordination|etcd)/src/',
+    mayImport: [entryPoints, internal, '^packages/$1/'],
   },
-  { name: 'sqlite', from: '^packages/sqlite/src/', mayImport: [entryPoints, internal, '^packages/sqlite/'] },
   {
     name: 'packages',
-    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination)/src/)([^/]+)/(src|bench|examples)/',
+    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd)/src/)([^/]+)/(src|bench|examples)/',
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },

@@ -29,7 +29,7 @@ import { isSkippedRecord, isVersionRecord, newSession, type SessionState, type S
 type AnyCodec = Codec<unknown, unknown>;
 
 /** Yields all records of a session. They are identical on every node. */
-export function* recordsOf(codec: AnyCodec, session: SessionState): Generator<StateRecord, void> {
+function* recordsOf(codec: AnyCodec, session: SessionState): Generator<StateRecord, void> {
   yield [`${session.id}`, encodeSession(session)];
   for (const [number, cached] of session.responses) {
     yield [`${session.id}/${number}`, encodeCachedResponse(codec, cached)];

@@ -42,7 +42,7 @@ export type BootstrapDecision =
  * reach each other, and belong to no cluster. All of them are voters of the first membership, and a store joins only
  * one cluster, so two clusters cannot both get a majority, even if messages are lost or duplicated.
  */
-export function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision {
+function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision {
   const lost = findLostStore(own, results);
   if (lost !== null) {
     return lost;

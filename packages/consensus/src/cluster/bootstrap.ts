@@ -28,7 +28,7 @@ export function isInitialized(runtime: Runtime): boolean {
 }
 
 /** Returns true if this store generated the cluster ID. */
-export function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): boolean {
+function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): boolean {
   return clusterId?.startsWith(instanceId + SEPARATOR) === true;
 }
 

@@ -29,7 +29,7 @@ import { verifyCandidate } from './verify-candidate.ts';
  * writes for longer.
  * @throws TimeoutError with the progress so far; the node remains a learner and continues to catch up
  */
-export async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
+async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
   const { clock, config } = runtime.context;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;

@@ -28,7 +28,7 @@ import { probe } from './probe.ts';
  * on several nodes, or recovering several survivors, creates such clusters. Each looks healthy and accepts its own
  * writes.
  */
-export function secondClusterMessage(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
+function secondClusterMessage(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
   const { clusterId, clusterName } = own;
   const isOther = found.clusterId !== null && found.members.size > 0 && found.clusterId !== clusterId;
   if (clusterId === null || !isOther || found.clusterName !== clusterName) {
@@ -45,7 +45,7 @@ export function secondClusterMessage(own: LocalIdentity, found: HandshakeRespons
  * Returns a message if the peer's membership lacks this node, otherwise `null`. A node that was removed while it was
  * down has no other way to find out.
  */
-export function removalMessage(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
+function removalMessage(own: LocalIdentity, found: HandshakeResponse, address: string): string | null {
   const { nodeId, instanceId, clusterId } = own;
   const isSame = clusterId !== null && found.clusterId === clusterId && found.members.size > 0;
   if (!isSame || found.members.get(nodeId) === instanceId) {

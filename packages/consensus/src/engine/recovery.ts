@@ -13,7 +13,7 @@ import type { FoundSnapshot } from '../snapshot/snapshots.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../storage/recovery-plan.ts';
 import { checkNewStore } from '../storage/store-identity.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
-import type { RuntimeParts } from './runtime-parts.ts';
+import type { RuntimeDeps } from './runtime-deps.ts';
 import { type StartProgress, StartProgressReporter } from './start-progress.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from './storage-timeout.ts';
 
@@ -40,7 +40,7 @@ export interface OpenedStores {
  * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
  * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
  */
-export async function openStores(deps: RuntimeParts): Promise<OpenedStores> {
+export async function openStores(deps: RuntimeDeps): Promise<OpenedStores> {
   const lateFailure = Promise.withResolvers<unknown>();
   const { nodeId, config, logger, logStore, snapshotStore, stateMachine, codec, random } = deps;
   const { clusterName, storageTimeoutMs } = config;

@@ -28,7 +28,7 @@ import { Group } from './group.ts';
 import { LogCache } from './log-cache.ts';
 import { type OpenedStores, openStores } from './recovery.ts';
 import type { LeaderHint } from './rejection-error.ts';
-import type { CheckedParts, RuntimeParts } from './runtime-parts.ts';
+import type { CheckedDeps, RuntimeDeps } from './runtime-deps.ts';
 import { withStoreTimeouts } from './storage-timeout.ts';
 import { Switches } from './switches.ts';
 import { type Components, createComponents } from './wiring.ts';
@@ -55,7 +55,7 @@ export class Runtime {
    * been applied.
    * @throws CorruptionError, IdentityError or StorageError, after closing everything that was opened
    */
-  static async start(given: RuntimeParts): Promise<Runtime> {
+  static async start(given: RuntimeDeps): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new SessionStateMachine(given.stateMachine, codec);
     const ports = { ...withStoreTimeouts(given), observer: new MetricsRegistry(given.observer), codec, stateMachine };
@@ -72,7 +72,7 @@ export class Runtime {
     }
   }
 
-  private constructor(ports: CheckedParts, stores: OpenedStores) {
+  private constructor(ports: CheckedDeps, stores: OpenedStores) {
     this.group = this.#createGroup(ports, stores);
     this.context = this.#createContext(ports, stores);
     const components = createComponents(this.context, stores.initial);
@@ -129,7 +129,7 @@ export class Runtime {
     await this.#closing;
   }
 
-  #createGroup(ports: CheckedParts, { identity, initial }: OpenedStores): Group {
+  #createGroup(ports: CheckedDeps, { identity, initial }: OpenedStores): Group {
     const { nodeId, config, clock, timers, random, observer, stateMachine, codec } = ports;
     return new Group(
       {
@@ -155,7 +155,7 @@ export class Runtime {
     );
   }
 
-  #createContext(ports: CheckedParts, { identity, initial }: OpenedStores): NodeContext {
+  #createContext(ports: CheckedDeps, { identity, initial }: OpenedStores): NodeContext {
     const { nodeId, config, clock, timers, random, observer, logStore, codec } = ports;
     const { group } = this;
     const events = new Events();
@@ -227,7 +227,7 @@ async function closeAll(
     stateMachine,
     snapshotStore,
     logStore,
-  }: Omit<RuntimeParts, 'onStartProgress'>,
+  }: Omit<RuntimeDeps, 'onStartProgress'>,
   components: readonly { stop(): Promise<void> }[],
 ): Promise<void> {
   const { storageTimeoutMs } = config;

@@ -9,7 +9,7 @@ import type { TimerHandle, Timers } from '../ports/clock.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { SnapshotReader, SnapshotStore, SnapshotWriter } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { RuntimeParts } from './runtime-parts.ts';
+import type { RuntimeDeps } from './runtime-deps.ts';
 
 export interface StorageTimeoutDeps {
   readonly timers: Timers;
@@ -95,7 +95,7 @@ export function storageTimeoutError(what: string, ms: number): StorageError {
 
 /** Wraps the stores so that a call that never completes eventually fails. */
 
-export function withStoreTimeouts(deps: RuntimeParts): RuntimeParts {
+export function withStoreTimeouts(deps: RuntimeDeps): RuntimeDeps {
   const { logStore, snapshotStore } = deps;
   return { ...deps, logStore: timedLog(logStore, deps), snapshotStore: timedSnapshots(snapshotStore, deps) };
 }

@@ -240,10 +240,6 @@ export function isMethodName(name: string): name is MethodName {
   return Object.hasOwn(METHODS, name);
 }
 
-export function isPeerMethod(name: MethodName): name is PeerMethod {
-  return METHODS[name].access === 'peer';
-}
-
 export function isAdminMethod(name: string): name is AdminMethod {
   return isMethodName(name) && METHODS[name].access === 'admin';
 }

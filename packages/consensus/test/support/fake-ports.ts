@@ -2,7 +2,7 @@
 
 import { seededRandom } from '../../../../test/support/random.ts';
 import { DEFAULT_CONFIG } from '../../src/config.ts';
-import type { RuntimeParts } from '../../src/engine/runtime-parts.ts';
+import type { RuntimeDeps } from '../../src/engine/runtime-deps.ts';
 import type { Random } from '../../src/ports/clock.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 import type { Logger, Observer } from '../../src/ports/telemetry.ts';
@@ -65,10 +65,7 @@ export class RecordingObserver implements Observer {
   }
 }
 
-type StartPorts = Pick<
-  RuntimeParts,
-  'nodeId' | 'config' | 'clock' | 'timers' | 'random' | 'logger' | 'onStartProgress'
->;
+type StartPorts = Pick<RuntimeDeps, 'nodeId' | 'config' | 'clock' | 'timers' | 'random' | 'logger' | 'onStartProgress'>;
 
 /** The ports that a start needs in addition to the stores and the state machine. They use real time. */
 export const START_PORTS: StartPorts = {

@@ -33,7 +33,7 @@ export function leaseUntilMs(core: Core, leader: Leader): number {
 /**
  * Returns when a promise ends, shortened in case this node's clock runs slower than the clock of the promising node.
  */
-export function promiseEndMs({ options }: Core, fromMs: number, promiseMs: number): number {
+function promiseEndMs({ options }: Core, fromMs: number, promiseMs: number): number {
   return fromMs + promiseMs * (1 - options.clockDriftBound);
 }
 

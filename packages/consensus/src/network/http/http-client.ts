@@ -196,7 +196,7 @@ export function toUnreachable(addr: string, error: unknown): ConsensusError {
 }
 
 /** Describes a connection error, with a remedy if one is known. */
-export function reasonOf(error: unknown): string {
+function reasonOf(error: unknown): string {
   const code = codeOf(error);
   const known = REASONS[code];
   if (known !== undefined) {

@@ -283,7 +283,7 @@ interface PeerStream {
   close(): void;
 }
 
-export const CHECK_INTERVAL_MS = 1000;
+const CHECK_INTERVAL_MS = 1000;
 
 /** The limit on all pending requests is this many times the limit per peer. */
 const BUSY_PEERS_MAX = 8;

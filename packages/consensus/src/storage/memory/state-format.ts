@@ -261,7 +261,7 @@ interface StateReaderOptions {
 const DISCARDED = Object.freeze({});
 
 /** Decodes the frames that `StateWriter` produces. */
-export class StateReader extends ValueReader {
+class StateReader extends ValueReader {
   readonly #discardValues: boolean;
   /** The deferred containers whose members are still to come, by object number. */
   readonly #open = new Map<number, PartialContainer>();
@@ -540,7 +540,7 @@ class FrameDecoder {
 }
 
 /** A FIFO queue of bytes. It keeps the pushed buffers without copying them, so they must not be modified. */
-export class ByteQueue {
+class ByteQueue {
   #buffers: Uint8Array[] = [];
   /** The number of bytes already taken from the first buffer. */
   #offset = 0;

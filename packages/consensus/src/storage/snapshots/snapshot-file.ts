@@ -100,7 +100,7 @@ function headerLength(start: Uint8Array, path: string): number {
  * Decodes and verifies a header.
  * @throws CorruptionError, or StorageError if the header is intact but this release does not support its format
  */
-export function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
+function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
   const corrupt = corruptionAt(path, 0);
   if (bytes.byteLength < headerLength(bytes, path)) {
     throw corrupt('the file ends within its header');

@@ -14,7 +14,7 @@ import type { Logger, Observer } from '../ports/telemetry.ts';
 import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { StartProgress } from './start-progress.ts';
 
-export interface RuntimeParts {
+export interface RuntimeDeps {
   readonly nodeId: NodeId;
   /** The `host:port` at which peers reach this node. */
   readonly address: string;
@@ -33,7 +33,7 @@ export interface RuntimeParts {
 }
 
 /** The same dependencies after `Runtime.start` has wrapped the codec, the observer and the state machine. */
-export type CheckedParts = RuntimeParts & {
+export type CheckedDeps = RuntimeDeps & {
   readonly codec: CheckedCodec;
   readonly observer: MetricsRegistry;
   readonly stateMachine: SessionStateMachine;
