@@ -1,8 +1,8 @@
-/** Translates LMDB and system errors into errors that name the cause and a remedy, and detects a full disk. */
+/** Translates LMDB and system errors into `StorageError` or `CorruptionError`, and detects a full disk. */
 import { ConsensusError, CorruptionError, StorageError } from 'zlayer-consensus';
 import { CORRUPTION_HINT, systemFileSystem } from 'zlayer-consensus/internal';
 
-/** LMDB's own error codes are negative; system error numbers are positive. */
+/** Describes the LMDB error codes that are reported as corruption. LMDB's own codes are negative, unlike `errno`. */
 const LMDB_CORRUPTED = new Map<unknown, string>([
   [-30797, 'a page is missing (MDB_PAGE_NOTFOUND)'],
   [-30796, 'a page is corrupt (MDB_CORRUPTED)'],
@@ -10,7 +10,7 @@ const LMDB_CORRUPTED = new Map<unknown, string>([
   [-30794, 'the file has an unsupported LMDB format (MDB_VERSION_MISMATCH)'],
 ]);
 
-/** Keyed by the error number that LMDB reports, and by the code that Node.js uses. */
+/** Explanations for error messages, keyed by `error.code`: a number from LMDB, or a string from Node.js. */
 const HINTS = new Map<unknown, string>([
   [1, 'permission denied (EPERM): grant the process write access'],
   [5, 'the disk failed, or a write was incomplete (EIO): replace the disk, or raise the file size limit'],
@@ -64,9 +64,9 @@ const FREE_BYTES_MIN = 1024 * 1024;
 const EIO = 5;
 
 /**
- * Must be called before LMDB opens an environment. LMDB needs space for the first pages of its lock file and its
- * database, and cannot report a full disk as an error at that point.
- * @throws an error with code `ENOSPC`
+ * Checks that the disk of `directory` is not full. Call it before opening an LMDB environment: LMDB needs space for the
+ * first pages of its lock file and its database, and cannot report a full disk as an error at that point.
+ * @throws an error with code `ENOSPC` if less than `FREE_BYTES_MIN` bytes are free
  */
 export async function checkFreeSpace(directory: string): Promise<void> {
   if (await isFull(directory)) {

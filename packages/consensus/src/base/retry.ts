@@ -30,7 +30,7 @@ export async function retry<T>(deadline: Deadline, policy: RetryPolicy, attempt:
         await policy.pause(deadline);
       }
       deadline.signal?.throwIfAborted();
-      // Timers may fire up to a millisecond early, and less than that is too short for an attempt.
+      // Treat less than 1 ms as expired: a pause until the deadline may end that much early.
       if (deadline.remainingMs < 1) {
         throw error;
       }
@@ -59,8 +59,9 @@ export async function sleep(timers: Timers, ms: number, signal?: AbortSignal): P
 }
 
 /**
- * True if a call had no effect because no working leader received it: during an election, a leadership transfer or a
- * partition. Any call can be retried after such an error.
+ * True if a call had no effect because the node is not the leader, cannot be reached, or could not confirm its
+ * leadership for a read. This happens during an election, a leadership transfer or a partition. Any call can be retried
+ * after such an error.
  */
 export function isLeaderChange(error: unknown): boolean {
   return (

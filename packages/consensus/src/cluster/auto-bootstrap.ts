@@ -1,6 +1,6 @@
 /**
- * `bootstrapIfNeeded`: one call that every node makes at every start, in any order, and that creates exactly one
- * cluster.
+ * Implements `bootstrapIfNeeded`. Every node may call it at every start, and the nodes may start in any order.
+ * Together, these calls create at most one cluster.
  */
 
 import { CALL_OPTIONS, Deadline } from '../base/deadline.ts';
@@ -30,13 +30,14 @@ export interface LocalNode extends HandshakeResponse {
 export type BootstrapDecision =
   /** This node creates the cluster with these voters. */
   | { readonly type: 'form'; readonly members: ReadonlyMap<NodeId, BasicNode> }
-  /** Each reason is a phrase for the `waiting` event. */
+  /** This node must keep waiting. The reasons are reported in the `waiting` event. */
   | { readonly type: 'wait'; readonly reasons: readonly string[] }
-  /** A cluster knows this node under another store, and no peer knows it under the current one. */
+  /** This node is a member, but with a different store (`instanceId`): its data directory was wiped or replaced. */
   | { readonly type: 'lost-store'; readonly instanceId: string; readonly clusterId: string };
 
 /**
- * Decides from the peers' responses whether to create the cluster; an empty local store alone proves nothing.
+ * Decides from the peers' responses whether to create the cluster. An empty local store is not sufficient, because the
+ * cluster may already exist on other nodes.
  *
  * The node with the lowest ID creates the cluster once all initial voters have responded, have the same peer list, can
  * reach each other, and belong to no cluster. All of them are voters of the first membership, and a store joins only
@@ -76,16 +77,20 @@ function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): Boots
   return { type: 'wait', reasons: [`node ${lowestId} at ${members.get(lowestId)?.addr} is about to form the cluster`] };
 }
 
-/** All peers must agree, because one that is behind may still know the store from before this node was replaced. */
+/**
+ * Detects that this node has lost its store: every responding peer that has a membership lists this node with an
+ * instance ID other than its current one. One such peer is not enough if others disagree, because it may not yet have
+ * learned that this node was removed and added again.
+ */
 function findLostStore(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision | null {
   const known = results.flatMap((result) => ('response' in result ? [result.response] : []));
-  const ofClusters = known.filter(({ members }) => members.size > 0);
-  const [first] = ofClusters;
+  const withMembership = known.filter(({ members }) => members.size > 0);
+  const [first] = withMembership;
   const instanceId = first?.members.get(own.nodeId);
   if (first?.clusterId == null || instanceId === undefined) {
     return null;
   }
-  const isLost = ofClusters.every(({ members }) => (members.get(own.nodeId) ?? own.instanceId) !== own.instanceId);
+  const isLost = withMembership.every(({ members }) => (members.get(own.nodeId) ?? own.instanceId) !== own.instanceId);
   return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
 }
 
@@ -120,8 +125,8 @@ function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string):
 export interface BootstrapIfNeededOptions {
   /**
    * The addresses of all initial voters, including this node, in any order. All of them must use the same list. Once
-   * the cluster exists, the list only helps to find members, so keep it up to date. A list with only this node's
-   * address creates a single-node cluster.
+   * the cluster exists, the list does not affect the membership, but the node uses it to find members whose address has
+   * changed, so keep it up to date. A list with only this node's address creates a single-node cluster.
    */
   readonly peers: readonly string[];
   /** The application's own data about this node, stored in the membership. Default `null`. */
@@ -134,7 +139,7 @@ export interface BootstrapIfNeededOptions {
 
 const OPTIONS: OptionRules<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
 
-const A_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
+const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
 /**
  * Resolves once the cluster has a leader, with true if this node created the cluster. Resolves with false at once if
@@ -157,12 +162,12 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNe
   let pauseMs = config.heartbeatIntervalMs;
   try {
     while (!isServing(runtime)) {
-      const reasons = knowsMembers(runtime) ? A_LEADER : await tryToForm(runtime, others, deadline);
+      const reasons = knowsMembers(runtime) ? WAITING_FOR_LEADER : await tryToForm(runtime, others, deadline);
       hasFormedCluster ||= reasons === null;
-      const isSame = (reasons ?? A_LEADER).join() === waitsFor.join();
-      waitsFor = reasons ?? A_LEADER;
+      const isSame = (reasons ?? WAITING_FOR_LEADER).join() === waitsFor.join();
+      waitsFor = reasons ?? WAITING_FOR_LEADER;
       // The cluster may have formed during the handshakes.
-      if (!isSame && waitsFor !== A_LEADER && !knowsMembers(runtime)) {
+      if (!isSame && waitsFor !== WAITING_FOR_LEADER && !knowsMembers(runtime)) {
         runtime.context.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
@@ -190,7 +195,7 @@ async function tryToForm(
   const { bootstrapInfo } = runtime.context.identity;
   // A concurrent call has finished, or a leader has contacted this node.
   if (bootstrapInfo === null || knowsMembers(runtime)) {
-    return A_LEADER;
+    return WAITING_FOR_LEADER;
   }
   const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
   runtime.context.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
@@ -200,9 +205,10 @@ async function tryToForm(
     runtime.context.identity.noteEarlierStore(decision);
     throw lostStoreError(runtime, decision);
   }
-  // All peers must be able to reach the node that creates the cluster. A node that was already added also requests the
-  // connection back, because the cluster may know it under another address.
-  const mustBeReached = isKnown(own, results) || (decision.type === 'form' && !isInitialized(runtime));
+  // Repeat the handshakes with `caller` set, which makes each peer connect back to this node. Before this node creates
+  // the cluster, that verifies that every peer can reach it. If it is already a member, that tells the peers its
+  // current address, which may differ from the one in the membership.
+  const mustBeReached = isListedAsMember(own, results) || (decision.type === 'form' && !isInitialized(runtime));
   const caller = ownPeer(runtime);
   const callBacks = mustBeReached
     ? await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline, caller })))
@@ -224,16 +230,17 @@ async function tryToForm(
     await formCluster(runtime, decision.members, deadline);
     return null;
   } catch (error) {
-    // If the node has stopped, report that. The call at the next start finds out whether the membership was written.
+    // If the node has stopped, throw that error instead. The membership may or may not have been written;
+    // `bootstrapIfNeeded` handles both cases after a restart.
     runtime.assertRunning();
     if (ConsensusError.is(error) && error.code === 'ALREADY_INITIALIZED') {
-      return A_LEADER;
+      return WAITING_FOR_LEADER;
     }
     throw error;
   }
 }
 
-function isKnown({ nodeId, instanceId }: HandshakeResponse, results: readonly ProbeResult[]): boolean {
+function isListedAsMember({ nodeId, instanceId }: HandshakeResponse, results: readonly ProbeResult[]): boolean {
   return results.some((result) => 'response' in result && result.response.members.get(nodeId) === instanceId);
 }
 

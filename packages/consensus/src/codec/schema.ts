@@ -6,8 +6,10 @@
  * ```
  *
  * In the JSON, a binary field is replaced by its length. Its bytes are never escaped, and the decoder returns a view of
- * them. Bodies use JSON instead of the value codec so that one schema also validates HTTP requests, and because JSON has
- * no shared references or array holes, with which a few bytes could describe a huge value.
+ * them.
+ *
+ * Bodies use JSON, not the codec for application values, for two reasons. The same schema can validate HTTP requests.
+ * And JSON has no shared references or sparse arrays, so a small body cannot decode to a huge value.
  */
 
 import { ProtocolError } from '../base/errors.ts';
@@ -15,14 +17,17 @@ import { COUNTER_MAX, isCounter, isNodeId, type LogId, type NodeId } from '../co
 import type { JsonValue } from '../core/membership/membership.ts';
 import { ByteReader, protocolErrorIn, putU32 } from './bytes.ts';
 
-/** Describes the values of type `T` as they are sent. */
+/** Validates and encodes values of type `T` in a call body. */
 export interface Schema<T> {
   /**
    * Validates the JSON value of the field `name`. Binary fields take their bytes from `raw`.
    * @throws ProtocolError
    */
   read(value: unknown, name: string, raw: ByteReader): T;
-  /** Returns the JSON form of `value`, and appends its binary fields to `raw`. Absent if there are none. */
+  /**
+   * Returns the JSON form of `value`, and appends its binary fields to `raw`. A schema without binary fields may omit
+   * this method; the value is then serialized as it is.
+   */
   write?(value: T, raw: Uint8Array[]): unknown;
 }
 

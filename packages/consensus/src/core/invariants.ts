@@ -29,7 +29,7 @@ export function assertNever(value: never): never {
   throw new InvariantViolation('I10', `unexpected ${JSON.stringify(value)}`);
 }
 
-/** The values after the previous step that must never decrease. */
+/** The values that must never decrease, as of the previous call to `checkState`. */
 export interface Watermark {
   term: number;
   commitIndex: number;
@@ -38,8 +38,9 @@ export interface Watermark {
 }
 
 /**
- * Runs the constant-time invariant checks and advances `before`. The checks do not use `invariant`: they run several
- * times per write, and its closures would account for most of a step's allocations.
+ * Runs the constant-time invariant checks, then updates `before` to the current values. The checks throw directly
+ * instead of calling `invariant()`: they run several times per write, and the `details` closures would account for most
+ * of a step's allocations.
  */
 export function checkState(state: CoreState, before: Watermark): void {
   const { hardState, commitIndex, durableIndex, snapshot } = state;

@@ -1,16 +1,17 @@
-/** The inputs of a group that are waiting for its next step, in order of arrival. */
+/** The inputs of a Raft group that are waiting for the next step of its core, in order of arrival. */
 import type { Input, StepTime } from '../core/input.ts';
 import type { Proposal, Proposals } from './proposals.ts';
 
 /**
- * A step takes proposals until they reach this size, and at least one. Every byte is copied and checksummed for the
- * disk and for each peer, and heartbeats wait in the meantime.
+ * A step stops taking proposals once their payloads total this size; the rest are deferred to the next step. The limit
+ * keeps steps short: every byte is copied and checksummed for the disk and for each peer, and no heartbeat is sent in
+ * the meantime.
  */
 const STEP_BYTES_MAX: number = 1024 * 1024;
 
 /**
- * Protocol and I/O events bypass deferred proposals and reads. Otherwise a backlog would keep the leader from sending
- * heartbeats and processing acknowledgements.
+ * These inputs may overtake deferred proposals and reads, but no other deferred input. Otherwise a backlog would keep
+ * the leader from sending heartbeats and processing acknowledgements.
  */
 const PRIORITY_INPUTS: ReadonlySet<Input['type']> = new Set([
   'tick',
@@ -24,20 +25,20 @@ const PRIORITY_INPUTS: ReadonlySet<Input['type']> = new Set([
 export class InputQueue {
   /** Consecutive proposals are grouped into one input. */
   #queue: (Input | Proposal[])[] = [];
-  /** The group of proposals at the end of the queue, if there is one. */
-  #newest: Proposal[] | null = null;
+  /** The group that the next proposal joins; `null` if that proposal must start a new group. */
+  #openGroup: Proposal[] | null = null;
 
   post(input: Input): void {
     this.#queue.push(input);
-    this.#newest = null;
+    this.#openGroup = null;
   }
 
   propose(proposal: Proposal): void {
-    if (this.#newest === null) {
-      this.#newest = [];
-      this.#queue.push(this.#newest);
+    if (this.#openGroup === null) {
+      this.#openGroup = [];
+      this.#queue.push(this.#openGroup);
     }
-    this.#newest.push(proposal);
+    this.#openGroup.push(proposal);
   }
 
   /** True if inputs are left for the next step. */
@@ -45,17 +46,20 @@ export class InputQueue {
     return this.#queue.length > 0;
   }
 
-  /** Removes the inputs for one step. `proposals.submit` filters each group of proposals and returns its payloads. */
+  /**
+   * Removes and returns the inputs for one step. Each group of proposals becomes one `propose` input, without the
+   * proposals that `proposals.submit` drops because they have ended or timed out.
+   */
   take(proposals: Pick<Proposals, 'submit'>, { nowMs }: StepTime): Input[] {
     const queue = this.#queue;
     this.#queue = [];
-    this.#newest = null;
+    this.#openGroup = null;
     if (queue.every(isInput)) {
       return queue;
     }
     const inputs: Input[] = [];
     let bytes = 0;
-    let mayPass = true;
+    let mayOvertake = true;
     for (const item of queue) {
       if (!isInput(item)) {
         const countMax = this.hasPending ? 0 : item.length;
@@ -69,11 +73,11 @@ export class InputQueue {
         if (count > 0) {
           inputs.push({ type: 'propose', payloads: proposals.submit(item, nowMs) });
         }
-      } else if (!this.hasPending || (mayPass && PRIORITY_INPUTS.has(item.type))) {
+      } else if (!this.hasPending || (mayOvertake && PRIORITY_INPUTS.has(item.type))) {
         inputs.push(item);
       } else {
         this.#queue.push(item);
-        mayPass &&= item.type === 'read';
+        mayOvertake &&= item.type === 'read';
       }
     }
     return inputs;

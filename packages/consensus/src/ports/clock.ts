@@ -16,7 +16,10 @@ export interface TimerHandle {
 
 /** Schedules callbacks. A node uses no other timers, so that a simulator can control time. */
 export interface Timers {
-  /** Runs `callback` once, after at least `delayMs` milliseconds. */
+  /**
+   * Runs `callback` once, after about `delayMs` milliseconds. Like `setTimeout`, the system timers may fire up to 1 ms
+   * early. They also cap the delay at 2^31 - 1 ms. Read the clock if the elapsed time matters.
+   */
   setTimer(delayMs: number, callback: () => void): TimerHandle;
   /** Runs `callback` after pending I/O has been processed, like `setImmediate`. Callbacks run in call order. */
   scheduleImmediate(callback: () => void): void;

@@ -1,6 +1,7 @@
 /**
- * The sender's side of a resumable snapshot transfer. Each response carries the receiver's offset, so that an
- * interrupted transfer continues where it stopped:
+ * The sender's side of a resumable snapshot transfer. The receiver responds to each chunk with `snapshot-arrived` and
+ * the number of bytes that it has, or with the final result, `snapshot-settled`. The sender uses an empty chunk to
+ * query the receiver's state, so that an interrupted transfer continues where it stopped:
  *
  * ```text
  *   sender               receiver
@@ -42,24 +43,28 @@ export async function streamSnapshot(options: SnapshotStreamOptions): Promise<Sn
 
 type SnapshotSettled = Extract<SnapshotResponse, { type: 'snapshot-settled' }>;
 
-interface Sent {
+interface SentChunk {
   readonly endOffset: number;
   readonly response: Promise<SnapshotResponse>;
 }
 
-/** Resolves with the response to the last chunk, or to the first chunk that the receiver did not accept. */
+/**
+ * Sends the snapshot from `fromOffset` to its end. Whenever the send window is full, it awaits the oldest response, and
+ * returns that response early unless it acknowledges its chunk. Otherwise it returns the response to the last chunk,
+ * without checking the others that are still in flight.
+ */
 async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
   const { header, chunks, maxChunkBytes, send } = options;
-  const inFlight: Sent[] = [];
+  const inFlight: SentChunk[] = [];
   let offsetBytes = fromOffset;
   for await (const bytes of rechunk(chunks(fromOffset), maxChunkBytes())) {
     const response = send({ header, offsetBytes, bytes });
-    // The first failure is reported where it is awaited. Later ones must not become unhandled rejections.
+    // Some responses are never awaited. Their failures must not become unhandled rejections.
     response.catch(() => undefined);
     offsetBytes += bytes.byteLength;
     inFlight.push({ response, endOffset: offsetBytes });
     const oldest = inFlight.length < CHUNKS_IN_FLIGHT_MAX ? undefined : inFlight.shift();
-    if (oldest !== undefined && !hasArrived(await oldest.response, oldest)) {
+    if (oldest !== undefined && !isAcknowledged(await oldest.response, oldest)) {
       return await oldest.response;
     }
   }
@@ -70,12 +75,13 @@ async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Pro
   return await last.response;
 }
 
-function hasArrived(response: SnapshotResponse, { endOffset }: Sent): boolean {
+function isAcknowledged(response: SnapshotResponse, { endOffset }: SentChunk): boolean {
   return response.type === 'snapshot-arrived' && response.offsetBytes >= endOffset;
 }
 
 /**
- * Regroups the bytes into chunks of `maxBytes`, because a round trip for each small chunk would dominate the transfer.
+ * Regroups the bytes into chunks of `maxBytes`; only the last one may be smaller. The store's chunks may be small, and
+ * a round trip for each would dominate the transfer time.
  */
 async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
   let parts: Uint8Array[] = [];

@@ -1,19 +1,19 @@
-/** Combines concurrent writes into one log entry, because an entry costs more than most writes. */
+/** Combines concurrent writes into one log entry, because replicating an entry costs more than applying most writes. */
 import type { Timers } from 'zlayer-consensus/ports';
 import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
 import { Batcher } from './batcher.ts';
 
-/** A larger entry would delay other requests while it is applied. */
+/** The maximum number of requests in one entry. A larger entry would delay other requests while it is applied. */
 const REQUESTS_MAX = 128;
 
 /**
- * Without a limit, writes that arrive one by one would each get an entry. With a limit of 1, the disks would be idle
- * while a response is on its way.
+ * While this many entries are in flight, new requests are collected for the next one. Without a limit, writes that
+ * arrive one by one would each get an entry. With a limit of 1, the disks would be idle while a response is on its way.
  */
 const IN_FLIGHT_MAX = 2;
 
-/** Batcher the writes of many callers, for example in a gateway. */
+/** Batches the writes of many callers, for example in a gateway. */
 export class ChangeQueue {
   readonly #batches: Batcher<SingleRequest, SingleResponse>;
 
@@ -37,8 +37,9 @@ export class ChangeQueue {
   }
 
   /**
-   * Proposes a request. Requests are proposed in call order at the end of the current tick, or up to 50 ms later while
-   * earlier entries are in flight.
+   * Proposes a request. Requests are proposed in call order, normally at the end of the current event-loop tick, or up
+   * to 50 ms later while earlier entries are in flight. A full batch, and a request that returns stored values, is
+   * proposed immediately.
    * @param request Must not be modified after the call.
    * @param signal Drops the request if it aborts before the request is proposed.
    * @returns The response to this request.
@@ -61,8 +62,8 @@ export class ChangeQueue {
 }
 
 /**
- * Requests that return values are not batched. An oversized combined response would fail all of them after they were
- * applied.
+ * False if the response can contain stored values. Such requests are not batched: if the combined response exceeded the
+ * size limit, every request in the batch would report an error although it was applied.
  */
 function hasSmallResponse(request: SingleRequest): boolean {
   switch (request.type) {

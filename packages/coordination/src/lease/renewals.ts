@@ -1,4 +1,4 @@
-/** Batcher the lease renewals of one node or client, with one round in flight at a time. */
+/** Batches the lease renewals of one node or client, with one round in flight at a time. */
 import type { CallOptions } from 'zlayer-consensus';
 import type { Ports } from '../system/system-ports.ts';
 import type { LeaseClock, LeaseNode } from './lease-clock.ts';

@@ -1,8 +1,9 @@
 /**
  * Delivers changes to watchers.
  *
- * A current watcher (etcd: synced) is notified as each request is applied. A watcher that reads too slowly, starts at
- * an old revision or is interrupted by a snapshot installation reads the stored history until it has caught up.
+ * As in etcd, a watcher is either synced or catching up. A synced watcher is notified as each request is applied. A
+ * watcher that is consumed too slowly, starts at an old revision or is interrupted by a snapshot installation reads the
+ * stored history until it has caught up.
  */
 import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
@@ -14,7 +15,7 @@ import { WatcherIndex } from './watcher-index.ts';
 
 /** Options of all watches. */
 export interface WatchOptions {
-  /** Ends the watch. The loop over it finishes without an error. */
+  /** Aborting it ends the watch: a `for await` loop over the watch finishes without an error. */
   readonly signal?: AbortSignal;
 }
 
@@ -30,9 +31,9 @@ export interface Watch extends AsyncIterableIterator<WatchedRevision> {
 export class ChangeFeed {
   readonly #deps: CatchUpDeps;
   readonly #catchUp: CatchUpReader;
-  /** The watchers that have been offered every revision. */
-  readonly #current = new WatcherIndex();
-  /** The last revision that was offered to the current watchers. */
+  /** The watchers that have caught up, and that `onApplied` notifies directly. */
+  readonly #synced = new WatcherIndex();
+  /** The last revision that was offered to the synced watchers. */
   #offeredRevision = 0;
   /** The cached revision of the store; `null` if it must be read again. */
   #knownRevision: number | null = null;
@@ -40,7 +41,7 @@ export class ChangeFeed {
 
   constructor(deps: CatchUpDeps) {
     this.#deps = deps;
-    this.#catchUp = new CatchUpReader(deps, (watcher) => this.#current.add(watcher));
+    this.#catchUp = new CatchUpReader(deps, (watcher) => this.#synced.add(watcher));
   }
 
   /** The current revision of the store; `null` after `close`. */
@@ -59,22 +60,22 @@ export class ChangeFeed {
     const watcher = new Watcher(request, fromRevision);
     // Register now, so that changes made before the first `next()` are included.
     this.#catchUp.add(watcher);
-    // Use a derived signal: thousands of watches may share one signal, and `addEventListener` is linear in its
-    // listeners.
-    const own = signal && AbortSignal.any([signal]);
+    // Listen on a derived signal. Thousands of watches may share one signal, and `addEventListener` takes time
+    // proportional to the number of listeners that a signal already has.
+    const derivedSignal = signal && AbortSignal.any([signal]);
     const end = (): void => {
-      own?.removeEventListener('abort', end);
-      this.#current.delete(watcher);
+      derivedSignal?.removeEventListener('abort', end);
+      this.#synced.delete(watcher);
       this.#catchUp.delete(watcher);
       watcher.end();
     };
-    own?.addEventListener('abort', end);
-    if (own?.aborted === true) {
+    derivedSignal?.addEventListener('abort', end);
+    if (derivedSignal?.aborted === true) {
       end();
     }
     const revisions = this.#deliver(watcher, end);
     const idleRevision = (): number | null =>
-      watcher.isReaderWaiting && this.#current.has(watcher) ? this.newestRevision : null;
+      watcher.isReaderWaiting && this.#synced.has(watcher) ? this.newestRevision : null;
     return {
       next: () => revisions.next(),
       // `return()` on a generator that has not started skips its `finally` block, so clean up here.
@@ -97,15 +98,15 @@ export class ChangeFeed {
       return;
     }
     this.#knownRevision = response.revision;
-    if (this.#current.size === 0) {
+    if (this.#synced.size === 0) {
       return;
     }
     try {
       const { revision } = response;
-      this.#current.offer(state, revision, state.changesBy(revision));
+      this.#synced.offer(state, revision, state.changesBy(revision));
       this.#offeredRevision = revision;
     } catch {
-      // A failure here must not fail the apply. The watchers encounter it again when they read the history.
+      // A failure here must not fail the apply. If it persists, the watchers get the error when they read the history.
       this.interrupt();
     }
   }
@@ -113,7 +114,7 @@ export class ChangeFeed {
   /** Makes all watchers continue from the stored history, for example after a snapshot has replaced the state. */
   interrupt(): void {
     this.#knownRevision = null;
-    for (const watcher of this.#current.clear()) {
+    for (const watcher of this.#synced.clear()) {
       watcher.skipTo(this.#offeredRevision + 1);
       watcher.wake();
     }
@@ -139,7 +140,7 @@ export class ChangeFeed {
           yield next;
           continue;
         }
-        if (!this.#current.has(watcher)) {
+        if (!this.#synced.has(watcher)) {
           this.#catchUp.add(watcher);
         }
         await watcher.whenReadable();

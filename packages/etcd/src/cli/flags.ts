@@ -36,17 +36,21 @@ const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['allow-unlocked', (allowUnlocked) => ({ allowUnlocked })],
 ]);
 
-/** Common etcd flags that are accepted and ignored, because they have no equivalent here. */
-const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
+/** Common etcd flags that are accepted and ignored, because the behavior is absent or not configurable here. */
+const IGNORED_SETTINGS: ReadonlySet<string> = new Set([
   ...['logger', 'log-level', 'log-outputs', 'log-format', 'metrics', 'snapshot-count', 'feature-gates'],
   ...['quota-backend-bytes', 'max-wals', 'max-snapshots', 'backend-batch-interval', 'backend-batch-limit'],
 ]);
-const SWITCHES_WITHOUT_EFFECT: ReadonlySet<string> = new Set([
+/** Boolean flags that are accepted and ignored. With peer TLS, peers always need a client certificate. */
+const IGNORED_SWITCHES: ReadonlySet<string> = new Set([
   ...['pre-vote', 'strict-reconfig-check', 'enable-v2', 'enable-grpc-gateway', 'initial-election-tick-advance'],
   ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check'],
 ]);
 
-/** Unsupported etcd flags that affect access control or cluster identity. Their variables are rejected, not ignored. */
+/**
+ * Unsupported etcd flags that affect access control or cluster identity. Other unknown `ETCD_*` variables are ignored,
+ * but a variable that enables one of these is an error.
+ */
 const NEVER_IGNORED: ReadonlySet<string> = new Set([
   ...['client-crl-file', 'peer-crl-file', 'client-cert-allowed-hostname', 'peer-cert-allowed-cn'],
   ...['peer-cert-allowed-hostname', 'cipher-suites', 'tls-min-version', 'config-file', 'force-new-cluster'],
@@ -59,7 +63,7 @@ const OFF: readonly string[] = ['false', 'False', 'FALSE', 'f', 'F', '0'];
 
 export interface Flags {
   readonly options: EtcdOptions;
-  /** `--help`, `--version` and `--demo`. */
+  /** Which of `help`, `h`, `version` and `demo` were given, without the dashes. */
   readonly commands: readonly string[];
   /** The given flags and variables that are ignored. */
   readonly withoutEffect: readonly string[];
@@ -76,13 +80,13 @@ export function readFlags(args: readonly string[], environment: Readonly<Record<
   const given = [...fromEnvironment(environment), ...fromArguments(args)];
   const all = new Map(given);
   const options = [...all].map(([name, value]) => settingOf(name, value, all));
-  const unread = Object.keys(environment).filter(
+  const ignoredVariables = Object.keys(environment).filter(
     (variable) => variable.startsWith(PREFIX) && flagOf(variable) === null,
   );
   return {
     options: Object.assign({}, ...options),
     commands: [...all.keys()].filter((name) => COMMANDS.includes(name)),
-    withoutEffect: [...[...all.keys()].filter(hasNoEffect).map((name) => `--${name}`), ...unread],
+    withoutEffect: [...[...all.keys()].filter(hasNoEffect).map((name) => `--${name}`), ...ignoredVariables],
   };
 }
 
@@ -115,7 +119,10 @@ function fromEnvironment(environment: Readonly<Record<string, string | undefined
   });
 }
 
-/** An unknown variable is not an error, because other software, such as etcd's container image, also sets `ETCD_*`. */
+/**
+ * Returns the flag that an environment variable sets, or `null` if there is none. An unknown variable is not an error,
+ * because other software, such as etcd's container image, also sets `ETCD_*`.
+ */
 function flagOf(variable: string): string | null {
   const name = nameOf(variable);
   return variable.startsWith(PREFIX) && (SETTINGS.has(name) || SWITCHES.has(name)) ? name : null;
@@ -140,7 +147,7 @@ function fromArguments(args: readonly string[]): readonly Given[] {
     }
     if (value !== undefined) {
       given.push([name, value]);
-    } else if (SWITCHES.has(name) || SWITCHES_WITHOUT_EFFECT.has(name) || COMMANDS.includes(name)) {
+    } else if (SWITCHES.has(name) || IGNORED_SWITCHES.has(name) || COMMANDS.includes(name)) {
       given.push([name, 'true']);
     } else {
       i += 1;
@@ -166,7 +173,7 @@ function settingOf(name: string, value: string, all: ReadonlyMap<string, string>
 }
 
 function hasNoEffect(name: string): boolean {
-  return WITHOUT_EFFECT.has(name) || SWITCHES_WITHOUT_EFFECT.has(name);
+  return IGNORED_SETTINGS.has(name) || IGNORED_SWITCHES.has(name);
 }
 
 function isOn(name: string, value: string): boolean {
@@ -185,7 +192,7 @@ function numberOf(value: string, name: string, unit = 'milliseconds'): number {
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
-/** Parses a Go duration, such as 1h30m or 10s, into milliseconds. */
+/** Parses a duration such as 1h30m or 10s into milliseconds. Unlike Go, it accepts only integers with h, m, s or ms. */
 function durationOf(value: string, name: string): number {
   const parts = [...value.matchAll(/([0-9]+)(ms|h|m|s)/g)];
   if (value === '' || parts.map(([part]) => part).join('') !== value) {

@@ -51,7 +51,7 @@ export class Member {
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
   /** The header fields that all responses of one event-loop tick share. */
-  #cluster: Omit<ResponseHeader, 'revision'> | null = null;
+  #sharedHeader: Omit<ResponseHeader, 'revision'> | null = null;
 
   constructor({ keys, state, stateDirectory, times, logger }: MemberDeps) {
     this.keys = keys;
@@ -67,13 +67,14 @@ export class Member {
   }
 
   /**
-   * Applies a write exactly once, even across leader changes. The signal cancels the wait for a leader: the client may
-   * have moved to another member, and a late write could overwrite what it wrote there.
+   * Applies a write at most once, even if it is retried across leader changes. After a timeout, the write may or may
+   * not have been applied. Aborting `signal` cancels a write that is still waiting for a leader: the client may have
+   * switched to another member, and a late write could overwrite what it wrote there.
    * @throws StatusError if the write is rejected or times out
    */
   async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<ResponseTo<R>> {
     if (signal !== undefined) {
-      // Wait before batching. A batch is cancelled only when all of its callers have aborted.
+      // Wait for a leader before the write joins a batch, which is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
     }
     const response = await this.#changes.propose(request, signal).catch((error: unknown) => {
@@ -86,7 +87,10 @@ export class Member {
     return response as ResponseTo<R>;
   }
 
-  /** Resolves when a leader is known. @throws StatusError with the status of a write that timed out */
+  /**
+   * Resolves when a leader is known.
+   * @throws StatusError if the wait fails; `DEADLINE_EXCEEDED` after the request timeout, as for a write
+   */
   async whenLeaderKnown(signal: AbortSignal): Promise<void> {
     if (this.node.leaderId() === null) {
       await this.node.ensureLinearizable({ timeoutMs: this.times.requestMs, signal }).catch((error: unknown) => {
@@ -97,24 +101,24 @@ export class Member {
 
   /** Runs a query linearizably, or with `stale` on this member's current state. */
   async read<T>(consistency: 'linearizable' | 'stale', query: (state: CoordinationStateMachine) => T): Promise<T> {
-    // The node copies plain data but not class instances. The box avoids that copy, which is not needed here.
+    // `node.read` copies a result that is plain data, but not a class instance. `Box` avoids that unneeded copy.
     const options = { consistency, timeoutMs: this.times.requestMs };
     const { value } = await this.node.read(() => new Box(query(this.state)), options);
     return value;
   }
 
   header(revision: number = this.state.newestRevision ?? 0): ResponseHeader {
-    this.#cluster ??= this.#readCluster();
-    return { ...this.#cluster, revision };
+    this.#sharedHeader ??= this.#readSharedHeader();
+    return { ...this.#sharedHeader, revision };
   }
 
   metrics(): RaftMetrics {
     return this.node.metrics();
   }
 
-  #readCluster(): Omit<ResponseHeader, 'revision'> {
+  #readSharedHeader(): Omit<ResponseHeader, 'revision'> {
     afterThisTick(() => {
-      this.#cluster = null;
+      this.#sharedHeader = null;
     });
     const { currentTerm, clusterId } = this.node.metrics();
     this.#clusterId ??= clusterId === null ? null : clusterIdOf(clusterId);

@@ -40,10 +40,11 @@ const OPTIONS: OptionRules<TestClusterOptions<unknown, unknown, unknown>> = {
   seed: COUNT,
 };
 
-/** Limit on each wait, in virtual time. It is longer than any election and any default call timeout. */
+/** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */
 const WAIT_TIMEOUT_MS = 60_000;
 
 const LATENCY_MAX_MS = 1;
+/** The maximum time that the network takes to report an unreachable peer. */
 const DETECTION_MAX_MS = 100;
 
 /**

@@ -160,7 +160,7 @@ async function readDuringTruncate({ store }: LogStoreContext): Promise<void> {
     const possible = [log, kept, [...kept, ...suffix]].map((state) => idsOf(state.slice(9)));
     const [pages] = await Promise.all([Promise.all(reads), truncated, appended]);
     for (const page of pages) {
-      expectPrefixOfOne(page, possible);
+      expectPrefixOfAny(page, possible);
     }
     log = [...kept, ...suffix];
     expectEntries(await readAll(store), log);
@@ -177,13 +177,14 @@ async function readDuringPurge({ store }: LogStoreContext): Promise<void> {
     const possible = [purgedTo - 10, purgedTo].map((count) => idsOf(log.slice(count)));
     const [pages] = await Promise.all([Promise.all(reads), purged]);
     for (const page of pages) {
-      expectPrefixOfOne(page, possible);
+      expectPrefixOfAny(page, possible);
     }
     expectEntries(await readAll(store), log.slice(purgedTo));
   }
 }
 
-function expectPrefixOfOne(page: readonly Entry[], possible: readonly (readonly string[])[]): void {
+/** Asserts that `page` is a prefix of at least one of the `possible` logs, which are given as lists of log IDs. */
+function expectPrefixOfAny(page: readonly Entry[], possible: readonly (readonly string[])[]): void {
   const ids = idsOf(page);
   const isPrefix = possible.some((state) => ids.every((id, position) => id === state[position]));
   assert.ok(isPrefix, `a read returned ${ids.join(' ')}, which matches no state of the log`);

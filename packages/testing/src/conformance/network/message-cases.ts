@@ -20,7 +20,7 @@ import {
 import { RecordingHandler } from './recording-handler.ts';
 
 const MAX = COUNTER_MAX;
-const MAX_ID = Number.MAX_SAFE_INTEGER;
+const MAX_NODE_ID = Number.MAX_SAFE_INTEGER;
 const BIG_BYTES = 5 * 1024 * 1024;
 
 /** Every kind of message, with empty, absent and extreme values. */
@@ -49,10 +49,10 @@ const ALL_MESSAGES: readonly Message[] = [
       normalEntry(logId(7, 12), 1_700_000_000_001, new Uint8Array(0)),
       normalEntry(logId(7, 13), 1_700_000_000_002, new Uint8Array([0, 255, 128])),
       membershipEntry(logId(7, 14), 1_700_000_000_003, {
-        configs: [[1, 2], [MAX_ID]],
+        configs: [[1, 2], [MAX_NODE_ID]],
         nodes: new Map([
           [1, { addr: 'a:1', instanceId: 'ä', metadata: null }],
-          [MAX_ID, { addr: 'ü:2', instanceId: 'i', metadata: { zone: ['x', 1, null, true], empty: {} } }],
+          [MAX_NODE_ID, { addr: 'ü:2', instanceId: 'i', metadata: { zone: ['x', 1, null, true], empty: {} } }],
         ]),
         retainRemoved: true,
       }),
@@ -204,7 +204,7 @@ export async function reconnects(fixture: NetworkFixture): Promise<void> {
   const two = await startNodeAt(fixture, addr, new RecordingHandler(2));
   for (let round = 2; two.handler.messages.items.length === 0; round += 1) {
     connection.send(heartbeat(round));
-    // Lets time pass for an adapter that backs off before reconnecting.
+    // The handshake only lets time pass, for an adapter that backs off before reconnecting.
     await one.network.handshake(addr, { signal: neverAborted() });
   }
   assert.notEqual(

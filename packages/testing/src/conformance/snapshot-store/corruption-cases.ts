@@ -20,7 +20,7 @@ const [OLDER, NEWER] = [sampleSnapshot(10), sampleSnapshot(20)];
 
 const REJECTION_CODES: readonly ErrorCode[] = ['CORRUPTION', 'SNAPSHOT'];
 
-/** Number of different bit flips tried for each part. */
+/** The number of bit flips to try, one at a time, for each `SnapshotStoreCorruption.part`. */
 const FLIPS = 16;
 
 /** Cases that need the `corruption` capability. */
@@ -53,7 +53,10 @@ async function eachFlip(
   }
 }
 
-/** Fills and closes a store in a new fixture, corrupts it, and runs `check` on a new, unopened store. */
+/**
+ * Writes two snapshots to a new store, closes it and corrupts its data. Then runs `check` with a second store on the
+ * same data, which is not yet opened.
+ */
 async function withCorruption(
   context: SnapshotStoreContext,
   corruption: SnapshotStoreCorruption,
@@ -79,7 +82,7 @@ async function withCorruption(
 async function expectSkippedOrRejected(context: SnapshotStoreContext): Promise<void> {
   const found = await rejectedOr(() => readNewest(context));
   if (found === 'rejected') {
-    await fallsBack(context);
+    await expectFallback(context);
     return;
   }
   await expectOneOfLatest(context, [NEWER, OLDER, null]);
@@ -88,8 +91,11 @@ async function expectSkippedOrRejected(context: SnapshotStoreContext): Promise<v
   await expectOneOfLatest(context, [sampleSnapshot(30)]);
 }
 
-/** A store that retains older snapshots must fall back to the previous one on `discardLatest`. */
-async function fallsBack(context: SnapshotStoreContext): Promise<void> {
+/**
+ * After `discardLatest`, the latest snapshot must be the previous one, or none. Does nothing if `open` returned no
+ * snapshot or the store has no `discardLatest`.
+ */
+async function expectFallback(context: SnapshotStoreContext): Promise<void> {
   const { store } = context;
   if (context.found === null || store.discardLatest === undefined) {
     return;

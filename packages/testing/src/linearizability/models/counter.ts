@@ -1,4 +1,4 @@
-/** The counter model. */
+/** The sequential specification of a counter, for the linearizability checker. */
 import { accepted, type Model, REJECTED } from '../model.ts';
 
 /** Reads the counter or adds to it. */
@@ -14,8 +14,8 @@ export function counterModel(initialValue = 0): Model<CounterInput, CounterOutpu
     initial: () => initialValue,
     step(state, input, output) {
       const value = input.type === 'add' ? state + input.amount : state;
-      const isSilent = output === undefined || (output === null && input.type === 'add');
-      return isSilent || output === value ? accepted(value) : REJECTED;
+      const hasNoOutput = output === undefined || (output === null && input.type === 'add');
+      return hasNoOutput || output === value ? accepted(value) : REJECTED;
     },
     key: (state) => state,
     isReadOnly: (input) => input.type === 'get',

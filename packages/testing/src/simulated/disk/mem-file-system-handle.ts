@@ -6,10 +6,14 @@ import type { MemFile } from './mem-file-system-tree.ts';
 
 /** The part of the file system that its handles use. */
 export interface MemHandleOwner {
+  /** Throws if the file system has crashed. */
   checkAlive(operation: DiskOperation): void;
-  /** Resolves with the fault to inject, or `null`. Rejects if the file system has crashed. */
+  /**
+   * Called before each operation. Resolves with the fault to inject, or `null`. Rejects if the file system has crashed.
+   */
   before(operation: DiskOperation): Promise<DiskFault | null>;
   freeBytes(): number;
+  /** Adds `bytes` to the used disk space. A negative number frees space. */
   use(bytes: number): void;
   /** Called when a handle of the file is closed. */
   release(file: MemFile): void;
@@ -108,7 +112,7 @@ export class MemHandle implements OpenFile {
   async #before(type: 'read' | 'write' | 'truncate' | 'sync', bytes: number): Promise<DiskFault | null> {
     this.#checkOpen();
     if (type !== 'read' && !this.#deps.isWritable) {
-      throw this.#notUsable(`${type}: opened for reading`);
+      throw this.#badDescriptor(`${type}: opened for reading`);
     }
     const fault = await this.#owner.before({ type, path: this.#deps.path, bytes });
     this.#checkOpen();
@@ -117,11 +121,11 @@ export class MemHandle implements OpenFile {
 
   #checkOpen(): void {
     if (this.#isClosed) {
-      throw this.#notUsable('closed');
+      throw this.#badDescriptor('closed');
     }
   }
 
-  #notUsable(why: string): Error {
+  #badDescriptor(why: string): Error {
     return Object.assign(new Error(`EBADF: '${this.#deps.path}': ${why}`), { code: 'EBADF', path: this.#deps.path });
   }
 
