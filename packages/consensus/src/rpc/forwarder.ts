@@ -59,17 +59,19 @@ export class Forwarder {
   readonly #deps: ForwarderDeps;
   readonly #queue: ForwardQueue;
   readonly #inFlight = new Set<LeaderCall>();
-  /** The `reject` functions of the promises that `untilIsolated` returned. */
-  readonly #clientCalls = new Set<(error: Error) => void>();
+  /** The `reject` functions of the promises that `untilIsolated` returned, and when each call began. */
+  readonly #clientCalls = new Map<(error: Error) => void, number>();
   /** The leader at the last tick. */
   #leaderId: NodeId | null = null;
   #leaderlessSinceMs: number | null = null;
   #lastContactMs: number;
+  #lastTickMs: number;
 
   constructor(deps: ForwarderDeps) {
     const { clock, timers, calls, proposals, hint } = deps;
     this.#deps = deps;
     this.#lastContactMs = clock.nowMs();
+    this.#lastTickMs = clock.nowMs();
     this.#queue = new ForwardQueue({
       clock,
       timers,
@@ -155,14 +157,14 @@ export class Forwarder {
 
   /**
    * Settles like `work`, or rejects with `INDETERMINATE` once this node has had no contact with a leader or a quorum for
-   * the minimum election timeout. From then on the other nodes may have a new leader, where a client can retry. Local
-   * callers have no such alternative, so their proposals wait longer.
+   * the minimum election timeout during the call. From then on the other nodes may have a new leader, where a client can
+   * retry. Local callers have no such alternative, so their proposals wait longer.
    */
   untilIsolated<T>(work: T | Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const remove = (): boolean => this.#clientCalls.delete(reject);
       const promise = Promise.resolve(work);
-      this.#clientCalls.add(reject);
+      this.#clientCalls.set(reject, this.#deps.clock.nowMs());
       promise.then(remove, remove);
       promise.then(resolve, reject);
     });
@@ -174,13 +176,14 @@ export class Forwarder {
     const { nodeId, leaderId } = hint();
     const nowMs = clock.nowMs();
     this.#lastContactMs = contactMs() ?? this.#lastContactMs;
-    if (this.#clientCalls.size > 0 && nowMs - this.#lastContactMs >= config.electionTimeoutMinMs) {
-      const error = new IndeterminateError(`node ${nodeId} has lost contact with the cluster`);
-      for (const reject of this.#clientCalls) {
-        reject(error);
+    // Measure up to the previous tick: after a stall of the event loop, this timer fires before the sockets are read.
+    for (const [reject, startMs] of this.#clientCalls) {
+      if (this.#lastTickMs - Math.max(this.#lastContactMs, startMs) >= config.electionTimeoutMinMs) {
+        this.#clientCalls.delete(reject);
+        reject(new IndeterminateError(`node ${nodeId} has lost contact with the cluster`));
       }
-      this.#clientCalls.clear();
     }
+    this.#lastTickMs = nowMs;
     // Two elections without a leader suggest that this node is partitioned and will not learn any outcome soon.
     this.#leaderlessSinceMs = leaderId === null ? (this.#leaderlessSinceMs ?? nowMs) : null;
     if (nowMs - (this.#leaderlessSinceMs ?? nowMs) >= 2 * config.electionTimeoutMaxMs) {

@@ -127,6 +127,16 @@ describe('a client fails over from a partitioned node', () => {
     assert.ok(time.nowMs() - electedMs <= 300, `the write took ${time.nowMs() - electedMs} ms`);
   });
 
+  test('only after the call itself has waited for an election timeout', async (t) => {
+    const { cluster, time, run } = await startVirtualCluster(t);
+    cutOff(cluster, 4);
+    await time.advance(1000);
+    const startedMs = time.nowMs();
+    const call = cluster.node(4).raft.runtime.forwarder.untilIsolated(new Promise(() => undefined));
+    await assert.rejects(run(call), { code: 'INDETERMINATE' });
+    assert.ok(time.nowMs() - startedMs >= 300, `it failed after ${time.nowMs() - startedMs} ms`);
+  });
+
   test('within a query that the node accepted while it was still the leader', async (t) => {
     const { cluster, client, run } = await startVirtualCluster(t);
     assert.equal(await run(client.query('who')), 1);

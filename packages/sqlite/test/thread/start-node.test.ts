@@ -15,7 +15,7 @@ import { newPath } from '../support/replica.ts';
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 
 describe('the node of a database', () => {
-  test('remains the leader and serves other nodes while the application blocks for several election timeouts', async (t) => {
+  test('keeps leading while its application blocks, and lets other nodes write meanwhile', async (t) => {
     const peers = await freeAddresses(3);
     const open = await newCluster(t, 3);
     const directory = dirname(newPath(t));
@@ -41,15 +41,17 @@ describe('the node of a database', () => {
     }
     const before = await blockFor(0);
     assert.equal(Object(before).state, 'leader');
+    assert.deepEqual(await blockFor(2 * CONFIG.electionTimeoutMaxMs), before);
+    // With writes, the blocked node falls behind, and may transfer leadership to a node that is up to date.
     writeFileSync(`${directory}/stay-blocked`, '');
-    const after = blockFor(3 * CONFIG.electionTimeoutMaxMs);
+    const after = blockFor(CONFIG.electionTimeoutMaxMs);
     for (const [index, other] of others.entries()) {
       await other.run(sql`CREATE TABLE IF NOT EXISTS item (text)`);
       await other.run(INSERT);
       assert.equal(await other.read((view) => view.all(sql`SELECT * FROM item`).length), index + 1);
     }
     rmSync(`${directory}/stay-blocked`);
-    assert.deepEqual(await after, before);
+    await after;
   });
 
   test("reports health, and rejects membership changes with the library's errors", async (t) => {
