@@ -33,7 +33,7 @@ export interface ForwarderDeps {
   readonly timers: Timers;
   readonly calls: Calls;
   readonly proposals: Proposals;
-  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs'>;
+  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs' | 'heartbeatIntervalMs'>;
   readonly hint: () => LeaderHint;
   readonly connection: (peer: NodeId) => PeerConnection | null;
   /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
@@ -176,9 +176,10 @@ export class Forwarder {
     const { nodeId, leaderId } = hint();
     const nowMs = clock.nowMs();
     this.#lastContactMs = contactMs() ?? this.#lastContactMs;
-    // Measure up to the previous tick: after a stall of the event loop, this timer fires before the sockets are read.
+    // Measure up to when this tick was due: after a stall of the event loop, it runs before the sockets are read.
+    const dueMs = Math.min(nowMs, this.#lastTickMs + config.heartbeatIntervalMs);
     for (const [reject, startMs] of this.#clientCalls) {
-      if (this.#lastTickMs - Math.max(this.#lastContactMs, startMs) >= config.electionTimeoutMinMs) {
+      if (dueMs - Math.max(this.#lastContactMs, startMs) >= config.electionTimeoutMinMs) {
         this.#clientCalls.delete(reject);
         reject(new IndeterminateError(`node ${nodeId} has lost contact with the cluster`));
       }

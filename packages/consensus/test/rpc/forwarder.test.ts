@@ -50,7 +50,7 @@ function makeKit() {
     timers: time,
     calls,
     proposals,
-    config: { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000 },
+    config: { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 50 },
     hint,
     connection: (id) => connections.get(id) ?? null,
     contactMs: () => time.nowMs(),
