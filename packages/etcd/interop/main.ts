@@ -24,7 +24,7 @@ Parts:
 
 const MODULES = ['v3', 'server/v3', 'etcdctl/v3', 'etcdutl/v3'];
 const PROGRAMS = { etcd: 'server/v3', etcdctl: 'etcdctl/v3', etcdutl: 'etcdutl/v3', benchmark: 'v3/tools/benchmark' };
-const TESTS = ['differences', 'same-as-etcd', 'snapshot'].map((name) => `packages/etcd/test/${name}.test.ts`);
+const TESTS = ['differences', 'same-as-etcd', 'snapshot'].map((name) => `packages/etcd/test/${name}.slow.test.ts`);
 
 const PUT = 'put --val-size=256 --key-space-size=10000 --sequential-keys';
 const LOADS = [PUT, 'range key --consistency=l'].flatMap((load) => [

@@ -6,7 +6,7 @@ import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Its blocks are files that import each other. packages/coordination/test/guide.test.ts compares and runs them. */
+/** Its blocks are files that import each other. packages/coordination/test/guide.slow.test.ts compares and runs them. */
 const COORDINATION_GUIDE = 'docs/guide/coordination.md';
 
 /** Every other TypeScript block in the documents, keyed by a virtual file path. */
