@@ -52,7 +52,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [48],
+    pinned: [4],
   },
   {
     name: 'joint-commit-with-one-majority',
@@ -106,7 +106,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: CHURN,
-    pinned: [17],
+    pinned: [13],
   },
   {
     name: 'removal-rollback-forgotten',
@@ -133,9 +133,10 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         everyMs: 4000,
         times: 5,
         faults: [
-          // A partitioned leader starts a removal.
-          [500, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 2500 }],
+          // The leader is cut off while the responses that confirm a removal are in flight, so only it appends the entry.
+          [400, { type: 'link', links: { type: 'all' }, condition: { delayMinMs: 40, delayMaxMs: 40 }, forMs: 400 }],
           [510, { type: 'remove', target: 'follower' }],
+          [560, { type: 'partition', side: ['leader'], isOneWay: true, forMs: 2500 }],
         ],
       }),
     },

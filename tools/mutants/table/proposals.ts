@@ -25,10 +25,10 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       {
         file: 'packages/consensus/src/engine/calls.ts',
         search: 'if (call?.mayHaveEffect === true)',
-        replace: "if (call?.mayHaveEffect === true && call.awaited.countedAs !== 'request')",
+        replace: "if (call?.mayHaveEffect === true && call.kind.countedAs !== 'request')",
       },
     ],
-    pinned: [22, 9, 15],
+    pinned: [2],
   },
   {
     name: 'forwarded-proposal-sent-again',

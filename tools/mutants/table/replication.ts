@@ -130,6 +130,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'await segment.file.write(this.#offset, bytes).catch(() => undefined);',
       },
     ],
-    pinned: [31, 49, 38],
+    pinned: [4],
   },
 ];

@@ -28,7 +28,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       intensity: 4,
       settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
     },
-    pinned: [10],
+    pinned: [5],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -41,7 +41,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: '  if (state.membership.effective.logId.index === 0) state.membership.resetTo(membership);\n',
       },
     ],
-    pinned: [2],
+    pinned: [7],
   },
   {
     name: 'purge-beyond-snapshot',
@@ -101,7 +101,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
           '    await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));\n    const failedEntries',
       },
     ],
-    pinned: [5],
+    pinned: [18],
   },
   {
     name: 'snapshot-ahead-of-log',
