@@ -287,8 +287,13 @@ export class MovedMembers {
 
   /** Writes the new addresses to the log, for future members and restarts. After a failure, a later tick retries. */
   async #recordAddresses(nodes: ReadonlyMap<NodeId, BasicNode>): Promise<void> {
-    const { group, config } = this.#deps;
-    const options = { timeoutMs: config.proposeTimeoutMs };
-    await group.changes.changeMembership({ type: 'set-nodes', nodes }, {}, options).catch(() => undefined);
+    const { nodeId, group, config, logger, stopSignal } = this.#deps;
+    try {
+      await group.changes.changeMembership({ type: 'set-nodes', nodes }, {}, { timeoutMs: config.proposeTimeoutMs });
+    } catch (error) {
+      if (!stopSignal.aborted) {
+        logger.warn({ nodeId, error }, 'failed to record the new addresses of members; retrying later');
+      }
+    }
   }
 }

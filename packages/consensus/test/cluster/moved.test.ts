@@ -50,6 +50,21 @@ describe('members that moved', () => {
     assert.equal(await cluster.node(2).propose({ key: 'k', value: 5 }), 4);
   });
 
+  test('are reported in the log if the leader cannot record their addresses', { timeout: 10_000 }, async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    const { group, context } = cluster.node(1).raft.runtime;
+    const logged = Promise.withResolvers<void>();
+    t.mock.method(group.changes, 'changeMembership', () => Promise.reject(new Error('no quorum')));
+    t.mock.method(context.logger, 'warn', (_fields: object, message: string) => {
+      if (message.startsWith('failed to record')) {
+        logged.resolve();
+      }
+    });
+    await cluster.stop(3);
+    await move(cluster, 3);
+    await logged.promise;
+  });
+
   test('are found without a peer list by a leader that did not move', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const id of [2, 3]) {
