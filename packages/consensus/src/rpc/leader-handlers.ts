@@ -106,7 +106,7 @@ function continues(previous: AppendResult, next: AppendResult): boolean {
   return 'index' in next && next.term === previous.term && next.index === previous.index + 1;
 }
 
-/** @throws ProtocolError, PayloadTooLargeError for a payload that must not be appended, whoever sends it */
+/** @throws ProtocolError or PayloadTooLargeError for a payload that no caller may append */
 function checkPayload({ config, supportsSessions }: LeaderHandlersDeps, payload: Uint8Array): void {
   const { maxRequestBytes } = config;
   if (!supportsSessions && needsSessions(payload)) {

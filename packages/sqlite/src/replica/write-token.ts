@@ -15,7 +15,7 @@ import { nowMs } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
 import type { Envelope } from './envelope.ts';
 
-/** What happened to the batch in an entry; 'none' if the entry had no batch. */
+/** The outcome of the batch in an entry; 'none' if the entry had no batch. */
 export type BatchOutcome = 'accepted' | 'lost' | 'none';
 
 export class WriteToken {

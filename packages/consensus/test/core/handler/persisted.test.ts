@@ -1,4 +1,4 @@
-/** What may happen only after a write is durable. */
+/** Tests the effects that must wait until a write is durable. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { logId } from '../../../src/core/ids.ts';
