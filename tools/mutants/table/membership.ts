@@ -106,7 +106,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: CHURN,
-    pinned: [13],
+    pinned: [18],
   },
   {
     name: 'removal-rollback-forgotten',
