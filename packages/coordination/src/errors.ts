@@ -17,6 +17,7 @@ import { CorruptionError } from 'zlayer-consensus';
  * - `LEASE_RENEWED`: a conditional revocation failed because the lease was renewed.
  * - `LEASE_ENDED`: the holder has lost its lease, and with it any lock, leadership or registration.
  * - `TTL_TOO_LONG`: the TTL exceeds `LEASE_TTL_MS_MAX`.
+ * - `SETTING_CHANGED`: a setting no longer has the expected version.
  * - `MALFORMED`: a field has an invalid type or value.
  * - `STALE`: the node is not ready, so its keys may be out of date. Reported by `freshness`, never thrown.
  * - `CLOSED`: the node or client was shut down.
@@ -35,6 +36,7 @@ export type CoordinationErrorCode =
   | 'LEASE_RENEWED'
   | 'LEASE_ENDED'
   | 'TTL_TOO_LONG'
+  | 'SETTING_CHANGED'
   | 'MALFORMED'
   | 'STALE'
   | 'CLOSED';

@@ -3,7 +3,7 @@ import type { LockOptions } from 'zlayer-consensus/storage/files';
 
 /** Options of `startEtcd`. */
 export interface EtcdOptions extends LockOptions {
-  /** The unique name of this member, from which its ID is derived. Default `'default'`. */
+  /** The unique name of this member, from which its node ID is derived. Default `'default'`. */
   readonly name?: string;
   /** The data directory, which is created if necessary. Default: `<name>.etcd` in the working directory. */
   readonly dataDir?: string;

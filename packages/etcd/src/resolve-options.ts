@@ -31,6 +31,8 @@ type Endpoint = Pick<ClientPortOptions, 'host' | 'port'>;
 
 export interface ResolvedOptions {
   readonly node: CommonNodeOptions & { readonly directory: string };
+  /** True at the first start of a member that joins an existing cluster. */
+  readonly isJoining: boolean;
   /** If empty, the node opens its own listener. */
   readonly peerPorts: readonly Endpoint[];
   readonly clientPorts: readonly ClientPortOptions[];
@@ -56,7 +58,8 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
     throw invalidOption('dataDir', dataDir, `contains etcd's own data files, which cannot be read; ${hint}`);
   }
   const { own, all } = peerUrlsOf(name, options);
-  if (options.initialClusterState === 'existing' && all.length === 1 && !existsSync(join(dataDir, 'log'))) {
+  const isJoining = options.initialClusterState === 'existing' && !existsSync(join(dataDir, 'log'));
+  if (isJoining && all.length === 1) {
     throw invalidOption('initialClusterState', 'existing', 'requires the members of that cluster in initialCluster');
   }
   return {
@@ -85,6 +88,7 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       leaseMsMin: 1000 * Math.ceil((1.5 * electionTimeoutMs) / 1000),
       progressMs: progressMsOf(options),
     },
+    isJoining,
     peerPorts: peerPortsOf(own, options),
     clientPorts: listenClientUrls.map((url) => clientPort(url, options)),
     metricsPorts: listenMetricsUrls.map((url) => portOf('listenMetricsUrls', url, options)),

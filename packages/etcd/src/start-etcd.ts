@@ -5,7 +5,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
 import { type Coordination, coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
 import { httpEndpoints } from './http/endpoints.ts';
-import { Member } from './member/member.ts';
+import { hasAppliedJoin, Member } from './member/member.ts';
+import { completeMemberChanges } from './member/member-changes.ts';
 import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
 import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
@@ -50,18 +51,16 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
     checkPeerUrl(node, options);
+    if (resolved.isJoining) {
+      await node.wait(Number.MAX_SAFE_INTEGER).metrics(hasAppliedJoin);
+    }
   } catch (error) {
     await node.shutdown();
     throw error;
   }
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
   const member = new Member({ keys, state, stateDirectory, times, logger });
-  if (options.retentionMs !== undefined) {
-    node.signal.addEventListener('abort', compactPeriodically(member, options.retentionMs));
-  }
-  if (options.retainedRevisions !== undefined) {
-    node.signal.addEventListener('abort', compactByCount(member, options.retainedRevisions));
-  }
+  startBackgroundTasks(member, options);
   const api = grpcServer(member, options);
   const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
@@ -95,6 +94,17 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     );
   });
   return { clientAddresses, keys, shutdown };
+}
+
+function startBackgroundTasks(member: Member, { retentionMs, retainedRevisions }: EtcdOptions): void {
+  const { signal } = member.node;
+  signal.addEventListener('abort', completeMemberChanges(member));
+  if (retentionMs !== undefined) {
+    signal.addEventListener('abort', compactPeriodically(member, retentionMs));
+  }
+  if (retainedRevisions !== undefined) {
+    signal.addEventListener('abort', compactByCount(member, retainedRevisions));
+  }
 }
 
 /** Publishes this member's name and client URLs if the membership has different ones, or none, as after a restore. */

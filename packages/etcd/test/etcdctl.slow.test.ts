@@ -110,7 +110,6 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.match(etcdctl(`member add n3 --peer-urls=${url}`), /Peer URLs already exists/);
     assert.match(etcdctl('member list'), /, unstarted, , http/);
     const [, announced] = /^Member +([0-9a-f]+) added/.exec(output) ?? [];
-    assert.match(etcdctl(`member promote ${announced}`), /which is in sync with leader/);
     const flags = [...output.matchAll(/^ETCD_(.+)="(.+)"$/gm)].map(
       ([, name = '', value]) => `--${name.toLowerCase().replaceAll('_', '-')}=${value}`,
     );
@@ -125,6 +124,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.match(etcdctl(`member promote ${announced}`), /can only promote a learner member\n/);
     assert.equal(statSync(`${dataDir}-n2`).mode & 0o777, 0o700);
     const [, id = ''] = /^([0-9a-f]+), started, n2/m.exec(etcdctl('member list')) ?? [];
+    assert.equal(id, announced);
     assert.match(etcdctl(`member remove ${id}`), /removed from cluster/);
     assert.deepEqual(await added.whenEnded(), [0, null]);
     rmSync(`${dataDir}-n2`, { recursive: true });

@@ -3,33 +3,18 @@ import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { isRemoved } from '../src/member/is-removed.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import { checkPeerUrl } from '../src/member/start-member-node.ts';
-import type { EtcdOptions } from '../src/options.ts';
 import { status } from '../src/rpc/status.ts';
-import { type Etcd, startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { quickDirectory } from './support/quick-directory.ts';
-
-/** Starts a member that stops when the test ends. */
-async function start(t: TestContext, options: EtcdOptions): Promise<Etcd & { readonly client: ApiClient }> {
-  const dataDir = quickDirectory();
-  const etcd = await startEtcd({ dataDir, listenClientUrls: ['http://127.0.0.1:0'], ...options });
-  const client = new ApiClient(etcd.clientAddresses[0] ?? '');
-  t.after(async () => {
-    client.close();
-    await etcd.keys.node.raft.shutdown();
-    await etcd.shutdown();
-    rmSync(dataDir, { recursive: true });
-  });
-  return { ...etcd, client };
-}
+import { startMember } from './support/start-member.ts';
 
 async function peerUrls(): Promise<Readonly<Record<'n1' | 'n2', string>>> {
   const [n1, n2] = await freeAddresses(2);
@@ -48,18 +33,18 @@ async function whenAllVote(address: string): Promise<void> {
 
 test('promotes an added member however long it takes to catch up', async (t) => {
   const { n1, n2 } = await peerUrls();
-  const { client, keys } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
+  const { client, keys } = await startMember(t, { name: 'n1', advertisePeerUrl: n1 });
   const { mock } = t.mock.method(keys.node, 'addVoter');
   mock.mockImplementationOnce(() => Promise.reject(new TimeoutError('catching up', 10_000)));
   await client.call('Cluster.MemberAdd', { peerURLs: [n2] });
-  await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   await keys.node.wait().metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
   assert.equal(mock.callCount(), 2);
 });
 
 test('compacts by revision count only every five minutes, so that snapshots can finish', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
-  const { client, keys } = await start(t, { advertisePeerUrl: (await peerUrls()).n1, retainedRevisions: 2 });
+  const { client, keys } = await startMember(t, { advertisePeerUrl: (await peerUrls()).n1, retainedRevisions: 2 });
   const key = Buffer.from('key');
   const isKept = async (revision: number) => 'header' in (await client.call('KV.Range', { key, revision }));
   const first = await keys.put('key', '');
@@ -91,7 +76,9 @@ test('fails MoveLeader to a member that is down with a code that clients do not 
 
 test('rejects a removal that would cost the quorum, with hexadecimal IDs and no mention of force', async (t) => {
   const initialCluster = Object.fromEntries((await freeAddresses(3)).map((peer, at) => [`n${at}`, `http://${peer}`]));
-  const members = await Promise.all(Object.keys(initialCluster).map((name) => start(t, { name, initialCluster })));
+  const members = await Promise.all(
+    Object.keys(initialCluster).map((name) => startMember(t, { name, initialCluster })),
+  );
   await Promise.all(members.map(({ clientAddresses: [address = ''] }) => whenAllVote(address)));
   const leader = members.find(({ keys }) => keys.node.metrics().state === 'leader');
   const [gone, follower] = members.filter((member) => member !== leader);
@@ -132,7 +119,7 @@ test('exits at the next start if it was removed while it was down', async (t) =>
 
 test('does not report a removal when the member or a lagging peer has not seen its addition', async (t) => {
   const { n1 } = await peerUrls();
-  const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
+  const { node } = (await startMember(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
   const metrics = node.metrics();
   const { membership: without } = metrics;
   /** Fakes member 2, which was added at this index and has no committed membership that includes it. */
@@ -156,8 +143,8 @@ test('does not report a removal when the member or a lagging peer has not seen i
 
 test('reports a learner that is down as not in sync', async (t) => {
   const { n1, n2 } = await peerUrls();
-  const { client } = await start(t, { name: 'n1', advertisePeerUrl: n1 });
-  const learner = await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  const { client } = await startMember(t, { name: 'n1', advertisePeerUrl: n1 });
+  const learner = await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   await learner.shutdown();
   assert.deepEqual(await client.call('Cluster.MemberPromote', { ID: memberIdOf('n2') }), {
     code: status.FAILED_PRECONDITION,
@@ -167,11 +154,11 @@ test('reports a learner that is down as not in sync', async (t) => {
 
 test('names the required peer URL when a known member is started without it', async (t) => {
   const { n1, n2 } = await peerUrls();
-  const { node } = (await start(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
+  const { node } = (await startMember(t, { name: 'n1', advertisePeerUrl: n1 })).keys;
   // Simulate such a start, because tests must not bind the default port.
   const restarted = { nodeId: node.nodeId, address: 'localhost:2380', metrics: () => node.metrics() };
   checkPeerUrl(restarted, {});
-  await start(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   assert.throws(() => checkPeerUrl(restarted, {}), new RegExp(`advertisePeerUrl: is required.* at ${n1}`));
   checkPeerUrl(restarted, { advertisePeerUrl: 'http://localhost:2380' });
   checkPeerUrl(node, {});
@@ -181,7 +168,7 @@ test('serves peers at the listen URL when the advertised address is not local', 
   const { n1, n2 } = await peerUrls();
   // A single member contacts no peers, so no traffic leaves this machine.
   const advertisePeerUrl = n2.replace('127.0.0.1', '192.0.2.1');
-  const etcd = await start(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
+  const etcd = await startMember(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
   const request = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
   assert.deepEqual([(await request(n1)).status, (await request(n2)).status], [200, 200]);
   await etcd.shutdown();
@@ -197,7 +184,7 @@ test('requires a peer certificate at a separate listen URL', async (t) => {
   writeFileSync(peerKeyFile, key);
   const url = (await peerUrls()).n1.replace('http', 'https');
   const files = { peerCertFile, peerKeyFile, peerTrustedCaFile: peerCertFile };
-  await start(t, { ...files, advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] });
+  await startMember(t, { ...files, advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] });
   const options = { ca: cert, headers: { authorization: 'Bearer etcd-cluster' }, agent: false };
   const [response] = await once(get(`${url}/raft/metrics`, { ...options, cert, key }), 'response');
   assert.equal(response.resume().statusCode, 200);

@@ -6,6 +6,7 @@ import type {
   GrantRequest,
   RenewRequest,
   RevokeRequest,
+  SettingRequest,
   SingleRequest,
   SingleResponse,
 } from './requests.ts';
@@ -76,6 +77,8 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
       return runRenew(state, request);
     case 'revoke':
       return runRevoke(state, request);
+    case 'setting':
+      return runSetting(state, request);
   }
 }
 
@@ -116,5 +119,13 @@ function runRevoke(state: StateWriter, { lease, period }: RevokeRequest): Single
     throw new CoordinationError('LEASE_RENEWED', `lease ${lease} was renewed after period ${period}`);
   }
   state.revoke(lease);
+  return { type: 'done', revision: state.revision };
+}
+
+function runSetting(state: StateWriter, { name, version, value }: SettingRequest): SingleResponse {
+  if (state.setting(name).version !== version) {
+    throw new CoordinationError('SETTING_CHANGED', `the setting ${name} is no longer at version ${version}`);
+  }
+  state.putSetting(name, { version: version + 1, value });
   return { type: 'done', revision: state.revision };
 }

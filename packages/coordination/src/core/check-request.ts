@@ -69,6 +69,10 @@ export function checkRequest(
       check(isLease(request.lease) && request.lease !== 0n, NO_LEASE);
       check(request.period === undefined || isCount(request.period), "'period' must be a non-negative integer");
       break;
+    case 'setting':
+      check(typeof request.name === 'string' && /^[a-z]{1,64}$/.test(request.name), "'name' must be 1 to 64 letters");
+      check(isCount(request.version) && request.value !== undefined, 'a setting must have a version and a value');
+      break;
     default:
       throw new CoordinationError('MALFORMED', `unknown request type ${String((request as { type: unknown }).type)}`);
   }

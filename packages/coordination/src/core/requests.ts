@@ -128,8 +128,26 @@ export interface RevokeRequest {
   readonly period?: number;
 }
 
+/**
+ * A replicated value outside the key space, for a server that is built on the store. Changing it creates no revision
+ * and no watch event.
+ */
+export interface Setting {
+  /** The number of times that it was set. */
+  readonly version: number;
+  /** Plain data; `null` if it was never set. */
+  readonly value: unknown;
+}
+
+/** Replaces a setting if it still has this version. Otherwise the request is rejected with `SETTING_CHANGED`. */
+export interface SettingRequest extends Setting {
+  readonly type: 'setting';
+  /** 1 to 64 lower-case letters. */
+  readonly name: string;
+}
+
 /** Any request except a batch. */
-export type SingleRequest = Operation | CompactRequest | GrantRequest | RenewRequest | RevokeRequest;
+export type SingleRequest = Operation | CompactRequest | GrantRequest | RenewRequest | RevokeRequest | SettingRequest;
 
 /**
  * Several requests in one log entry. Each request is applied as if it had been proposed alone: it gets its own revision
@@ -192,7 +210,7 @@ export interface RenewResponse {
   readonly renewed: readonly bigint[];
 }
 
-/** The response to a compaction, a grant or a revocation. */
+/** The response to a compaction, a grant, a revocation or a setting. */
 export interface DoneResponse {
   readonly type: 'done';
   readonly revision: number;

@@ -1,5 +1,6 @@
 /** Writes to the multi-version key-value store. `state.ts` describes the tables. */
 import { CoordinationError } from '../errors.ts';
+import type { Setting } from './requests.ts';
 import { type Change, type Head, headBefore, type KeyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
 import { type ChangeKey, type Counters, LAYOUT, type LeaseRow, leaseText, type PastKey, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
@@ -14,6 +15,7 @@ const INDEXED_VERSIONS = 8;
 
 export class StateWriter extends StateReader {
   readonly #stored: Counters;
+  readonly #tables: Tables;
   readonly #keys: Table<KeyText, Head>;
   readonly #past: Table<PastKey, number>;
   readonly #changes: Table<ChangeKey, Change>;
@@ -25,6 +27,7 @@ export class StateWriter extends StateReader {
   constructor(tables: Tables) {
     super(tables);
     this.#stored = this.counters;
+    this.#tables = tables;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
     this.#changes = tables.table('changes');
@@ -92,6 +95,10 @@ export class StateWriter extends StateReader {
       this.#delete(key);
     }
     this.#leases.remove(leaseText(lease));
+  }
+
+  putSetting(name: string, setting: Setting): void {
+    this.#tables.table<string, Setting>('settings').put(name, setting);
   }
 
   compact(revision: number): void {

@@ -8,6 +8,7 @@
  * | `past` | key, revision | the sub-revision of a deletion, or of every `INDEXED_VERSIONS`-th overwrite |
  * | `leases` | lease ID | a `LeaseRow` |
  * | `leased` | lease ID, key | 0; the row means that the key is attached to the lease |
+ * | `settings` | name | a `Setting` |
  * | `counters` | `LAYOUT` | the `Counters` |
  *
  * A value is written once, at the end of `changes`, and keys can be counted and compared without reading values.
@@ -18,6 +19,7 @@
  * dirty an additional disk page.
  */
 import { CoordinationError, corruptStateError, RevisionCompactedError } from '../errors.ts';
+import type { Setting } from './requests.ts';
 import { type Change, type Head, headBefore, isSingleKey, type KeyText, type Row, type Span } from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
@@ -44,6 +46,7 @@ export type ChangeKey = readonly [revision: number, subRevision: number];
 
 export class StateReader {
   protected counters: Counters;
+  readonly #tables: ReadTables;
   readonly #keys: ReadTable<KeyText, Head>;
   readonly #past: ReadTable<PastKey, number>;
   readonly #changes: ReadTable<ChangeKey, Change>;
@@ -52,6 +55,7 @@ export class StateReader {
 
   constructor(tables: ReadTables) {
     this.counters = tables.table<string, Counters>('counters').get(LAYOUT) ?? FIRST_COUNTERS;
+    this.#tables = tables;
     this.#keys = tables.table('keys');
     this.#past = tables.table('past');
     this.#changes = tables.table('changes');
@@ -154,6 +158,10 @@ export class StateReader {
   leasedKeys(lease: bigint): readonly KeyText[] {
     const id = leaseText(lease);
     return Array.from(this.#leased.range({ from: [id, ''], to: [`${id}\0`, ''] }), ([[, key]]) => key);
+  }
+
+  setting(name: string): Setting {
+    return this.#tables.table<string, Setting>('settings').get(name) ?? { version: 0, value: null };
   }
 
   #change(revision: number, subRevision: number): Change {

@@ -17,6 +17,7 @@ import type {
   RangeResponse,
   Request,
   Response,
+  Setting,
   SingleRequest,
   SingleResponse,
   TransactionRequest,
@@ -140,6 +141,11 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   /** Returns the keys that are attached to a lease, in key order. */
   leasedKeys(lease: bigint): readonly Uint8Array[] {
     return this.#read((state) => state.leasedKeys(lease).map(keyBytes));
+  }
+
+  /** Returns a setting from the local state. Its value must not be modified. */
+  setting(name: string): Setting {
+    return this.#read((state) => state.setting(name));
   }
 
   /** Registers the only tracker. A second one would not see the first one's renewals and would expire live leases. */

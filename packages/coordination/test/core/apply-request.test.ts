@@ -297,3 +297,11 @@ function keyValues(response: SingleResponse) {
   assert.ok(response.type === 'range');
   return response.keyValues;
 }
+
+test('replaces a setting only at its current version, and creates no revision', () => {
+  const tables = new MemoryTables();
+  const set = (version: number, value: string) => applyRequest(tables, { type: 'setting', name: 'a', version, value });
+  assert.deepEqual(set(0, 'first'), { type: 'done', revision: 1 });
+  assert.deepEqual([set(0, 'late').type, set(1, 'second').type], ['rejected', 'done']);
+  assert.deepEqual(new StateReader(tables).setting('a'), { version: 2, value: 'second' });
+});

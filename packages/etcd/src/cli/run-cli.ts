@@ -15,7 +15,7 @@ import { readFlags, withFlags } from './flags.ts';
 const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a single member on localhost.
 
   --demo                              run three local members, with data in demo.etcd; other flags are ignored
-  --name NAME                         member name, from which the ID is derived. Default: default
+  --name NAME                         unique member name. Default: default
   --data-dir DIRECTORY                Default: NAME.etcd
   --lock-timeout TIME                 how long to wait if another process uses the directory. Default: 0s
   --allow-unlocked                    start even if the file system cannot lock the directory

@@ -1,7 +1,6 @@
 /** etcd's HTTP/1.1 endpoints: health probes, `/version`, `/metrics` and the JSON gateway. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { fileBytesIn, type Member } from '../member/member.ts';
-import { membersOf } from '../member/member-list.ts';
 import type { GrpcServer } from '../rpc/grpc-server.ts';
 import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
@@ -90,14 +89,13 @@ interface Metric {
 async function metricsText(member: Member): Promise<string> {
   const metrics = member.metrics();
   const { newest, oldest } = member.state.revisions;
-  const isLearner = membersOf(metrics).some(({ ID, isLearner }) => ID === BigInt(metrics.id) && isLearner);
   const { user, system } = process.cpuUsage();
   const gauge = (name: string, value: number, help: string): Metric => ({ name, type: 'gauge', help, value });
   const counter = (name: string, value: number, help: string): Metric => ({ name, type: 'counter', help, value });
   const all = [
     gauge('etcd_server_has_leader', metrics.currentLeader === null ? 0 : 1, 'Whether a leader exists.'),
     gauge('etcd_server_is_leader', metrics.state === 'leader' ? 1 : 0, 'Whether this member is the leader.'),
-    gauge('etcd_server_is_learner', isLearner ? 1 : 0, 'Whether this member is a learner.'),
+    gauge('etcd_server_is_learner', member.isLearner ? 1 : 0, 'Whether this member is a learner.'),
     gauge('etcd_server_proposals_committed_total', metrics.committed.index, 'The number of committed entries.'),
     gauge('etcd_server_proposals_applied_total', metrics.lastApplied.index, 'The number of applied entries.'),
     gauge('etcd_server_proposals_pending', metrics.pendingProposals, 'The number of pending proposals.'),

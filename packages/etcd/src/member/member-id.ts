@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 
 /**
- * Derives a member's ID from its name. The ID has 48 bits and is never 0, so that it is also a valid node ID. In a
- * cluster of nine members, the chance of a collision is about 1 in 10^13. Initial members whose IDs collide keep
+ * Derives a member's node ID from its name. An initial member is also listed under it. It has 48 bits and is never 0.
+ * Among nine members, the chance of a collision is about 1 in 10^13. Initial members whose IDs collide keep
  * waiting and never create the cluster.
  */
 export function memberIdOf(name: string): number {

@@ -1,9 +1,14 @@
-/** Presents the Raft membership as etcd's member list. */
+/**
+ * Builds etcd's member list from the Raft membership and the replicated member records.
+ *
+ * `MemberAdd` has to return an ID before the new member runs, but Raft adds only running nodes, whose node ID derives
+ * from their name. A record therefore holds the ID. It belongs to the node that joins at its peer URL, and from then on
+ * to that node's store. A member without a record, such as an initial member, is listed under its node ID.
+ */
 
 import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
 import { StatusError, status } from '../rpc/status.ts';
 import type { MemberMessage } from '../wire/messages.ts';
-import { memberIdOf } from './member-id.ts';
 
 /** The attributes that a member publishes when it joins. They are stored in the membership. */
 export interface MemberMetadata {
@@ -13,35 +18,91 @@ export interface MemberMetadata {
   readonly peerScheme: string;
 }
 
+/** What `MemberAdd` and `MemberUpdate` have stored about a member. */
+export interface MemberRecord {
+  readonly id: bigint;
+  readonly peerUrls: readonly string[];
+  /** True if the member was added as a voter, so that it is promoted without `MemberPromote`. */
+  readonly shouldVote: boolean;
+  /** The member's store, and its address when `peerUrls` was set; `null` until it has joined. */
+  readonly joined: Pick<BasicNode, 'instanceId' | 'addr'> | null;
+}
+
+export interface ListedMember extends MemberMessage {
+  /** The member's Raft node; `null` if it has not started yet. */
+  readonly node: (BasicNode & { readonly id: number }) | null;
+  readonly record: MemberRecord | null;
+}
+
 export function metadataOf({ name, clientUrls, peerScheme }: MemberMetadata): JsonValue {
   return { name, clientUrls: [...clientUrls], peerScheme };
 }
 
-/** Returns the committed members, ordered by ID. */
-export function membersOf({ committedMembership }: RaftMetrics): readonly MemberMessage[] {
+/** Returns the committed members and those that have not started, ordered by ID. Omits records of removed members. */
+export function membersOf(
+  { committedMembership }: Pick<RaftMetrics, 'committedMembership'>,
+  records: readonly MemberRecord[],
+): readonly ListedMember[] {
   const { configs, nodes } = committedMembership.membership;
   const voters = new Set(configs.flat());
-  return [...nodes]
-    .sort(([left], [right]) => left - right)
-    .map(([id, node]) => ({ ID: BigInt(id), isLearner: !voters.has(id), ...describe(node) }));
+  const started = [...nodes].map(([id, node]): ListedMember => {
+    // Safe: metadata is written only by `metadataOf`. A member that was added through the library has none.
+    const { name = '', clientUrls = [], peerScheme = 'http' } = (node.metadata ?? {}) as Partial<MemberMetadata>;
+    const record = recordOf(node, records);
+    // A member can also move without `MemberUpdate`, by restarting at another address.
+    const isCurrent = record !== null && (record.joined?.addr === node.addr || hasAddress(record.peerUrls, node.addr));
+    return {
+      ID: record?.id ?? BigInt(id),
+      name,
+      peerURLs: isCurrent ? record.peerUrls : [`${peerScheme}://${node.addr}`],
+      clientURLs: clientUrls,
+      isLearner: !voters.has(id),
+      node: { ...node, id },
+      record,
+    };
+  });
+  const unstarted = records
+    .filter((record) => record.joined === null && !started.some((member) => member.record === record))
+    .map(unstartedMember);
+  return [...started, ...unstarted].sort((left, right) => (left.ID < right.ID ? -1 : 1));
 }
 
-/** Returns the provisional ID that `MemberAdd` reports, before the member's name is known. */
-export function announcedIdOf([url = '']: readonly string[]): bigint {
-  return BigInt(memberIdOf(new URL(url).host));
+export function unstartedMember(record: MemberRecord): ListedMember {
+  const { id: ID, peerUrls: peerURLs, shouldVote } = record;
+  return { ID, name: '', peerURLs, clientURLs: [], isLearner: !shouldVote, node: null, record };
 }
 
-/** Finds a member by its ID or its provisional ID. @throws StatusError if there is no such member */
-export function findMember(metrics: RaftMetrics, id: bigint): MemberMessage {
-  const found = membersOf(metrics).find((member) => member.ID === id || announcedIdOf(member.peerURLs) === id);
+/** Returns the records of the listed members, each tied to the store of its member if that has joined. */
+export function recordsOf(members: readonly ListedMember[]): readonly MemberRecord[] {
+  return members.flatMap(({ record, node }) => {
+    const joined = node && { instanceId: node.instanceId, addr: node.addr };
+    return record === null ? [] : [{ ...record, joined: record.joined ?? joined }];
+  });
+}
+
+/** @throws StatusError if there is no such member */
+export function findMember(members: readonly ListedMember[], id: bigint): ListedMember {
+  const found = members.find(({ ID }) => ID === id);
   if (found === undefined) {
     throw new StatusError(status.NOT_FOUND, 'etcdserver: member not found');
   }
   return found;
 }
 
-function describe({ addr, metadata }: BasicNode): Pick<MemberMessage, 'name' | 'peerURLs' | 'clientURLs'> {
-  // Safe: metadata is written only by `metadataOf`. A member that was added through the library has none.
-  const { name = '', clientUrls = [], peerScheme = 'http' } = (metadata ?? {}) as Partial<MemberMetadata>;
-  return { name, peerURLs: [`${peerScheme}://${addr}`], clientURLs: clientUrls };
+/** Returns the ID under which a Raft node is listed. */
+export function listedIdOf(members: readonly ListedMember[], nodeId: number): bigint {
+  return members.find(({ node }) => node?.id === nodeId)?.ID ?? BigInt(nodeId);
+}
+
+/** True if one of the URLs has this `host:port`. */
+export function hasAddress(urls: readonly string[], address: string): boolean {
+  return urls.some((url) => new URL(url).host === address);
+}
+
+function recordOf({ instanceId, addr }: BasicNode, records: readonly MemberRecord[]): MemberRecord | null {
+  return (
+    records.find(({ joined }) => joined?.instanceId === instanceId) ??
+    records.find(({ joined, peerUrls }) => joined === null && hasAddress(peerUrls, addr)) ??
+    null
+  );
 }

@@ -2,6 +2,7 @@
 
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
 import {
   ChangeQueue,
@@ -17,11 +18,17 @@ import { rejection, statusOfWrite } from '../rpc/status.ts';
 import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { clusterIdOf } from './member-id.ts';
+import { type ListedMember, listedIdOf, type MemberRecord, membersOf } from './member-list.ts';
 
 /** The response type of a request. Requests without a response type of their own return a `DoneResponse`. */
 type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['type']
   ? Extract<SingleResponse, { readonly type: R['type'] }>
   : DoneResponse;
+
+/** The lists that this package replicates outside the key space, by name. */
+interface Settings {
+  readonly members: readonly MemberRecord[];
+}
 
 export interface MemberTimeouts {
   /** The request timeout. It is longer than an election, so a leader change causes latency rather than errors. */
@@ -50,6 +57,7 @@ export class Member {
   readonly logger: Logger;
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
+  #id: bigint | null = null;
   /** The header fields that all responses of one event-loop tick share. */
   #sharedHeader: Omit<ResponseHeader, 'revision'> | null = null;
 
@@ -77,14 +85,61 @@ export class Member {
       // Wait for a leader before the write joins a batch, which is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
     }
-    const response = await this.#changes.propose(request, signal).catch((error: unknown) => {
-      throw statusOfWrite(error);
-    });
+    const response = await this.#propose(request, signal);
     if (response.type === 'rejected') {
       throw rejection(response.code, response.message);
     }
     // Safe: a response that is not a rejection has the type of its request.
     return response as ResponseTo<R>;
+  }
+
+  /** Returns a setting from this member's current state. */
+  setting<Name extends keyof Settings>(name: Name): Settings[Name] {
+    // Safe: only `changeSetting` writes settings.
+    return (this.state.setting(name).value ?? []) as Settings[Name];
+  }
+
+  /**
+   * Replaces a setting atomically. `compute` runs after a linearizable read, and again whenever another change of the
+   * setting came first. An unchanged value is not written.
+   * @throws StatusError if the write times out, and the errors of `compute`
+   */
+  async changeSetting<Name extends keyof Settings>(name: Name, compute: () => Settings[Name]): Promise<void> {
+    for (;;) {
+      const request = await this.read('linearizable', (state) => {
+        const value = compute();
+        const { version } = state.setting(name);
+        return isDeepStrictEqual(value, this.setting(name))
+          ? null
+          : ({ type: 'setting', name, version, value } as const);
+      });
+      const response = request && (await this.#propose(request));
+      if (response?.type !== 'rejected') {
+        return;
+      }
+      if (response.code !== 'SETTING_CHANGED') {
+        throw rejection(response.code, response.message);
+      }
+    }
+  }
+
+  /** Returns the member list as this member knows it. */
+  members(): readonly ListedMember[] {
+    return membersOf(this.metrics(), this.setting('members'));
+  }
+
+  /** This member's ID in the member list. */
+  get id(): bigint {
+    if (this.#id !== null) {
+      return this.#id;
+    }
+    const id = listedIdOf(this.members(), this.node.nodeId);
+    this.#id = hasAppliedJoin(this.metrics()) ? id : null;
+    return id;
+  }
+
+  get isLearner(): boolean {
+    return this.node.learnerIds().includes(this.node.nodeId);
   }
 
   /**
@@ -116,14 +171,25 @@ export class Member {
     return this.node.metrics();
   }
 
+  #propose(request: SingleRequest, signal?: AbortSignal): Promise<SingleResponse> {
+    return this.#changes.propose(request, signal).catch((error: unknown) => {
+      throw statusOfWrite(error);
+    });
+  }
+
   #readSharedHeader(): Omit<ResponseHeader, 'revision'> {
     afterThisTick(() => {
       this.#sharedHeader = null;
     });
     const { currentTerm, clusterId } = this.node.metrics();
     this.#clusterId ??= clusterId === null ? null : clusterIdOf(clusterId);
-    return { clusterId: this.#clusterId ?? 0n, memberId: BigInt(this.node.nodeId), raftTerm: currentTerm };
+    return { clusterId: this.#clusterId ?? 0n, memberId: this.id, raftTerm: currentTerm };
   }
+}
+
+/** True once a member has applied a membership that includes it, and thus the earlier record that holds its ID. */
+export function hasAppliedJoin({ id, lastApplied, committedMembership }: RaftMetrics): boolean {
+  return committedMembership.membership.nodes.has(id) && lastApplied.index >= committedMembership.logId.index;
 }
 
 class Box<T> {

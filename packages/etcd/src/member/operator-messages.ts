@@ -2,7 +2,7 @@
  * Adapts the library's errors and log lines for etcd operators, who know member names, flags and `etcdctl` rather than
  * node IDs and methods. Hints are chosen by error codes and fields, never by the wording of a message.
  */
-import { ConfigError, IdentityError, MembershipError, PeerRefusedError, UnauthenticatedError } from 'zlayer-consensus';
+import { ConfigError, IdentityError, PeerRefusedError, UnauthenticatedError } from 'zlayer-consensus';
 import type { EtcdOptions } from '../options.ts';
 import { memberIdOf } from './member-id.ts';
 
@@ -32,8 +32,7 @@ export function formatForOperator(message: string, fields: LogFields, options: E
 }
 
 /** Describes a rejected membership change for `etcdctl`, which shows IDs in hexadecimal and has no `force` option. */
-export function formatMembershipError(error: Error): string {
-  const unresponsive = error instanceof MembershipError ? error.unresponsiveVoters : [];
+export function formatMembershipError(error: Error, unresponsive: readonly bigint[]): string {
   if (unresponsive.length === 0) {
     return error.message;
   }

@@ -50,7 +50,7 @@ export function checkPeerUrl(
   node: Pick<ConsensusNode<unknown, unknown>, 'nodeId' | 'address' | 'metrics'>,
   { initialCluster, advertisePeerUrl }: EtcdOptions,
 ): void {
-  const members = membersOf(node.metrics());
+  const members = membersOf(node.metrics(), []);
   const [known] = members.find(({ ID }) => ID === BigInt(node.nodeId))?.peerURLs ?? [];
   const isDefault = initialCluster === undefined && advertisePeerUrl === undefined;
   if (isDefault && members.length > 1 && known !== undefined && new URL(known).host !== node.address) {

@@ -5,7 +5,7 @@ import { revisionOf } from '../kv/convert.ts';
 import { hashKeys } from '../kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
 import { fileBytesIn } from '../member/member.ts';
-import { findMember, membersOf } from '../member/member-list.ts';
+import { findMember, listedIdOf } from '../member/member-list.ts';
 import { etcdDatabase } from '../snapshot/etcd-database.ts';
 import { nextTurn } from '../system/timers.ts';
 import { API_VERSION } from '../version.ts';
@@ -45,16 +45,15 @@ export function maintenanceService(member: Member, log: (line: string) => void):
       if (!member.node.isLeader()) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: not leader');
       }
-      const { ID, isLearner } = findMember(member.metrics(), targetID);
-      if (isLearner) {
+      const { node, isLearner } = findMember(member.members(), targetID);
+      if (node === null || isLearner) {
         throw new StatusError(status.FAILED_PRECONDITION, 'etcdserver: bad leader transferee');
       }
-      await member.node.transferLeadership(Number(ID));
+      await member.node.transferLeadership(node.id);
       return { header: member.header() };
     }),
     Status: unary(async () => {
-      const metrics = member.metrics();
-      const { currentLeader, committed, currentTerm, lastApplied, id } = metrics;
+      const { currentLeader, committed, currentTerm, lastApplied } = member.metrics();
       const dbSize = await fileBytesIn(member.stateDirectory);
       return {
         header: member.header(),
@@ -62,12 +61,12 @@ export function maintenanceService(member: Member, log: (line: string) => void):
         storageVersion: API_VERSION,
         dbSize,
         dbSizeInUse: dbSize,
-        leader: currentLeader ?? 0,
+        leader: currentLeader === null ? 0 : listedIdOf(member.members(), currentLeader),
         raftIndex: committed.index,
         raftTerm: currentTerm,
         raftAppliedIndex: lastApplied.index,
         errors: currentLeader === null ? ['etcdserver: no leader'] : [],
-        isLearner: membersOf(metrics).some((each) => each.ID === BigInt(id) && each.isLearner),
+        isLearner: member.isLearner,
       };
     }),
   };

@@ -1,7 +1,6 @@
 /** Maps errors to gRPC statuses. etcd clients recognize errors by code and text, so both must match etcd's. */
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
-import { formatMembershipError } from '../member/operator-messages.ts';
 
 /** The gRPC status codes that this server uses. */
 export const status = {
@@ -76,7 +75,7 @@ export function statusOf(error: unknown): StatusError {
     case 'PAYLOAD_TOO_LARGE':
       return new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
     case 'MEMBERSHIP':
-      return new StatusError(status.FAILED_PRECONDITION, formatMembershipError(error));
+      return new StatusError(status.FAILED_PRECONDITION, error.message);
     case 'TRANSFER':
       // Not UNAVAILABLE: the Go client would keep retrying, and each attempt blocks writes.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);

@@ -127,7 +127,7 @@ async function probeMaintenance(client: ApiClient): Promise<Outcomes> {
     'activating an alarm': raised,
     UserList: codeOf(await client.callUnknown('Auth/UserList')),
     'Downgrade without a version': codeOf(await client.callUnknown('Maintenance/Downgrade')),
-    'member ID depends only on the name': header?.memberId === BigInt(memberIdOf('n0')) ? 'yes' : 'no',
+    'ID of an initial member depends only on its name': header?.memberId === BigInt(memberIdOf('n0')) ? 'yes' : 'no',
   };
 }
 
