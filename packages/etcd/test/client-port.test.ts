@@ -81,6 +81,12 @@ describe('a client port', () => {
     assert.equal(gone, 3000);
   });
 
+  test('sets no timeout for idle HTTP/1.1 connections', async () => {
+    const { headers } = await fetch(`http://${port.address}/`);
+    // Node.js announces its timeout in the second header.
+    assert.deepEqual([headers.get('connection'), headers.get('keep-alive')], ['keep-alive', null]);
+  });
+
   test('serves HTTP/1.1 and survives a client that speaks neither protocol', async () => {
     const invalid = connectSocket(Number(port.address.split(':')[1]), '127.0.0.1');
     invalid.end('PRI * HTTP/3.0\r\n\r\nSM\r\n\r\n');

@@ -191,6 +191,18 @@ describe('a member', () => {
     assert.deepEqual(await replies[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
   });
 
+  test('serves each readiness check at its own path, and can exclude it', async (t) => {
+    t.mock.method(etcd.keys.node, 'learnerIds', () => [etcd.keys.node.nodeId]);
+    const get = async (path: string) => {
+      const reply = await fetch(`${url}/readyz${path}`);
+      return `${reply.status} ${await reply.text()}`;
+    };
+    assert.equal(await get('/non_learner'), '503 [-]non_learner failed: not supported for learner\n');
+    assert.equal(await get('/linearizable_read?verbose'), '200 [+]linearizable_read ok\nok\n');
+    assert.equal(await get('?exclude=non_learner'), '200 ok\n');
+    assert.match(await get(''), /^503 /);
+  });
+
   test('logs that defragmentation has no effect', async (t) => {
     const { mock } = t.mock.method(process.stderr, 'write', () => true);
     await client.call('Maintenance.Defragment', {});

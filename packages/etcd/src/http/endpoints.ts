@@ -5,6 +5,7 @@ import type { GrpcServer } from '../rpc/grpc-server.ts';
 import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
 import { findRoute, handleJson } from './json-gateway.ts';
+import { health, isProbe, probe } from './probes.ts';
 
 /** Returns the HTTP request listener. The JSON gateway exposes the methods that are registered with `server`. */
 export function httpEndpoints(member: Member, server: GrpcServer): RequestListener {
@@ -34,11 +35,11 @@ async function serveEndpoint(
   if (path === '/version') {
     sendJson(response, 200, { etcdserver: API_VERSION, etcdcluster: API_VERSION });
   } else if (path === '/health') {
-    const body = await health(member, new URLSearchParams(query).get('serializable') === 'true');
+    const body = await health(member, new URLSearchParams(query));
     sendJson(response, body.health === 'true' ? 200 : 503, body);
-  } else if (path === '/livez' || path === '/readyz') {
-    const { reason } = await health(member, path === '/livez');
-    response.writeHead(reason === '' ? 200 : 503, { 'content-type': 'text/plain' }).end(`${reason || 'ok'}\n`);
+  } else if (isProbe(path)) {
+    const { isOk, text } = await probe(member, path, new URLSearchParams(query));
+    response.writeHead(isOk ? 200 : 503, { 'content-type': 'text/plain' }).end(text);
   } else if (path === '/metrics') {
     const text = await metricsText(member);
     response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' }).end(text);
@@ -50,24 +51,6 @@ async function serveEndpoint(
 
 function sendJson(response: ServerResponse, code: number, body: object): void {
   response.writeHead(code, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
-}
-
-/** The health check requires a quorum, unless `?serializable=true` restricts it to this member. */
-async function health(member: Member, isSerializable: boolean): Promise<{ health: string; reason: string }> {
-  if (!isSerializable && member.metrics().currentLeader === null) {
-    return { health: 'false', reason: 'RAFT NO LEADER' };
-  }
-  try {
-    await member.read(isSerializable ? 'stale' : 'linearizable', () => null);
-    // A read can succeed on a member that must get no traffic, such as one whose state has diverged.
-    const { ready, reasons } = member.node.health();
-    if (!isSerializable && !ready) {
-      return { health: 'false', reason: `NOT READY:${reasons.map(({ code }) => code).join()}` };
-    }
-    return { health: 'true', reason: '' };
-  } catch (error) {
-    return { health: 'false', reason: `RANGE ERROR:${error instanceof Error ? error.message : String(error)}` };
-  }
 }
 
 /**

@@ -1,10 +1,10 @@
 /** The JSON gateway: serves each gRPC method over HTTP/1.1, at the same path as etcd's gRPC gateway. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Call } from '../rpc/grpc-call.ts';
+import { type Call, checkRequestSize } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';
 import { StatusError, status, statusOf } from '../rpc/status.ts';
-import { fromJson, toJson } from '../wire/json.ts';
+import { jsonToBinary, splitObjects, toJson } from '../wire/json.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 
 const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
@@ -25,7 +25,7 @@ const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   'etcdserverpb.Maintenance': {
     ...{ 'maintenance/alarm': 'Alarm', 'maintenance/status': 'Status', 'maintenance/defragment': 'Defragment' },
-    ...{ 'maintenance/hash': 'HashKV', 'maintenance/snapshot': 'Snapshot' },
+    ...{ 'maintenance/hash': 'Hash', 'maintenance/hashkv': 'HashKV', 'maintenance/snapshot': 'Snapshot' },
     'maintenance/transfer-leadership': 'MoveLeader',
   },
   'v3lockpb.Lock': { 'lock/lock': 'Lock', 'lock/unlock': 'Unlock' },
@@ -41,21 +41,26 @@ const ROUTES: ReadonlyMap<string, string> = new Map(
   ),
 );
 
+/** Applies unless the request limit is higher than the default. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Returns the method at an HTTP path, or `undefined` if the path is not part of the API. */
 export function findRoute(server: GrpcServer, path: string): Method | undefined {
-  const route = ROUTES.get(path);
+  const route = ROUTES.get(path.replace(/^\/v3beta\//, '/v3/'));
   return route === undefined ? undefined : server.find(route);
 }
 
 export async function handleJson(
-  { description, handler }: Method,
+  { description, handler, requestBytesMax }: Method,
   request: IncomingMessage,
   response: ServerResponse,
 ): Promise<void> {
   try {
-    const messages = messagesIn(await bodyOf(request)).map((json) => fromJson(description.request, json));
+    const messages = messagesIn(await bodyOf(request, requestBytesMax), description).map((text) => {
+      const bytes = jsonToBinary(description.request, text);
+      checkRequestSize(bytes.byteLength, requestBytesMax);
+      return description.request.decode(bytes);
+    });
     const call = new JsonCall(response, description);
     const listener = handler(call);
     response.once('close', () => listener.onCancel());
@@ -71,18 +76,21 @@ export async function handleJson(
   }
 }
 
-/** Parses a body of zero or more concatenated JSON objects. @throws SyntaxError */
-function messagesIn(body: string): readonly unknown[] {
-  return body.trim() === '' ? [{}] : body.split(/(?<=\})\s*(?=\{)/).map((text): unknown => JSON.parse(text));
+/** As in etcd, an empty body is an empty message, and a method that takes one message ignores what follows it. */
+function messagesIn(body: string, { isRequestStream }: MethodDescription): readonly string[] {
+  const [first = '{}', ...rest] = splitObjects(body);
+  return isRequestStream ? [first, ...rest] : [first];
 }
 
-async function bodyOf(request: IncomingMessage): Promise<string> {
+async function bodyOf(request: IncomingMessage, requestBytesMax: number): Promise<string> {
+  // Base64 and field names make JSON larger than the binary format, to which the limit applies.
+  const bytesMax = Math.max(BODY_BYTES_MAX, 2 * requestBytesMax);
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of request) {
     bytes += chunk.byteLength;
-    if (bytes > BODY_BYTES_MAX) {
-      throw new StatusError(status.RESOURCE_EXHAUSTED, `the request body exceeds ${BODY_BYTES_MAX} bytes`);
+    if (bytes > bytesMax) {
+      throw new StatusError(status.RESOURCE_EXHAUSTED, `the request body exceeds ${bytesMax} bytes`);
     }
     chunks.push(chunk);
   }
@@ -93,7 +101,7 @@ const HTTP_CODES = new Map<number, number>([
   [status.INVALID_ARGUMENT, 400],
   [status.OUT_OF_RANGE, 400],
   [status.NOT_FOUND, 404],
-  [status.FAILED_PRECONDITION, 412],
+  [status.FAILED_PRECONDITION, 400],
   [status.RESOURCE_EXHAUSTED, 429],
   [status.UNIMPLEMENTED, 501],
   [status.UNAVAILABLE, 503],

@@ -25,6 +25,12 @@ export interface ClientPort {
 /** Without TCP keep-alive, the connection and idle watches of a client whose machine died would never be freed. */
 const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
 
+/**
+ * Like etcd, keeps idle connections open. Python's clients neither follow the `Keep-Alive` header nor resend a POST, so
+ * one that is sent just as the server closes the connection would fail.
+ */
+const HTTP_OPTIONS = { keepAliveTimeout: 0 };
+
 const HTTP2_OPTIONS = {
   // Each watch call occupies a stream. Beyond the limit, clients queue their calls or open another connection.
   settings: { maxConcurrentStreams: 16_384, initialWindowSize: 8 * 1024 * 1024 },
@@ -50,7 +56,7 @@ export async function openClientPort(
   accept: Accept,
   onRequest: RequestListener,
 ): Promise<ClientPort> {
-  const http = createHttpServer(onRequest);
+  const http = createHttpServer(HTTP_OPTIONS, onRequest);
   const http2 = createHttp2Server(HTTP2_OPTIONS);
   const sessions = new Set<ServerHttp2Session>();
   http2.on('stream', (stream, headers) => ServerStream.serve(stream, headers, accept));

@@ -139,9 +139,7 @@ export class MessageReader implements StreamListener {
     if (bytes[0] !== 0) {
       throw new StatusError(status.UNIMPLEMENTED, 'compressed messages are not supported');
     }
-    if (end - PREFIX_BYTES > this.#bytesMax) {
-      throw tooLarge(end - PREFIX_BYTES, this.#bytesMax + OVERHEAD_BYTES);
-    }
+    checkRequestSize(end - PREFIX_BYTES, this.#bytesMax);
     const isComplete = bytes.byteLength >= end;
     const rest = isComplete ? bytes.subarray(end) : bytes;
     this.#chunks = rest.byteLength === 0 ? [] : [rest];
@@ -156,13 +154,15 @@ export class MessageReader implements StreamListener {
   }
 }
 
-function tooLarge(bytes: number, messageBytesMax: number): StatusError {
-  return bytes > messageBytesMax
-    ? new StatusError(
-        status.RESOURCE_EXHAUSTED,
-        `grpc: received message larger than max (${bytes} vs. ${messageBytesMax})`,
-      )
-    : new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
+/** @throws StatusError if a request message of this size exceeds the limit */
+export function checkRequestSize(bytes: number, bytesMax: number): void {
+  if (bytes > bytesMax + OVERHEAD_BYTES) {
+    const details = `grpc: received message larger than max (${bytes} vs. ${bytesMax + OVERHEAD_BYTES})`;
+    throw new StatusError(status.RESOURCE_EXHAUSTED, details);
+  }
+  if (bytes > bytesMax) {
+    throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: request is too large');
+  }
 }
 
 const EMPTY = Buffer.alloc(0);

@@ -21,6 +21,7 @@ const NO_LISTENER: StreamListener = {
 export interface Method {
   readonly description: MethodDescription;
   readonly handler: Handler;
+  readonly requestBytesMax: number;
 }
 
 export class GrpcServer {
@@ -40,7 +41,7 @@ export class GrpcServer {
       if (description === undefined) {
         throw new TypeError(`unknown method ${name}.${method}`);
       }
-      this.#methods.set(description.path, { description, handler });
+      this.#methods.set(description.path, { description, handler, requestBytesMax: this.#requestBytesMax });
     }
   }
 

@@ -6,7 +6,7 @@ import { every } from '../system/timers.ts';
 import type { WatchCreateMessage, WatchMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { type BidiCall, bidiStream, type Listener } from './methods.ts';
-import { statusOf } from './status.ts';
+import { rejection, statusOf } from './status.ts';
 
 /** The watch ID of responses that concern the whole call or a watch that could not be created. */
 const NO_ID = -1n;
@@ -64,6 +64,9 @@ class WatchStream implements Listener<WatchMessage> {
     const abort = new AbortController();
     const id = message.watchId === 0n ? this.#freeId() : message.watchId;
     try {
+      if (message.startRevision < 0n) {
+        throw rejection('COMPACTED', 'a revision must not be negative');
+      }
       if (this.#watches.has(id)) {
         throw new RangeError('mvcc: duplicate watch ID provided on the WatchStream');
       }

@@ -1,70 +1,53 @@
 /**
- * The protobuf JSON mapping: 64-bit integers are strings, bytes are base64, and default values are omitted. Input may
- * use either the original or camel-case field names.
+ * Protobuf's JSON format, with the options of etcd's gateway (`embed/serve.go`): output has the original field names,
+ * and unknown fields are ignored.
  */
-import type { Type } from 'protobufjs';
-import protobuf from 'protobufjs';
-import { decoded, type MessageCodec } from './schema.ts';
+import protojson from 'protobufjs/ext/protojson.js';
+import type { MessageCodec } from './schema.ts';
 
-type Fields = Readonly<Record<string, unknown>>;
+const OPTIONS = { ignoreUnknownFields: true };
 
-/** Returns the same object that binary decoding would. @throws TypeError if `json` is not a valid message */
-export function fromJson({ type }: MessageCodec, json: unknown): object {
-  if (typeof json !== 'object' || json === null || Array.isArray(json)) {
-    throw new TypeError('a message must be a JSON object');
+/** A string, a number or a brace. The closing quote is optional, so that matching takes linear time on any input. */
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*|[{}]/g;
+/** An integer with enough digits for `JSON.parse` to round it. */
+const LONG_INTEGER = /^-?[1-9]\d{15,}$/;
+
+/** Converts a JSON object to the binary format. @throws Error if `text` is not a valid message */
+export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
+  const replacing = (replace: (digits: string) => string): string =>
+    text.replaceAll(TOKEN, (token) => (LONG_INTEGER.test(token) ? replace(token) : token));
+  // Protobuf also accepts an integer as a string, which keeps all 64 bits.
+  const exact = replacing((digits) => `"${digits}"`);
+  if (exact !== text) {
+    // With the quotes, a number would pass where only a string is allowed.
+    const withSmallNumbers = replacing(() => '0');
+    protojson.fromJsonString(type, withSmallNumbers, OPTIONS);
   }
-  return decoded(type, type.fromObject(inCamelCase(json) as Fields));
+  // Safe: on Node.js, protobufjs returns a Buffer.
+  return type.encode(protojson.fromJsonString(type, exact, OPTIONS)).finish() as Buffer;
 }
 
 /** Converts a message that `encode` would accept. */
-export function toJson({ originalType }: MessageCodec, message: object): Fields {
-  return fieldsOf(originalType, message as Fields);
+export function toJson({ type }: MessageCodec, message: object): object {
+  return protojson.toJson(type, type.fromObject(message));
 }
 
-function inCamelCase(json: unknown): unknown {
-  if (Array.isArray(json)) {
-    return json.map(inCamelCase);
-  }
-  if (typeof json !== 'object' || json === null) {
-    return json;
-  }
-  return Object.fromEntries(
-    Object.entries(json).map(([name, value]) => [protobuf.util.camelCase(name), inCamelCase(value)]),
-  );
-}
-
-function fieldsOf(type: Type, message: Fields): Fields {
-  const fields: Record<string, unknown> = {};
-  for (const field of type.fieldsArray) {
-    const value = message[protobuf.util.camelCase(field.name)];
-    const converted =
-      field.repeated && Array.isArray(value)
-        ? value.map((each) => jsonValueOf(field, each))
-        : jsonValueOf(field, value);
-    const isDefault = converted === undefined || (field.repeated && value === undefined);
-    if (!isDefault && !(Array.isArray(converted) && converted.length === 0)) {
-      fields[field.name] = converted;
+/** Splits concatenated JSON objects, without validating them. Any other text at the end is the last part. */
+export function splitObjects(text: string): readonly string[] {
+  const parts: string[] = [];
+  let start = 0;
+  let depth = 0;
+  for (const { 0: token, index } of text.matchAll(TOKEN)) {
+    if (token === '{') {
+      depth += 1;
+    } else if (token === '}') {
+      depth -= 1;
+      if (depth === 0) {
+        parts.push(text.slice(start, index + 1));
+        start = index + 1;
+      }
     }
   }
-  return fields;
-}
-
-/** Returns the JSON value of a field, or `undefined` for its default value. */
-function jsonValueOf({ resolvedType, type, repeated }: protobuf.Field, value: unknown): unknown {
-  if (value === undefined || value === null) {
-    return;
-  }
-  if (resolvedType instanceof protobuf.Type) {
-    return fieldsOf(resolvedType, value as Fields);
-  }
-  if (resolvedType instanceof protobuf.Enum) {
-    return Number(value) === 0 ? undefined : resolvedType.valuesById[Number(value)];
-  }
-  if (value instanceof Uint8Array) {
-    return value.byteLength === 0 && !repeated ? undefined : Buffer.from(value).toString('base64');
-  }
-  if (!value) {
-    return;
-  }
-  return type.endsWith('64') ? String(value) : value;
+  const rest = text.slice(start);
+  return rest.trim() === '' ? parts : [...parts, rest];
 }

@@ -9,18 +9,24 @@ const FILES = ['etcd.proto', 'lock.proto', 'election.proto'].map((name) =>
   readFileSync(new URL(`../../proto/${name}`, import.meta.url), 'utf8'),
 );
 
-/** Parses the schema with camel-case field names, or with the original names if `keepCase` is set. */
-function parse({ keepCase }: { readonly keepCase: boolean }): protobuf.Root {
-  const root = new protobuf.Root();
-  for (const file of FILES) {
-    protobuf.parse(file, root, { keepCase });
-  }
-  root.resolveAll();
-  return root;
+const root = new protobuf.Root();
+for (const file of FILES) {
+  protobuf.parse(file, root);
 }
+root.resolveAll();
+useOriginalNamesInJson(root);
 
-const root = parse({ keepCase: false });
-const originalRoot = parse({ keepCase: true });
+/** protobufjs has no equivalent of Go's `UseProtoNames`. JSON input may still use the camel-case names. */
+function useOriginalNamesInJson(scope: protobuf.NamespaceBase): void {
+  for (const field of scope instanceof protobuf.Type ? scope.fieldsArray : []) {
+    Object.assign(field, { jsonName: field.protoName });
+  }
+  for (const nested of scope.nestedArray) {
+    if (nested instanceof protobuf.Namespace || nested instanceof protobuf.Type) {
+      useOriginalNamesInJson(nested);
+    }
+  }
+}
 
 export interface MethodDescription {
   /** The HTTP/2 path, such as `/etcdserverpb.KV/Range`. */
@@ -55,8 +61,6 @@ export function encodeMessage(name: string, message: object): Buffer {
 
 export interface MessageCodec {
   readonly type: Type;
-  /** The same type with the original field names, for JSON output. */
-  readonly originalType: Type;
   readonly encode: (message: object) => Buffer;
   readonly decode: (bytes: Buffer) => object;
 }
@@ -67,14 +71,9 @@ function codecOf(type: Type | null): MessageCodec {
   }
   return {
     type,
-    originalType: originalRoot.lookupType(type.fullName),
     // Safe: on Node.js, protobufjs returns a Buffer.
     encode: (message) => type.encode(type.fromObject(message)).finish() as Buffer,
-    decode: (bytes) => decoded(type, type.decode(bytes)),
+    // Absent fields get their defaults, except in a `oneof`.
+    decode: (bytes) => type.toObject(type.decode(bytes), { longs: BigInt, defaults: true }),
   };
-}
-
-/** Converts to a plain object. Absent fields get their defaults, except in a `oneof`. */
-export function decoded(type: Type, message: protobuf.Message): object {
-  return type.toObject(message, { longs: BigInt, defaults: true });
 }

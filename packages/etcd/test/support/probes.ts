@@ -1,5 +1,6 @@
 /** Probes a server for each row of the table in docs/guide/etcd.md, and formats the outcomes like its cells. */
 
+import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
 import { Metadata, status } from '@grpc/grpc-js';
 import { memberIdOf } from '../../src/member/member-id.ts';
@@ -40,6 +41,7 @@ export async function probeOne(program: Program): Promise<Outcomes> {
       ...(await probeWatches(client)),
       ...(await probeMaintenance(client)),
       ...(await probeEndpoints(address)),
+      ...(await probeJson(address)),
       ...(await probeMembers(cluster)),
     };
   } finally {
@@ -97,7 +99,12 @@ async function probeWatches(client: ApiClient): Promise<Outcomes> {
   );
   await client.call('KV.Compact', { revision: last });
   const ended = (await watch({ startRevision }, { canceled: true })).seen.get(0n)?.at(-1);
+  const negative = client.openStream('Watch.Watch').on('error', () => undefined);
+  negative.write({ createRequest: { key, startRevision: -1 } });
+  const [{ canceled }] = await once(negative, 'data');
+  negative.cancel();
   return {
+    'watch from a negative revision': canceled ? 'rejected' : 'created',
     'watch messages for three past revisions': `${replayed.areFragments.length}`,
     'revision of 3 MiB on a watch with `fragment`': large.areFragments[0] ? 'fragmented' : 'whole',
     'fields set when a watch is compacted': [
@@ -140,6 +147,25 @@ async function probeEndpoints(address: string): Promise<Outcomes> {
     '`/livez`, `/readyz`': probes.map((reply) => reply.status).join(', '),
     'cross-origin JSON request': `${(await range('{"key": "YQ=="}', { origin: 'http://example.com' })).status}`,
     'fields of a JSON error': Object.keys(rejected).sort().join(', '),
+  };
+}
+
+async function probeJson(address: string): Promise<Outcomes> {
+  const post = (path: string, body: string) => fetch(`http://${address}/${path}`, { method: 'POST', body });
+  const statusOf = async (path: string, body: string) => `${(await post(path, body)).status}`;
+  const id = '7587869487163421701';
+  const grant = `{"TTL": 60, "ID": ${id}}`;
+  const { ID } = JSON.parse(await (await post('v3/lease/grant', grant)).text());
+  const large = JSON.stringify({ key: 'YQ==', value: Buffer.alloc(1.75 * MIB).toString('base64') });
+  return {
+    'JSON: lease ID as a number of 19 digits': ID === id ? 'exact' : 'rounded',
+    'JSON: unknown field': await statusOf('v3/kv/range', '{"key": "YQ==", "other": 1}'),
+    'JSON: string for a boolean': await statusOf('v3/kv/range', '{"key": "YQ==", "keys_only": "yes"}'),
+    'JSON: Put with a value of 1.75 MiB': await statusOf('v3/kv/put', large),
+    'JSON: grant of an existing lease': await statusOf('v3/lease/grant', grant),
+    '`/v3beta/kv/range`': await statusOf('v3beta/kv/range', '{"key": "YQ=="}'),
+    '`/v3/maintenance/hashkv`': await statusOf('v3/maintenance/hashkv', '{}'),
+    '`/readyz/linearizable_read`': `${(await fetch(`http://${address}/readyz/linearizable_read`)).status}`,
   };
 }
 

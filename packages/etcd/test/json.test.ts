@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { jsonToBinary, splitObjects } from '../src/wire/json.ts';
+import { methodsOf } from '../src/wire/schema.ts';
+
+function parsePut(text: string): { readonly key?: Buffer; readonly lease?: bigint; readonly prevKv?: boolean } {
+  const codec = methodsOf('etcdserverpb.KV').get('Put')?.request;
+  assert.ok(codec !== undefined);
+  return codec.decode(jsonToBinary(codec, text));
+}
+
+test('reads all 64 bits of a number, with or without quotes', () => {
+  for (const lease of [7587869487163421701n, 2n ** 53n + 1n, 2n ** 63n - 1n, -(2n ** 63n)]) {
+    assert.deepEqual([parsePut(`{"lease": ${lease}}`).lease, parsePut(`{"lease":"${lease}"}`).lease], [lease, lease]);
+  }
+  assert.equal(parsePut('{"key": "12345678901234567890"}').key?.toString('base64'), '12345678901234567890');
+});
+
+test('accepts both spellings of a field, and ignores unknown fields', () => {
+  assert.deepEqual([parsePut('{"prev_kv": true}').prevKv, parsePut('{"prevKv": true, "x": 1}').prevKv], [true, true]);
+});
+
+test('rejects values of the wrong type or range, and repeated fields', () => {
+  const fields = [
+    ...['"key": "not base64!"', '"key": 1', '"key": 12345678901234567890', '"prev_kv": "yes"', '"lease": 1.5'],
+    ...['"lease": "x"', '"lease": 9223372036854775808', '"prev_kv": true, "prevKv": true', '"lease": 1, "lease": 2'],
+  ];
+  for (const text of [...fields.map((field) => `{${field}}`), '[]', '{']) {
+    assert.throws(() => parsePut(text), Error, text);
+  }
+});
+
+test('splits concatenated objects only outside strings', () => {
+  assert.deepEqual(splitObjects('{"a":"}{\\""}{"b":{}}\n'), ['{"a":"}{\\""}', '{"b":{}}']);
+  assert.deepEqual(splitObjects('{} x'), ['{}', ' x']);
+});
