@@ -15,6 +15,7 @@ import { resolveOptions } from './resolve-options.ts';
 import { type ClientPort, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
 import { GrpcServer } from './rpc/grpc-server.ts';
+import { healthService } from './rpc/health-service.ts';
 import { kvService } from './rpc/kv-service.ts';
 import { leaseService } from './rpc/lease-service.ts';
 import { electionService, lockService } from './rpc/lock-service.ts';
@@ -137,5 +138,6 @@ function grpcServer(
   server.add('etcdserverpb.Maintenance', maintenanceService(member, log));
   server.add('v3lockpb.Lock', lockService(member));
   server.add('v3electionpb.Election', electionService(member));
+  server.add('grpc.health.v1.Health', healthService(member));
   return server;
 }

@@ -9,6 +9,8 @@ import { after, before, describe, test } from 'node:test';
 import { type ClientPort, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 
+const GRPC = { ':method': 'POST', ':path': '/', 'content-type': 'application/grpc' };
+
 describe('a client port', () => {
   let port: ClientPort;
   let session: ClientHttp2Session;
@@ -37,7 +39,7 @@ describe('a client port', () => {
   });
 
   async function echo(body: Buffer, label: string): Promise<{ readonly body: Buffer; readonly label: unknown }> {
-    const request = session.request({ ':method': 'POST', ':path': '/', label });
+    const request = session.request({ ...GRPC, label });
     request.end(body);
     const trailers = once(request, 'trailers');
     const received = await buffer(request);
@@ -69,7 +71,7 @@ describe('a client port', () => {
   });
 
   test('keeps a connection open after thousands of cancelled requests', async () => {
-    const requests = Array.from({ length: 3000 }, () => session.request({ ':method': 'POST', ':path': '/' }));
+    const requests = Array.from({ length: 3000 }, () => session.request(GRPC));
     await Promise.all(requests.map((request) => once(request, 'response')));
     await Promise.all(
       requests.map((request) => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:http2';
 import { get } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -54,11 +55,14 @@ describe('three members with certificates', () => {
     rmSync(root, { recursive: true });
   });
 
-  test('accept a client with a certificate, including a browser', async () => {
+  test('accept a client with a certificate, and prefer HTTP/2 if it offers both protocols', async () => {
     const url = `https://${members[0]?.address}/health`;
-    // Offer both protocols, as browsers and curl do.
-    const offered = { ca: cert, cert, key, ALPNProtocols: ['h2', 'http/1.1'] };
-    const [response] = await once(get(url, offered), 'response');
+    // Proxies, browsers and curl offer both.
+    const session = connect(url, { ca: cert, cert, key, ALPNProtocols: ['http/1.1', 'h2'] });
+    const page = await text(session.request({ ':path': '/health' }));
+    assert.deepEqual([session.alpnProtocol, page], ['h2', '{"health":"true","reason":""}\n']);
+    session.close();
+    const [response] = await once(get(url, { ca: cert, cert, key }), 'response');
     assert.equal(await text(response), '{"health":"true","reason":""}\n');
     await assert.rejects(once(get(url, { ca: cert, agent: false }), 'response'), /certificate required|ECONNRESET/);
   });

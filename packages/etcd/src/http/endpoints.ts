@@ -1,14 +1,14 @@
-/** etcd's HTTP/1.1 endpoints: health probes, `/version`, `/metrics` and the JSON gateway. */
-import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+/** etcd's HTTP endpoints: health probes, `/version`, `/metrics` and the JSON gateway. */
 import { fileBytesIn, type Member } from '../member/member.ts';
 import type { GrpcServer } from '../rpc/grpc-server.ts';
 import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
+import { type HttpListener, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
 import { findRoute, handleJson } from './json-gateway.ts';
 import { health, isProbe, probe } from './probes.ts';
 
 /** Returns the HTTP request listener. The JSON gateway exposes the methods that are registered with `server`. */
-export function httpEndpoints(member: Member, server: GrpcServer): RequestListener {
+export function httpEndpoints(member: Member, server: GrpcServer): HttpListener {
   return (request, response) => {
     const [path = '', query = ''] = (request.url ?? '/').split('?');
     const route = findRoute(server, path);
@@ -30,7 +30,7 @@ export function httpEndpoints(member: Member, server: GrpcServer): RequestListen
 async function serveEndpoint(
   member: Member,
   { path, query }: Readonly<Record<'path' | 'query', string>>,
-  response: ServerResponse,
+  response: HttpResponse,
 ): Promise<void> {
   if (path === '/version') {
     sendJson(response, 200, { etcdserver: API_VERSION, etcdcluster: API_VERSION });
@@ -39,25 +39,28 @@ async function serveEndpoint(
     sendJson(response, body.health === 'true' ? 200 : 503, body);
   } else if (isProbe(path)) {
     const { isOk, text } = await probe(member, path, new URLSearchParams(query));
-    response.writeHead(isOk ? 200 : 503, { 'content-type': 'text/plain' }).end(text);
+    setHead(response, isOk ? 200 : 503, 'text/plain');
+    response.end(text);
   } else if (path === '/metrics') {
     const text = await metricsText(member);
-    response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' }).end(text);
+    setHead(response, 200, 'text/plain; version=0.0.4');
+    response.end(text);
   } else {
     const endpoints = '/health, /livez, /readyz, /version, /metrics, and /v3/* on client URLs';
     sendJson(response, 404, { error: `${path} not found; the endpoints are ${endpoints}` });
   }
 }
 
-function sendJson(response: ServerResponse, code: number, body: object): void {
-  response.writeHead(code, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
+function sendJson(response: HttpResponse, code: number, body: object): void {
+  setHead(response, code, 'application/json');
+  response.end(`${JSON.stringify(body)}\n`);
 }
 
 /**
  * Detects cross-origin requests. Any web page can make a browser send requests to localhost; browsers then set
  * `Origin`.
  */
-function isCrossOrigin({ headers: { origin, host } }: IncomingMessage): boolean {
+function isCrossOrigin({ headers: { origin, host } }: HttpRequest): boolean {
   return origin !== undefined && !(URL.canParse(origin) && new URL(origin).host === host);
 }
 

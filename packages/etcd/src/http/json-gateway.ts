@@ -1,11 +1,12 @@
-/** The JSON gateway: serves each gRPC method over HTTP/1.1, at the same path as etcd's gRPC gateway. */
-import type { IncomingMessage, ServerResponse } from 'node:http';
+/** The JSON gateway: serves each gRPC method over plain HTTP, at the same path as etcd's gRPC gateway. */
+import type { Writable } from 'node:stream';
 import { type Call, checkRequestSize } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';
 import { StatusError, status, statusOf } from '../rpc/status.ts';
 import { jsonToBinary, splitObjects, toJson } from '../wire/json.ts';
 import type { MethodDescription } from '../wire/schema.ts';
+import { bodyStreamOf, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
 
 const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'etcdserverpb.KV': {
@@ -52,8 +53,8 @@ export function findRoute(server: GrpcServer, path: string): Method | undefined 
 
 export async function handleJson(
   { description, handler, requestBytesMax }: Method,
-  request: IncomingMessage,
-  response: ServerResponse,
+  request: HttpRequest,
+  response: HttpResponse,
 ): Promise<void> {
   try {
     const messages = messagesIn(await bodyOf(request, requestBytesMax), description).map((text) => {
@@ -82,7 +83,7 @@ function messagesIn(body: string, { isRequestStream }: MethodDescription): reado
   return isRequestStream ? [first, ...rest] : [first];
 }
 
-async function bodyOf(request: IncomingMessage, requestBytesMax: number): Promise<string> {
+async function bodyOf(request: HttpRequest, requestBytesMax: number): Promise<string> {
   // Base64 and field names make JSON larger than the binary format, to which the limit applies.
   const bytesMax = Math.max(BODY_BYTES_MAX, 2 * requestBytesMax);
   const chunks: Buffer[] = [];
@@ -108,19 +109,21 @@ const HTTP_CODES = new Map<number, number>([
   [status.DEADLINE_EXCEEDED, 504],
 ]);
 
-/** A call over HTTP/1.1. Responses are JSON; a streaming method sends one object per line. */
+/** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
 class JsonCall implements Call {
   readonly headers = {};
-  readonly #response: ServerResponse;
+  readonly #response: HttpResponse;
+  readonly #body: Writable;
   readonly #method: MethodDescription;
 
-  constructor(response: ServerResponse, method: MethodDescription) {
+  constructor(response: HttpResponse, method: MethodDescription) {
     this.#response = response;
+    this.#body = bodyStreamOf(response);
     this.#method = method;
   }
 
   get hasEnded(): boolean {
-    return this.#response.writableEnded || this.#response.destroyed;
+    return this.#body.writableEnded || this.#body.destroyed;
   }
 
   send(message: object): void {
@@ -129,8 +132,8 @@ class JsonCall implements Call {
   }
 
   async whenWritable(): Promise<void> {
-    if (this.#response.writableNeedDrain && !this.hasEnded) {
-      await whenDrained(this.#response);
+    if (this.#body.writableNeedDrain && !this.hasEnded) {
+      await whenDrained(this.#body);
     }
   }
 
@@ -149,8 +152,10 @@ class JsonCall implements Call {
       return;
     }
     if (!this.#response.headersSent) {
-      this.#response.writeHead(httpCode, { 'content-type': 'application/json' });
+      setHead(this.#response, httpCode, 'application/json');
     }
-    this.#response.write(`${JSON.stringify(body)}${this.#method.isResponseStream ? '\n' : ''}`);
+    // The two kinds of response have incompatible overloads of `write`, but both are writable streams.
+    const response: Writable = this.#response;
+    response.write(`${JSON.stringify(body)}${this.#method.isResponseStream ? '\n' : ''}`);
   }
 }

@@ -1,9 +1,10 @@
-/** A client listener that serves gRPC and HTTP/1.1 on the same port, as etcd does. */
+/** A client listener that serves gRPC and HTTP on the same port, as etcd does. */
 import { once } from 'node:events';
-import { createServer as createHttpServer, type RequestListener } from 'node:http';
+import { createServer as createHttpServer } from 'node:http';
 import { createServer as createHttp2Server, type ServerHttp2Session } from 'node:http2';
 import { createServer, isIPv6, type Server as NetServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, type TlsOptions } from 'node:tls';
+import { type HttpListener, serveHttp2 } from '../http/exchange.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';
 
 export interface ClientPortOptions {
@@ -45,21 +46,27 @@ const HTTP2_OPTIONS = {
 /** Every HTTP/2 connection starts with `PRI * HTTP/2.0`. No HTTP/1.1 method starts with these bytes. */
 const HTTP2_PREFACE = Buffer.from('PRI');
 
-/** Prefers HTTP/1.1: a client that offers it wants the HTTP endpoints, since gRPC clients offer only h2. */
+/** Prefers h2, as etcd does: a proxy offers both protocols and then sends gRPC over the one that was chosen. */
 function chooseProtocol({ protocols }: { readonly protocols: readonly string[] }): string | undefined {
-  return ['http/1.1', 'h2'].find((protocol) => protocols.includes(protocol));
+  return ['h2', 'http/1.1'].find((protocol) => protocols.includes(protocol));
 }
 
 /** Resolves when the port is listening. */
 export async function openClientPort(
   { host, port, tls }: ClientPortOptions,
   accept: Accept,
-  onRequest: RequestListener,
+  onRequest: HttpListener,
 ): Promise<ClientPort> {
   const http = createHttpServer(HTTP_OPTIONS, onRequest);
   const http2 = createHttp2Server(HTTP2_OPTIONS);
   const sessions = new Set<ServerHttp2Session>();
-  http2.on('stream', (stream, headers) => ServerStream.serve(stream, headers, accept));
+  http2.on('stream', (stream, headers) => {
+    if (headers['content-type']?.startsWith('application/grpc') === true) {
+      ServerStream.serve(stream, headers, accept);
+    } else {
+      serveHttp2(stream, headers, onRequest);
+    }
+  });
   http2.on('session', (session) => {
     sessions.add(session);
     session.once('close', () => sessions.delete(session));

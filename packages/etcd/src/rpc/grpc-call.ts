@@ -1,5 +1,6 @@
 /** One gRPC call: message framing in both directions, and the final status. */
 import type { IncomingHttpHeaders } from 'node:http2';
+import { gunzipSync } from 'node:zlib';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
 import { StatusError, status, statusOf } from './status.ts';
@@ -113,13 +114,13 @@ export class MessageReader implements StreamListener {
         this.#readNext();
       }
     } catch (error) {
-      this.#reject(error);
+      this.reject(error);
     }
   }
 
   onEnd(): void {
-    if (this.#bytes > 0 && !this.#call.hasEnded) {
-      this.#reject(new StatusError(status.INTERNAL, 'the last message is truncated'));
+    if (this.#bytes > 0) {
+      this.reject(new StatusError(status.INTERNAL, 'the last message is truncated'));
     }
     this.#listener.onEnd();
   }
@@ -128,17 +129,17 @@ export class MessageReader implements StreamListener {
     this.#listener.onCancel();
   }
 
-  #reject(error: unknown): void {
-    this.#call.fail(error);
-    this.#listener.onCancel();
+  /** Fails the call and cancels its handler, unless the call has ended. */
+  reject(error: unknown): void {
+    if (!this.#call.hasEnded) {
+      this.#call.fail(error);
+      this.#listener.onCancel();
+    }
   }
 
   #readNext(): void {
     const bytes = this.#chunks.length === 1 ? (this.#chunks[0] ?? EMPTY) : Buffer.concat(this.#chunks, this.#bytes);
     const end = PREFIX_BYTES + bytes.readUInt32BE(1);
-    if (bytes[0] !== 0) {
-      throw new StatusError(status.UNIMPLEMENTED, 'compressed messages are not supported');
-    }
     checkRequestSize(end - PREFIX_BYTES, this.#bytesMax);
     const isComplete = bytes.byteLength >= end;
     const rest = isComplete ? bytes.subarray(end) : bytes;
@@ -146,11 +147,30 @@ export class MessageReader implements StreamListener {
     this.#bytes = rest.byteLength;
     this.#needed = isComplete ? PREFIX_BYTES : end;
     if (isComplete) {
-      const encoded = bytes.subarray(PREFIX_BYTES, end);
+      const body = bytes.subarray(PREFIX_BYTES, end);
+      const encoded = bytes[0] === 0 ? body : this.#decompress(body);
       // Copy the messages of a stream. They may be retained for a long time and must not pin a shared buffer.
       const { request, isRequestStream } = this.#method;
       this.#listener.onMessage(request.decode(isRequestStream ? Buffer.from(encoded) : encoded));
     }
+  }
+
+  #decompress(body: Buffer): Buffer {
+    const encoding = this.#call.headers['grpc-encoding'];
+    if (encoding !== 'gzip') {
+      throw new StatusError(status.UNIMPLEMENTED, `grpc-encoding ${encoding} is not supported; use gzip or identity`);
+    }
+    const maxOutputLength = this.#bytesMax + OVERHEAD_BYTES;
+    let encoded: Buffer;
+    try {
+      encoded = gunzipSync(body, { maxOutputLength });
+    } catch (error) {
+      throw error instanceof RangeError
+        ? new StatusError(status.RESOURCE_EXHAUSTED, `grpc: decompressed message larger than max (${maxOutputLength})`)
+        : new StatusError(status.INTERNAL, `grpc: failed to decompress the received message: ${String(error)}`);
+    }
+    checkRequestSize(encoded.byteLength, this.#bytesMax);
+    return encoded;
   }
 }
 

@@ -1,6 +1,6 @@
 /** Routes gRPC calls to their handlers and tracks the calls that shutdown waits for. */
 import type { IncomingHttpHeaders } from 'node:http2';
-import { every } from '../system/timers.ts';
+import { after, every } from '../system/timers.ts';
 import { type MethodDescription, methodsOf } from '../wire/schema.ts';
 import { type Call, type CallListener, endCall, GrpcCall, MessageReader } from './grpc-call.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
@@ -50,12 +50,8 @@ export class GrpcServer {
     return this.#methods.get(path);
   }
 
-  /** Handles a new HTTP/2 stream. */
+  /** Handles a new gRPC call. */
   accept(stream: ServerStream, headers: IncomingHttpHeaders): StreamListener {
-    if (headers['content-type']?.startsWith('application/grpc') !== true) {
-      stream.end({ ':status': 415 });
-      return NO_LISTENER;
-    }
     const path = headers[':path'] ?? '';
     const method = this.find(path);
     if (method === undefined) {
@@ -65,10 +61,33 @@ export class GrpcServer {
       endCall(stream, new StatusError(status.UNIMPLEMENTED, `method ${path} is not implemented${hint}`));
       return NO_LISTENER;
     }
+    const timeout = headers['grpc-timeout'];
+    const timeoutMs = timeout === undefined ? Number.POSITIVE_INFINITY : timeoutMsOf(`${timeout}`);
+    if (Number.isNaN(timeoutMs)) {
+      endCall(stream, new StatusError(status.INTERNAL, `malformed grpc-timeout: ${timeout}`));
+      return NO_LISTENER;
+    }
     this.shortCalls.add(method.description, stream);
     const call = new GrpcCall(stream, headers, method.description);
-    return new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
+    const reader = new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
+    if (timeoutMs <= TIMER_MS_MAX) {
+      // Clients cancel a call at its deadline, but a proxy or a client that has lost its connection may not.
+      const expire = (): void => reader.reject(new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded'));
+      // A timer can fire up to 1 ms early, and the Go client resends a write that expires before its own deadline.
+      stream.on('close', after(timeoutMs + 1, expire));
+    }
+    return reader;
   }
+}
+
+const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
+/** Node.js has no longer timers. A deadline that is further away, over 24 days, is ignored. */
+const TIMER_MS_MAX = 2 ** 31 - 2;
+
+/** Parses a `grpc-timeout` header. Returns `NaN` if it is invalid. */
+function timeoutMsOf(header: string): number {
+  const [, count, unit = ''] = /^(\d{1,8})([HMSmun])$/.exec(header) ?? [];
+  return Math.ceil(Number(count) * (UNIT_MS[unit] ?? Number.NaN));
 }
 
 const BLOCKING_METHODS = new Set(['/v3lockpb.Lock/Lock', '/v3electionpb.Election/Campaign']);

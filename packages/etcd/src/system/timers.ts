@@ -8,6 +8,12 @@ export function every(intervalMs: number, callback: () => void): () => void {
   return () => clearInterval(timer);
 }
 
+/** Calls `callback` once, without keeping the process alive. Returns a function that cancels the timer. */
+export function after(delayMs: number, callback: () => void): () => void {
+  const timer = setTimeout(callback, delayMs).unref();
+  return () => clearTimeout(timer);
+}
+
 /** Yields to the event loop. */
 export async function nextTurn(): Promise<void> {
   await setImmediate();

@@ -85,7 +85,7 @@ export class ApiClient {
 
 function descriptionOf(method: string): MethodDescription {
   const [service = '', name = ''] = method.split('.');
-  const area = { Lock: 'v3lockpb', Election: 'v3electionpb' }[service] ?? 'etcdserverpb';
+  const area = { Lock: 'v3lockpb', Election: 'v3electionpb', Health: 'grpc.health.v1' }[service] ?? 'etcdserverpb';
   const description = methodsOf(`${area}.${service}`).get(name);
   if (description === undefined) {
     throw new TypeError(`unknown method ${method}`);

@@ -2,10 +2,13 @@
 
 import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import { Metadata, status } from '@grpc/grpc-js';
 import { memberIdOf } from '../../src/member/member-id.ts';
+import { encodeMessage } from '../../src/wire/schema.ts';
 import { ApiClient } from './api-client.ts';
 import { Cluster, type Program } from './cluster.ts';
+import { rawCall } from './raw-call.ts';
 import { WatchCall } from './watch-call.ts';
 
 /** Keyed by the first cell of the row. */
@@ -42,6 +45,7 @@ export async function probeOne(program: Program): Promise<Outcomes> {
       ...(await probeMaintenance(client)),
       ...(await probeEndpoints(address)),
       ...(await probeJson(address)),
+      ...(await probeTransport(client, address)),
       ...(await probeMembers(cluster)),
     };
   } finally {
@@ -166,6 +170,15 @@ async function probeJson(address: string): Promise<Outcomes> {
     '`/v3beta/kv/range`': await statusOf('v3beta/kv/range', '{"key": "YQ=="}'),
     '`/v3/maintenance/hashkv`': await statusOf('v3/maintenance/hashkv', '{}'),
     '`/readyz/linearizable_read`': `${(await fetch(`http://${address}/readyz/linearizable_read`)).status}`,
+  };
+}
+
+async function probeTransport(client: ApiClient, address: string): Promise<Outcomes> {
+  const headers = { ':path': '/etcdserverpb.KV/Put', 'grpc-encoding': 'gzip' };
+  const code = await rawCall(address, headers, gzipSync(encodeMessage('PutRequest', { key })));
+  return {
+    'Put compressed with gzip': codeOf({ code }),
+    '`grpc.health.v1` Check': codeOf(await client.call('Health.Check', {})),
   };
 }
 
