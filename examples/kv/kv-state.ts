@@ -47,7 +47,5 @@ export function kvStateMachine(): KvStateMachine {
   return new MemStateMachine<KvState, KvRequest, KvResponse>({
     initialState: () => new Map(),
     apply: applyRequest,
-    // Entries are replaced and never changed in place, so writes can continue while a snapshot is built.
-    mutableLevels: 1,
   });
 }

@@ -12,6 +12,7 @@ import {
   type KvResponse,
   keyOf,
   kvInMemory,
+  kvOfObjects,
   kvOnDisk,
   proposeUntilDone,
   requestSource,
@@ -41,7 +42,8 @@ async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Prom
   const { directory, config = {} } = setup;
   const storage = directory === undefined ? new MemStorage() : await openDurableStorage({ directory });
   const isOnDisk = setup.isStateOnDisk === true && directory !== undefined;
-  kv = isOnDisk ? kvOnDisk(join(directory, 'state')) : kvInMemory(setup.applyMs);
+  const inMemory = setup.objects === undefined ? kvInMemory(setup.applyMs) : kvOfObjects(setup.objects);
+  kv = isOnDisk ? kvOnDisk(join(directory, 'state')) : inMemory;
   if (setup.slowDiskOf === nodeId) {
     slowDown(storage.logStore);
   }

@@ -29,9 +29,6 @@ interface Fill {
   readonly toNumber: number;
 }
 
-/** Whether the state machine may assume that values are only replaced, or must expect changes in place. */
-type Contract = 'replaced' | 'changed';
-
 interface Pauses {
   readonly loopMs: number;
   /** The longest garbage collection. These pauses are included in `loopMs`. */
@@ -51,16 +48,13 @@ interface Run {
 
 async function* measure({ repeats, isQuick }: ScenarioSettings): AsyncGenerator<Figure, void> {
   const keys = isQuick ? 20_000 : 1_000_000;
-  await runOnce('replaced', 10_000);
-  for (const contract of ['replaced', 'changed'] as const) {
-    const runs = await repeat(repeats, () => runOnce(contract, keys));
-    yield* figures(contract, runs);
-  }
+  await runOnce(10_000);
+  yield* figures(await repeat(repeats, () => runOnce(keys)));
 }
 
-function* figures(contract: Contract, runs: readonly Run[]): Generator<Figure, void> {
+function* figures(runs: readonly Run[]): Generator<Figure, void> {
   const each = (name: string, unit: string, select: (run: Run) => number, target: Target | null = null): Figure =>
-    plainFigure(`values ${contract}: ${name}`, unit, runs.map(select), target);
+    plainFigure(name, unit, runs.map(select), target);
   yield each('build', 'MB/s', ({ building }) => building.megabytesPerSecond);
   yield each('build, loop pause', 'ms', ({ building }) => building.loopMs, HEARTBEAT);
   yield each('build, GC pause', 'ms', ({ building }) => building.gcMs);
@@ -69,8 +63,7 @@ function* figures(contract: Contract, runs: readonly Run[]): Generator<Figure, v
     p50Ms: runs.map(({ writing }) => writing.p50Ms),
     p99Ms: runs.map(({ writing }) => writing.p99Ms),
   };
-  const longest = contract === 'replaced' ? HEARTBEAT : null;
-  yield each('concurrent writes, longest', 'ms', ({ writing }) => writing.longestMs, longest);
+  yield each('concurrent writes, longest', 'ms', ({ writing }) => writing.longestMs, HEARTBEAT);
   yield each('concurrent writes, loop pause', 'ms', ({ writing }) => writing.loopMs, HEARTBEAT);
   yield each('restart', 'MB/s', ({ restoring }) => restoring.megabytesPerSecond);
   yield each('restart, loop pause', 'ms', ({ restoring }) => restoring.loopMs, HEARTBEAT);
@@ -78,9 +71,9 @@ function* figures(contract: Contract, runs: readonly Run[]): Generator<Figure, v
 }
 
 /** Builds one snapshot while idle and one under load, and then restarts from a snapshot. */
-async function runOnce(contract: Contract, keys: number): Promise<Run> {
+async function runOnce(keys: number): Promise<Run> {
   const storage = new MemStorage();
-  const node = await start(contract, storage);
+  const node = await start(storage);
   await node.bootstrap();
   for (let fromNumber = 0; fromNumber < keys; fromNumber += KEYS_PER_FILL) {
     await node.propose({ fromNumber, toNumber: Math.min(keys, fromNumber + KEYS_PER_FILL) });
@@ -93,7 +86,7 @@ async function runOnce(contract: Contract, keys: number): Promise<Run> {
   await node.shutdown();
   let restarted = node;
   const restored = await measurePauses(async () => {
-    restarted = await start(contract, storage);
+    restarted = await start(storage);
     await restarted.wait().appliedIndexAtLeast(index);
   });
   await restarted.shutdown();
@@ -102,7 +95,7 @@ async function runOnce(contract: Contract, keys: number): Promise<Run> {
 
 type Node = ConsensusNode<Fill, number>;
 
-async function start(contract: Contract, storage: MemStorage): Promise<Node> {
+async function start(storage: MemStorage): Promise<Node> {
   const stateMachine = new MemStateMachine<Map<string, Account>, Fill, number>({
     initialState: () => new Map(),
     apply(state, { fromNumber, toNumber }) {
@@ -111,7 +104,6 @@ async function start(contract: Contract, storage: MemStorage): Promise<Node> {
       }
       return state.size;
     },
-    ...(contract === 'replaced' ? { mutableLevels: 1 } : {}),
   });
   return await new ConsensusNodeBuilder<Fill, number>(1, ADDRESS)
     .withConfig(CONFIG)

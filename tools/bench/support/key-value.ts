@@ -44,6 +44,22 @@ export function kvInMemory(applyMs = 0): KvStore {
   return { stateMachine, get: (key) => stateMachine.state.get(key) };
 }
 
+/** A map that starts with `count` objects. A request modifies one of them in place. */
+export function kvOfObjects(count: number): KvStore {
+  const stateMachine = new MemStateMachine({
+    initialState: () => new Map(Array.from({ length: count }, (_, id) => [keyOf(id), { id, value: '', writes: 0 }])),
+    apply(state, { key, value }: KvRequest): KvResponse {
+      const row = state.get(key);
+      if (row !== undefined) {
+        row.value = value;
+        row.writes += 1;
+      }
+      return state.size;
+    },
+  });
+  return { stateMachine, get: (key) => stateMachine.state.get(key)?.value };
+}
+
 /** Stores the map in LMDB. The response is always 0, because the table has no key count. */
 export function kvOnDisk(directory: string): KvStore {
   const stateMachine = new LmdbStateMachine<KvRequest, KvResponse>({

@@ -9,6 +9,8 @@ export interface NodeSetup {
   readonly directory?: string;
   /** Whether the state is stored in LMDB, in `directory`. Default: `false`. */
   readonly isStateOnDisk?: boolean;
+  /** If set, the state starts with this many objects, which requests modify in place. Default: a map of strings. */
+  readonly objects?: number;
   /** How long an in-memory state machine blocks for each request. Default: 0. */
   readonly applyMs?: number;
   /** The ID of the node that gets a simulated slow disk. Default: none. */

@@ -62,7 +62,6 @@ interface MemState {
 export function stateInMemory(): ChaosState {
   const stateMachine = new MemStateMachine<MemState, ChaosRequest, ChaosResponse>({
     initialState: () => ({ entries: new Map(), ledger: new Map() }),
-    mutableLevels: 2,
     apply({ entries, ledger }, request) {
       ledger.set(request.id, (ledger.get(request.id) ?? 0) + 1);
       const rows: Rows = {

@@ -133,6 +133,7 @@ export interface CapturedSessions {
 export class SnapshotWithSessions implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
+  readonly pauseReason: string | undefined;
   readonly #inner: StateSnapshot;
   readonly #sessions: readonly SessionState[];
   readonly #others: readonly StateRecord[];
@@ -142,6 +143,7 @@ export class SnapshotWithSessions implements StateSnapshot {
   constructor(inner: StateSnapshot, { sessions, others }: CapturedSessions, codec: Codec<unknown, unknown>) {
     this.applied = inner.applied;
     this.codecId = formatWithSessions(inner.codecId);
+    this.pauseReason = inner.pauseReason;
     this.#inner = inner;
     this.#sessions = sessions;
     this.#others = others;

@@ -124,7 +124,9 @@ export function containerTypeOf(value: object): ContainerType | null {
  * `null`.
  */
 export function extraFieldOf(value: object, type: ContainerType | null): string | null {
-  const symbol = Object.getOwnPropertySymbols(value)[0];
+  const symbols = Object.getOwnPropertySymbols(value);
+  // While a snapshot is built, a Map of the state may have its own iterator method (see copy-on-write.ts).
+  const symbol = type === 'map' ? symbols.find((name) => name !== Symbol.iterator) : symbols[0];
   if (symbol !== undefined) {
     return String(symbol);
   }

@@ -99,11 +99,11 @@ export class ValueWriter {
     if (depth > depthMax) {
       throw this.fault(`nested deeper than ${depthMax} levels`, depth);
     }
-    this.rejectExtraField(value, type, depth);
+    this.#rejectExtraField(value, type, depth);
     this.writeMembers(value, type, depth);
   }
 
-  protected rejectExtraField(value: object, type: ContainerType | null, depth: number): void {
+  #rejectExtraField(value: object, type: ContainerType | null, depth: number): void {
     const extra = extraFieldOf(value, type);
     if (extra !== null) {
       throw this.fault(`${nameOfClass(value)} with an extra property '${extra}'`, depth);
@@ -113,7 +113,7 @@ export class ValueWriter {
   /** Writes a date or binary data. Throws for any other object. */
   protected writeLeaf(value: object, depth: number): void {
     if (Object.getPrototypeOf(value) === Date.prototype) {
-      this.rejectExtraField(value, null, depth);
+      this.#rejectExtraField(value, null, depth);
       this.reserve(10);
       this.byte(0xd7);
       this.byte(EXT.date);

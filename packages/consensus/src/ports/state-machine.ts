@@ -38,6 +38,8 @@ export const IN_PLACE_FORMAT = 'in-place/1';
 export interface StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
+  /** Set if `apply` must unexpectedly wait until the chunks are read. The node logs this reason. */
+  readonly pauseReason?: string | undefined;
   /** Returns the snapshot's bytes. May be iterated only once, and should yield to the event loop between chunks. */
   chunks(): AsyncIterable<Uint8Array>;
   /**

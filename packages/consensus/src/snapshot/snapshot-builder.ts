@@ -29,6 +29,8 @@ export interface SnapshotBuilderDeps {
   readonly isStateWrong: () => boolean;
   /** `checksum` covers the content of the state; it is `null` if the state machine does not compute one. */
   readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
+  /** Called when a build starts during which nothing can be applied. See `StateSnapshot.pauseReason`. */
+  readonly onPausing?: (reason: string) => void;
   /** Called for each failed sync or build, except for those started by `build`, whose caller gets the error. */
   readonly onFailed: (error: unknown) => void;
   /** Present if the state is synced in place, instead of being copied, when a snapshot is due. */
@@ -284,6 +286,9 @@ export class SnapshotBuilder {
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {
       return null;
+    }
+    if (view.pauseReason !== undefined) {
+      this.#deps.onPausing?.(view.pauseReason);
     }
     const meta = this.#meta(view.applied);
     const writer = await this.#deps.snapshotStore.create(meta, view.codecId);

@@ -127,6 +127,7 @@ export class Snapshots {
         whenDurable: (index) => group.whenDurable(index),
         isStateWrong: () => group.applyQueue.isStateWrong,
         onBuilt: (built, checksum) => this.#onBuilt(built, checksum),
+        onPausing: (reason) => this.#deps.events.emit({ type: 'snapshot-pauses-writes', reason }),
         onFailed: (error) => this.#onBuildFailed(error),
         inPlace: sync && {
           sync,

@@ -20,7 +20,7 @@ export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
 const SLOW = {
   disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
   apply: 'apply is slow: if it recurs, make requests smaller',
-  snapshot: "writes wait while a snapshot is built: for a large state in memory, see 'mutableLevels'",
+  snapshot: 'writes wait while a snapshot is built: see "Snapshots of in-memory state" in docs/operations/running.md',
   'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
   leader: 'the disk of this leader is slower than those of its followers: transferring leadership',
 } as const;
@@ -59,6 +59,11 @@ const LINES: {
     fields: { waitingFor: reasons },
   }),
   'snapshot-built': () => null,
+  'snapshot-pauses-writes': ({ reason }) => ({
+    level: 'warn',
+    subject: 'snapshot pause',
+    message: `writes wait while a snapshot is built, because ${reason}: see "Snapshots of in-memory state" in docs/operations/running.md`,
+  }),
   'snapshot-installed': ({ from }) => ({
     level: 'info',
     subject: 'snapshot',

@@ -21,6 +21,8 @@ export type NodeEvent =
   /** A remote caller requested a change. `message` names the caller and the change. */
   | { readonly type: 'action-requested'; readonly action: string; readonly message: string }
   | { readonly type: 'snapshot-built'; readonly lastLogId: LogId; readonly sizeBytes: number }
+  /** This node applies nothing until the snapshot that it has started to build is encoded. */
+  | { readonly type: 'snapshot-pauses-writes'; readonly reason: string }
   | { readonly type: 'snapshot-installed'; readonly lastLogId: LogId; readonly from: NodeId }
   | { readonly type: 'snapshot-failed'; readonly peer: NodeId | null; readonly error: Error }
   /** `apply` threw `error`. Emitted by every running node that applies the entry, but not during replay at startup. */

@@ -68,7 +68,7 @@ function act(rows: Rows, request: Request): unknown {
   return typeof row === 'object' && row !== null ? Object.keys(row).length : row;
 }
 
-/** Modifies a container in place. Dates and binary data are left unchanged, as `mutableLevels` requires. */
+/** Modifies a container in place. Dates and binary data are left unchanged. */
 function changeInPlace(row: object): void {
   if (row instanceof Map) {
     row.set('changes', Number(row.get('changes') ?? 0) + 1);
@@ -85,14 +85,13 @@ function isLeaf(value: object): boolean {
   return value instanceof Date || value instanceof ArrayBuffer || ArrayBuffer.isView(value);
 }
 
-function memoryStorage(mutableLevels?: number): ReplicaStorage {
+function memoryStorage(): ReplicaStorage {
   let machine: MemStateMachine<Map<string, unknown>, Request, unknown>;
   return {
     make: () => {
       machine = new MemStateMachine<Map<string, unknown>, Request, unknown>({
         initialState: () => new Map(),
         apply: act,
-        ...(mutableLevels === undefined ? {} : { mutableLevels }),
       });
       return machine;
     },
@@ -197,7 +196,6 @@ async function restart(machine: Machine, storage: ReplicaStorage): Promise<Machi
 
 const STORAGES: readonly (readonly [name: string, makeStorage: () => ReplicaStorage, seeds: number])[] = [
   ['MemStateMachine', () => memoryStorage(), 20],
-  ['MemStateMachine with mutableLevels', () => memoryStorage(2), 20],
   ['LmdbStateMachine', diskStorage, 15],
 ];
 

@@ -1,6 +1,6 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
-import { ConsensusError, describeValue, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
+import { ConsensusError, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
 import { Slices } from '../../base/slices.ts';
 import { BOOLEAN, checkOptions, FUNCTION, type OptionRules, required, SYNC_FUNCTION } from '../../base/validation.ts';
 import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
@@ -29,6 +29,7 @@ import {
   type StateSnapshot,
 } from '../../ports/state-machine.ts';
 import { systemClock, systemTimers } from '../../system/system-ports.ts';
+import { CopyOnWrite } from './copy-on-write.ts';
 import { runGuarded } from './query-guard.ts';
 import { crcOfFrames, decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
 import {
@@ -49,6 +50,9 @@ export interface MemStateMachineOptions<State, Request, Response> {
   /**
    * Applies a request by modifying the state in place. It must be synchronous and deterministic: if it uses anything
    * but its arguments, the replicas diverge. docs/guide/determinism.md lists what differs between versions of Node.js.
+   *
+   * It must reach objects of the state only through `state`, and read a `Map` only through the `Map`'s own methods. A
+   * snapshot that is being built would include changes that are made through a reference kept elsewhere.
    *
    * It may return a part of the state, because callers receive a copy. If it throws, the caller gets an
    * `ApplyFailedError`, but earlier modifications are not rolled back, so check the request before changing the state.
@@ -77,19 +81,6 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * `NODE_ENV` is `production`.
    */
   readonly guardsQueries?: boolean | undefined;
-  /**
-   * The number of levels of `Map`s, `Set`s, plain objects and arrays that `apply` modifies in place, counted from the
-   * root of the state; at least 1. A snapshot then copies only those levels, so requests are applied while it is built.
-   * `apply` must treat deeper values, and dates and binary data at any level, as immutable: it may replace them but not
-   * modify them. To move such a value to a mutable level, move a copy.
-   *
-   * - 1: the state itself. `state.set(id, { ...account, balance })` is allowed, `account.balance = 0` is not.
-   * - 2: also its direct members, as in `state.accounts.set(id, { ...account, balance })`.
-   *
-   * If `apply` breaks this rule, the replicas diverge. `stateMachineSuite` detects that if its requests trigger it.
-   * Cannot be combined with `snapshot`. Default: all levels are mutable.
-   */
-  readonly mutableLevels?: number;
   /**
    * Yields the parts of a snapshot, from which `restore` rebuilds an equal state. Required for states other than a
    * `Map`, `Set`, plain object, array or primitive. Applies wait until the last part is encoded, unless
@@ -123,18 +114,18 @@ export interface MemStateMachineOptions<State, Request, Response> {
  * between two parts is restored as two objects.
  *
  * Building or restoring a snapshot yields to the event loop every few milliseconds, whatever the size of the state.
- * While a snapshot is built, applies are paused:
+ * Applies continue while a snapshot is built, because each object is copied before `apply` first reaches it. That
+ * requires the bulk of the state to be in `Map`s. Applies are paused until the state is encoded, which takes 1 to 4 s for
+ * 10^6 small objects, in these cases (see docs/operations/running.md):
  *
- * - With `mutableLevels`, or if the state consists of primitive values in at most 1000 `Map`s, `Set`s, plain objects
- *   and arrays: while references to the values are copied. That takes 10 to 20 ms for 2 ** 20 entries, about 50 ms per
- *   10^6 entries in larger containers, and 16 bytes of memory per entry. The values are encoded later.
- * - With `isSnapshotDetached`: while `snapshot` runs.
- * - Otherwise: until the state is encoded, which takes 1 to 4 s for 10^6 small objects.
+ * - More than 50,000 objects can be reached without reading from a `Map` of at least 64 entries.
+ * - One request has recently reached more than 50,000 objects during a snapshot.
+ * - The `snapshot` option is used without `isSnapshotDetached`.
  *
- * Some work cannot be split and blocks the event loop. A single string or binary value is encoded in one step, and a
- * large array is compared with a copy (10 ms for 10^6 items). A `Map` or `Set` rehashes all entries when it grows,
- * including during an apply (50 ms at 2 ** 19 entries, doubling with the size). Every operation on a plain object with
- * 10^5 or more properties is slow, so use a `Map` instead.
+ * Some work cannot be split and blocks the event loop. A snapshot copies the references in a container in one step (10
+ * to 20 ms for 10^6 entries), and encodes a single string or binary value in one step. A `Map` or `Set` rehashes all
+ * entries when it grows, including during an apply (50 ms at 2 ** 19 entries, doubling with the size). Every operation
+ * on a plain object with 10^5 or more properties is slow, so use a `Map` instead.
  */
 export class MemStateMachine<State, Request, Response> implements StateMachine<Request, Response, State> {
   /** After a restart the state is rebuilt from snapshot and log. */
@@ -143,6 +134,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   readonly validate?: (request: Request) => unknown;
   readonly versions: RequestVersions;
   readonly #options: MemStateMachineOptions<State, Request, Response>;
+  readonly #apply: MemStateMachineOptions<State, Request, Response>['apply'];
   readonly #guardsQueries: boolean;
   readonly #clock: Clock;
   readonly #timers: Timers;
@@ -160,12 +152,14 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   /** Pauses applies while a snapshot is reading the live state. */
   readonly #applies = new ApplyGate();
 
-  /** @throws TypeError, RangeError if options are missing, invalid or contradictory */
+  /** @throws TypeError if options are missing, invalid or contradictory */
   constructor(options: MemStateMachineOptions<State, Request, Response>) {
     checkStateMachineOptions(options);
-    const { initialState, validate, snapshot, restore, mutableLevels = null, isSnapshotDetached = false } = options;
+    const { initialState, validate, snapshot, restore, isSnapshotDetached = false } = options;
     const { clock = systemClock, timers = systemTimers } = options;
+    const copyOnWrite = new CopyOnWrite();
     this.#options = options;
+    this.#apply = copyOnWrite.guard(options.apply.bind(options));
     this.#guardsQueries = options.guardsQueries ?? process.env['NODE_ENV'] !== 'production';
     this.versions = options.versions ?? FIRST_VERSION;
     if (validate !== undefined) {
@@ -179,7 +173,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       this.#builder = { kind: 'custom', restore };
     } else {
       const kind = kindOfState(this.#state);
-      this.#views = plainStateViews(kind, mutableLevels, timers);
+      this.#views = plainStateViews(kind, copyOnWrite);
       this.#builder = { kind };
     }
   }
@@ -236,18 +230,15 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return this.#applyAll(entries, keep);
   }
 
-  /** Captures the current state. Applies are paused until it resolves or, if the state cannot be copied, is encoded. */
+  /** Captures the current state. If it cannot be preserved by copy-on-write, applies are paused until it is encoded. */
   async snapshot(): Promise<StateSnapshot> {
     this.#checkUsable('snapshot');
     const applied = this.applied();
     const failedEntries = this.#failedEntries;
     const release = this.#applies.hold();
     try {
-      const view = await this.#views.view(this.#state, release);
-      this.#checkOpen('snapshot');
-      return new MemStateSnapshot(applied, view, {
+      return new MemStateSnapshot(applied, this.#views(this.#state, release), {
         slices: this.#slices(),
-        mutableLevels: this.#options.mutableLevels ?? null,
         failedEntries,
       });
     } catch (error) {
@@ -287,7 +278,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
 
   async checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
     const crc = await crcOfFrames(chunks);
-    return this.#builder.kind === 'custom' ? null : contentChecksum(crc, this.#options.mutableLevels ?? null);
+    return this.#builder.kind === 'custom' ? null : contentChecksum(crc);
   }
 
   async close(): Promise<void> {
@@ -330,7 +321,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     let response: Synchronous<Response>;
     try {
       const { term, index } = logId;
-      response = this.#options.apply(this.#state, request, { logId: { term, index }, timeMs, version: this.#version });
+      response = this.#apply(this.#state, request, { logId: { term, index }, timeMs, version: this.#version });
     } catch (error) {
       if (this.#options.fatalApplyErrors === true) {
         throw error;
@@ -387,7 +378,6 @@ const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown
   versions: true,
   fatalApplyErrors: BOOLEAN,
   guardsQueries: BOOLEAN,
-  mutableLevels: true,
   snapshot: FUNCTION,
   isSnapshotDetached: BOOLEAN,
   restore: FUNCTION,
@@ -399,15 +389,9 @@ function checkStateMachineOptions<State, Request, Response>(
   options: MemStateMachineOptions<State, Request, Response>,
 ): void {
   checkOptions('MemStateMachine', options, OPTION_NAMES);
-  const { snapshot, restore, mutableLevels, isSnapshotDetached } = options;
+  const { snapshot, restore, isSnapshotDetached } = options;
   if ((snapshot === undefined) !== (restore === undefined)) {
     throw new TypeError("pass both 'snapshot' and 'restore', or neither");
-  }
-  if (mutableLevels !== undefined && (!Number.isSafeInteger(mutableLevels) || mutableLevels < 1)) {
-    throw new RangeError(`'mutableLevels' must be a positive integer, not ${describeValue(mutableLevels)}`);
-  }
-  if (mutableLevels !== undefined && snapshot !== undefined) {
-    throw new TypeError("'mutableLevels' cannot be combined with 'snapshot'; use 'isSnapshotDetached' instead");
   }
   if (isSnapshotDetached === true && (snapshot === undefined || isGenerator(snapshot))) {
     throw new TypeError("'isSnapshotDetached' requires a 'snapshot' function that is not a generator");

@@ -8,6 +8,7 @@
  * Binary data above 1 MiB is not guarded.
  */
 import { inspect, isDeepStrictEqual, types } from 'node:util';
+import { isGuard } from './copy-on-write.ts';
 
 type Method = (this: unknown, ...args: unknown[]) => unknown;
 
@@ -145,11 +146,12 @@ class QueryGuard {
 
   #get(original: object, proxy: object, key: string | symbol, path: Path): unknown {
     const memberPath = (): string => path() + stepTo(key);
-    const { value, get } = findProperty(original, key) ?? {};
+    const holder = isGuard(original, key) ? Map.prototype : original;
+    const { value, get } = findProperty(holder, key) ?? {};
     if (get !== undefined) {
       return needsOriginal(get) ? this.#callOnOriginal(original, get, [], memberPath) : get.call(proxy);
     }
-    if (typeof value !== 'function' || key === 'constructor' || Object.hasOwn(original, key)) {
+    if (typeof value !== 'function' || key === 'constructor' || (holder === original && Object.hasOwn(original, key))) {
       return this.wrap(value, memberPath);
     }
     if (typeof key === 'string' && mutatorsOf(original)?.test(key) === true) {

@@ -29,17 +29,9 @@ import {
   VALUE_RULES,
 } from '../../codec/value-format.ts';
 import { ValueReader } from '../../codec/value-reader.ts';
-import { describePath, type ObjectMap, ValueFault, ValueWriter } from '../../codec/value-writer.ts';
-import {
-  fieldFaultOf,
-  integrityOf,
-  isKeyed,
-  MemoryRanges,
-  membersOf,
-  setIntegrity,
-  sizeOf,
-} from './state-containers.ts';
-import { type CopiedContainer, membersOfCopy } from './state-copy.ts';
+import { describePath, ValueFault, ValueWriter } from '../../codec/value-writer.ts';
+import type { StateCopy } from './copy-on-write.ts';
+import { copyContent, inspect, isKeyed, MemoryRanges, membersOf, setIntegrity, sizeOf } from './state-containers.ts';
 
 /** Identifies the format and version of the snapshots that a `MemStateMachine` writes. */
 export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';
@@ -84,9 +76,11 @@ const INLINE_DEPTH_MAX = 64;
 /** A deferred container whose members have not all been written yet. */
 interface OpenContainer {
   readonly id: number;
+  readonly value: object;
   readonly type: ContainerType;
   readonly integrity: Integrity;
-  readonly members: Iterator<unknown>;
+  /** `null` until the first member is written. */
+  members: Iterator<unknown> | null;
   /** The number of members written so far. */
   count: number;
   isDone: boolean;
@@ -100,16 +94,16 @@ interface OpenContainer {
  * follow in later frames. Size and depth are therefore unlimited, and shared references are preserved.
  */
 export class StateWriter extends ValueWriter {
-  readonly #copies: ObjectMap<CopiedContainer> | null;
+  readonly #copy: StateCopy | null;
   readonly #memory = new MemoryRanges();
   readonly #open: OpenContainer[] = [];
   /** The deferred container whose members are being written, or `null` at the start of a value. */
   #current: OpenContainer | null = null;
 
-  /** @param copies Copies to encode instead of the live containers. */
-  constructor(copies: ObjectMap<CopiedContainer> | null) {
+  /** @param copy Preserves the values while they are modified; `null` if they do not change during the encoding. */
+  constructor(copy: StateCopy | null) {
     super(VALUE_RULES);
-    this.#copies = copies;
+    this.#copy = copy;
   }
 
   /**
@@ -155,35 +149,20 @@ export class StateWriter extends ValueWriter {
   }
 
   protected override writeObject(value: object, depth: number): void {
-    const copy = this.#copies?.get(value);
-    if (copy !== undefined) {
-      this.#writeDeferred(copy, membersOfCopy(copy), depth);
-      return;
+    const { type, integrity, fault, content } = this.#copy?.get(value) ?? inspect(value);
+    if (fault !== null) {
+      throw this.fault(fault, depth);
     }
-    const type = containerTypeOf(value);
-    const integrity = integrityOf(value);
     if (type === null) {
-      this.#writeWith(integrity, () => this.writeLeaf(value, depth));
-      return;
-    }
-    this.rejectExtraField(value, type, depth);
-    const fieldFault = fieldFaultOf(value, type, integrity);
-    if (fieldFault !== null) {
-      throw this.fault(fieldFault, depth);
-    }
-    if (this.at >= FRAME_BYTES || depth >= INLINE_DEPTH_MAX || sizeOf(value, type) > INLINE_MEMBERS_MAX) {
-      this.#writeDeferred({ type, integrity }, membersOf(value, type)[Symbol.iterator](), depth);
+      if ((ArrayBuffer.isView(value) || value instanceof ArrayBuffer) && !this.#memory.tryAdd(value)) {
+        throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
+      }
+      this.#writeWith(integrity, () => this.writeLeaf(content, depth));
+    } else if (this.at >= FRAME_BYTES || depth >= INLINE_DEPTH_MAX || sizeOf(content, type) > INLINE_MEMBERS_MAX) {
+      this.#writeDeferred(value, type, integrity, depth);
     } else {
-      this.#writeWith(integrity, () => this.writeMembers(value, type, depth));
+      this.#writeWith(integrity, () => this.writeMembers(content, type, depth));
     }
-  }
-
-  protected override writeLeaf(value: object, depth: number): void {
-    const isMemory = ArrayBuffer.isView(value) || value instanceof ArrayBuffer;
-    if (isMemory && !this.#memory.tryAdd(value)) {
-      throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
-    }
-    super.writeLeaf(value, depth);
   }
 
   #writeWith(integrity: Integrity, write: () => void): void {
@@ -197,18 +176,24 @@ export class StateWriter extends ValueWriter {
     this.endExt(start);
   }
 
-  #writeDeferred(
-    { type, integrity }: Pick<OpenContainer, 'type' | 'integrity'>,
-    members: Iterator<unknown>,
-    depth: number,
-  ): void {
+  #writeDeferred(value: object, type: ContainerType, integrity: Integrity, depth: number): void {
     this.smallExt(EXT.later, CONTAINER_TYPES.indexOf(type));
     const [id, parent, path] = [this.ids.count - 1, this.#current, this.path.slice(0, depth)];
-    this.#open.push({ id, type, integrity, members, count: 0, isDone: false, parent, path });
+    this.#open.push({ id, value, type, integrity, members: null, count: 0, isDone: false, parent, path });
+  }
+
+  /** `apply` may reach and modify a container between two of its frames, so the members are read from a copy. */
+  #membersOf({ value, type, integrity }: OpenContainer): Iterator<unknown> {
+    const content =
+      this.#copy === null
+        ? value
+        : (this.#copy.get(value)?.content ?? copyContent({ type, integrity, fault: null, content: value }));
+    return membersOf(content, type)[Symbol.iterator]();
   }
 
   /** Writes members until the frame is full. */
   #continue(container: OpenContainer): void {
+    container.members ??= this.#membersOf(container);
     const { id, type, members, integrity } = container;
     this.#current = container;
     this.reserve(9);

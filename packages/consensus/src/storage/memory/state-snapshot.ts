@@ -1,6 +1,6 @@
 /**
- * Takes and restores snapshots of a `MemStateMachine`. A snapshot reads either a copy of the state, or the live state
- * while applies are paused.
+ * Takes and restores snapshots of a `MemStateMachine`. A snapshot reads the live state, which is either preserved by
+ * copy-on-write or unchanged because applies are paused.
  */
 
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
@@ -10,9 +10,8 @@ import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
 import { ValueFault } from '../../codec/value-writer.ts';
 import { isSameLogId, logId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import type { Timers } from '../../ports/clock.ts';
 import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
-import { copyState, runInSteps, type StateCopies } from './state-copy.ts';
+import type { CopyOnWrite, StateCopy } from './copy-on-write.ts';
 import {
   FrameEncoder,
   kindOfState,
@@ -26,8 +25,10 @@ import {
 /** The data that a snapshot encodes. */
 interface MemStateView {
   readonly kind: StateKind;
-  /** Copies to encode instead of the live containers, or `null` if nothing was copied. */
-  readonly copies: StateCopies | null;
+  /** `null` if the parts do not change until the view is released. */
+  readonly copy: StateCopy | null;
+  /** See `StateSnapshot.pauseReason`. */
+  readonly pauseReason?: string;
   /** Returns the state, or the parts from the application's `snapshot`. Called once, when encoding starts. */
   parts(): Iterable<unknown> | AsyncIterable<unknown>;
   /** Signals that the view is no longer read, so applies may resume. Idempotent. */
@@ -36,19 +37,18 @@ interface MemStateView {
 
 interface MemStateSnapshotOptions {
   readonly slices: Slices;
-  readonly mutableLevels: number | null;
   readonly failedEntries: number;
 }
 
-/** The encoding depends on which levels are copied, so checksums are comparable only for equal `mutableLevels`. */
-export function contentChecksum(crc: number, mutableLevels: number | null): ContentChecksum {
-  return { method: `${MEM_STATE_CODEC_ID} levels ${mutableLevels ?? 'all'}`, value: hex(crc) };
+export function contentChecksum(crc: number): ContentChecksum {
+  return { method: MEM_STATE_CODEC_ID, value: hex(crc) };
 }
 
-/** Encodes a view lazily, as its chunks are read. The view's data must not change until it is released. */
+/** Encodes a view lazily, as its chunks are read. */
 export class MemStateSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string = MEM_STATE_CODEC_ID;
+  readonly pauseReason: string | undefined;
   /** `null` once the view is released, so that its data can be garbage-collected. */
   #view: MemStateView | null;
   readonly #options: MemStateSnapshotOptions;
@@ -58,6 +58,7 @@ export class MemStateSnapshot implements StateSnapshot {
 
   constructor(applied: AppliedState, view: MemStateView, options: MemStateSnapshotOptions) {
     this.applied = applied;
+    this.pauseReason = view.pauseReason;
     this.#options = options;
     this.#view = view;
   }
@@ -88,7 +89,7 @@ export class MemStateSnapshot implements StateSnapshot {
 
   /** `null` with a custom `snapshot` function, which may encode equal states differently. */
   checksum(): ContentChecksum | null {
-    return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc, this.#options.mutableLevels);
+    return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc);
   }
 
   async close(): Promise<void> {
@@ -106,7 +107,7 @@ export class MemStateSnapshot implements StateSnapshot {
       ...(failedEntries !== NO_FAILED_ENTRIES && { failedEntries }),
     };
     this.#options.slices.begin();
-    const writer = new StateWriter(view.copies);
+    const writer = new StateWriter(view.copy);
     const frames = new FrameEncoder();
     yield* this.#write(writer, [header], frames);
     const parts = view.parts();
@@ -159,26 +160,19 @@ export class MemStateSnapshot implements StateSnapshot {
   }
 }
 
-/** Creates the views for one state machine's snapshots. */
-export interface StateViews<State> {
-  /** Calls `release` as soon as applies may resume: immediately after a copy, otherwise once the view is encoded. */
-  view(state: State, release: () => void): Promise<MemStateView>;
-}
+/** Creates the view for a snapshot, and calls `release` as soon as applies may resume. */
+export type StateViews<State> = (state: State, release: () => void) => MemStateView;
 
 /** Views of a state that consists of plain data. */
-export function plainStateViews(
-  kind: PlainStateKind,
-  mutableLevels: number | null,
-  timers: Timers,
-): StateViews<unknown> {
-  return {
-    async view(state, release) {
-      const copies = await runInSteps(copyState(state, mutableLevels), timers);
-      if (copies !== null) {
-        release();
-      }
-      return { kind, copies, parts: () => [state], release: copies === null ? release : noop };
-    },
+export function plainStateViews(kind: PlainStateKind, copyOnWrite: CopyOnWrite): StateViews<unknown> {
+  return (state, release) => {
+    const parts = (): unknown[] => [state];
+    const copy = copyOnWrite.preserve(state);
+    if (typeof copy === 'string') {
+      return { kind, copy: null, pauseReason: copy, parts, release };
+    }
+    release();
+    return { kind, copy, parts, release: () => copy.release() };
   };
 }
 
@@ -187,15 +181,13 @@ export function customStateViews<State>(
   partsOf: (state: State) => Iterable<unknown> | AsyncIterable<unknown>,
   isDetached: boolean,
 ): StateViews<State> {
-  return {
-    async view(state, release) {
-      if (!isDetached) {
-        return { kind: 'custom', copies: null, parts: () => partsOf(state), release };
-      }
-      const parts = partsOf(state);
-      release();
-      return { kind: 'custom', copies: null, parts: () => parts, release: noop };
-    },
+  return (state, release) => {
+    if (!isDetached) {
+      return { kind: 'custom', copy: null, parts: () => partsOf(state), release };
+    }
+    const parts = partsOf(state);
+    release();
+    return { kind: 'custom', copy: null, parts: () => parts, release: noop };
   };
 }
 

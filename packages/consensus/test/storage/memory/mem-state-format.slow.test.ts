@@ -5,7 +5,7 @@ import { SnapshotError } from '../../../src/base/errors.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
-import { collect, type Options, open, put, restore, take } from './mem-state-support.ts';
+import { collect, open, put, restore, take } from './mem-state-support.ts';
 
 const META: SnapshotMeta = { id: 'a', lastLogId: logId(3, 1), lastTimeMs: 9, membership: NO_MEMBERSHIP };
 
@@ -79,16 +79,13 @@ describe('the format zlayer-mem-state/1', () => {
 
   for (const [name, state] of Object.entries(largeStates())) {
     test(`round-trips ${name} in small frames`, async () => {
-      for (const mutableLevels of [undefined, 1, 2, 9]) {
-        const options: Options<unknown> = { initialState: () => state, apply: () => null };
-        const machine = await open(mutableLevels === undefined ? options : { ...options, mutableLevels });
-        const { snapshot, chunks } = await take(machine);
-        const copy = await open({ initialState: () => emptyLike(state), apply: () => null });
-        await restore(copy, snapshot, chunks);
-        assert.deepEqual(ordered(copy.state), ordered(state));
-        const longest = Math.max(...frames(chunks).map((frame) => frame.byteLength));
-        assert.ok(longest < 60_000, `a frame of ${longest} bytes`);
-      }
+      const machine = await open<unknown>({ initialState: () => state, apply: () => null });
+      const { snapshot, chunks } = await take(machine);
+      const copy = await open({ initialState: () => emptyLike(state), apply: () => null });
+      await restore(copy, snapshot, chunks);
+      assert.deepEqual(ordered(copy.state), ordered(state));
+      const longest = Math.max(...frames(chunks).map((frame) => frame.byteLength));
+      assert.ok(longest < 60_000, `a frame of ${longest} bytes`);
     });
   }
 
@@ -150,13 +147,10 @@ describe('the format zlayer-mem-state/1', () => {
       [{ all: new Uint8Array(memory), word: new Uint32Array(memory, 4) }, /state\.word': a Uint32Array that shares/],
     ];
     for (const [state, message] of states) {
-      for (const mutableLevels of [undefined, 1, 3]) {
-        const options: Options<unknown> = { initialState: () => state, apply: () => null };
-        const machine = await open(mutableLevels === undefined ? options : { ...options, mutableLevels });
-        const view = await machine.snapshot();
-        await assert.rejects(() => collect(view), { code: 'SNAPSHOT', message });
-        assert.deepEqual(await machine.apply([put(1, 'a', 1)]), [null]);
-      }
+      const machine = await open<unknown>({ initialState: () => state, apply: () => null });
+      const view = await machine.snapshot();
+      await assert.rejects(() => collect(view), { code: 'SNAPSHOT', message });
+      assert.deepEqual(await machine.apply([put(1, 'a', 1)]), [null]);
     }
   });
 
@@ -178,15 +172,12 @@ describe('the format zlayer-mem-state/1', () => {
       proto: JSON.parse('{"__proto__":1}'),
       views: [new Uint8Array(memory, 0, 4), new Uint8Array(memory, 4)],
     };
-    for (const mutableLevels of [undefined, 1, 3]) {
-      const options: Options<unknown> = { initialState: () => state, apply: () => null };
-      const machine = await open(mutableLevels === undefined ? options : { ...options, mutableLevels });
-      const { snapshot, chunks } = await take(machine);
-      await restore(machine, snapshot, chunks);
-      assert.notEqual(machine.state, state);
-      // Views are compared by content only, because each now has its own buffer.
-      expectSameValue(machine.state, state);
-    }
+    const machine = await open<unknown>({ initialState: () => state, apply: () => null });
+    const { snapshot, chunks } = await take(machine);
+    await restore(machine, snapshot, chunks);
+    assert.notEqual(machine.state, state);
+    // Views are compared by content only, because each now has its own buffer.
+    expectSameValue(machine.state, state);
   });
 
   test('rejects corrupt bytes only with a SnapshotError, and keeps the state', async () => {

@@ -70,15 +70,9 @@ interface Stored {
 
 conforms<Map<string, Stored>>('a Map of objects', { initialState: () => new Map() }, putObject);
 
-conforms<Map<string, Stored>>(
-  'a Map of objects that are replaced',
-  { initialState: () => new Map(), mutableLevels: 1 },
-  putObject,
-);
-
 conforms<{ count: number; readonly byKey: Map<string, Stored>; readonly keys: string[] }>(
-  'an object of containers whose values are replaced',
-  { initialState: () => ({ count: 0, byKey: new Map(), keys: [] }), mutableLevels: 2 },
+  'an object of containers',
+  { initialState: () => ({ count: 0, byKey: new Map(), keys: [] }) },
   (state, request) => {
     state.count += 1;
     state.keys.push(request.key);

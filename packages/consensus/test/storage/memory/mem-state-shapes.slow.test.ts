@@ -5,8 +5,8 @@ import { collect, type Options, open, put, restore, take } from './mem-state-sup
 
 type Container = Map<unknown, unknown> | Set<unknown> | unknown[] | Record<string, unknown>;
 
-/** Container counts around the limits for inline encoding and for copying. */
-const COUNTS = [3, 64, 66, 999, 1000, 1001, 1002];
+/** Container counts around the limits for inline encoding and for guarding a Map. */
+const COUNTS = [3, 64, 66, 1000];
 
 /** For each shape, the index of the parent of the container at index `at`. */
 const SHAPES: Readonly<Record<string, (at: number, random: SeededRandom) => number>> = {
@@ -48,31 +48,27 @@ function membersOf(value: object): unknown[] {
   return value instanceof Date ? [value.getTime()] : Object.entries(value).flat();
 }
 
-/** Lists every object once, with its level and its members. Members that are objects appear as numbers. */
-function describeObjects(state: object): { readonly levels: Map<object, number>; readonly lines: string[] } {
-  const [levels, ids, lines] = [new Map([[state, 1]]), new Map([[state, 0]]), [] as string[]];
-  for (const [value, level] of levels) {
+/** Lists every object once, with its members. Members that are objects appear as numbers. */
+function describeObjects(state: object): { readonly ids: Map<object, number>; readonly lines: string[] } {
+  const [ids, lines] = [new Map([[state, 0]]), [] as string[]];
+  for (const value of ids.keys()) {
     const members = membersOf(value).map((member) => {
       if (typeof member !== 'object' || member === null) {
         return member;
       }
-      levels.set(member, levels.get(member) ?? level + 1);
       ids.set(member, ids.get(member) ?? ids.size);
       return `#${ids.get(member)}`;
     });
     lines.push(`${value.constructor.name} ${members.join()}`);
   }
-  return { levels, lines };
+  return { ids, lines };
 }
 
-/** Modifies everything that `mutableLevels` allows. */
-function changeAll(state: object, mutableLevels: number | undefined): null {
-  for (const [value, level] of describeObjects(state).levels) {
+function changeAll(state: object): null {
+  for (const value of describeObjects(state).ids.keys()) {
     if (value instanceof Date || value instanceof Uint8Array) {
-      if (mutableLevels === undefined) {
-        value instanceof Date ? value.setTime(1) : value.fill(1);
-      }
-    } else if (level <= (mutableLevels ?? level)) {
+      value instanceof Date ? value.setTime(1) : value.fill(1);
+    } else {
       // Safe: all other objects in the state are containers.
       add(value as Container, 'late', 'late');
     }
@@ -97,16 +93,14 @@ async function checkSnapshot(options: Options<object>, what: string): Promise<vo
 for (const [shape, parentOf] of Object.entries(SHAPES)) {
   test(`a snapshot of a ${shape} of containers excludes a concurrent apply that modifies them all`, async () => {
     for (const count of COUNTS) {
-      for (const [seed, mutableLevels] of [undefined, undefined, undefined, 1, 3].entries()) {
+      for (const seed of [0, 1, 2]) {
         const initialState = (): object => {
           const random = new SeededRandom(`${count} ${seed}`);
           const all = containersOf(count, (at) => parentOf(at, random), random);
           add(random.pick(all), [0, new Date(0), new Uint8Array(2)][seed % 3], 'leaf');
           return all[0] ?? {};
         };
-        const apply = (state: object): null => changeAll(state, mutableLevels);
-        const options = { initialState, apply, ...(mutableLevels !== undefined && { mutableLevels }) };
-        await checkSnapshot(options, `${count} containers, seed ${seed}`);
+        await checkSnapshot({ initialState, apply: changeAll }, `${count} containers, seed ${seed}`);
       }
     }
   });

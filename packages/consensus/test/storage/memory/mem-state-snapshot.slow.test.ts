@@ -16,8 +16,20 @@ import {
   take,
 } from './mem-state-support.ts';
 
-/** More objects than a snapshot copies without `mutableLevels`, so applies wait until they are encoded. */
-const TOO_MANY = 2000;
+/** A state machine that pauses applies during a snapshot, because its `snapshot` hook reads the live state. */
+function pausingMap(keys: number): Promise<MapMachine> {
+  return filledMap(keys, {
+    snapshot: (state) => state,
+    async restore(parts) {
+      const state = new Map<unknown, unknown>();
+      for await (const part of parts) {
+        assert.ok(Array.isArray(part));
+        state.set(part[0], part[1]);
+      }
+      return state;
+    },
+  });
+}
 
 describe('a snapshot of MemStateMachine', () => {
   test('round-trips a Map of 100,000 keys in chunks of at most 64 KiB', async () => {
@@ -67,8 +79,8 @@ describe('a snapshot of MemStateMachine', () => {
     assert.notEqual(copy.state.a, shared);
   });
 
-  test('is encoded incrementally, and pauses applies until encoding ends', async () => {
-    const machine = await filledMap(50_000);
+  test('is encoded incrementally, and with a snapshot hook pauses applies until encoding ends', async () => {
+    const machine = await pausingMap(50_000);
     const view = await machine.snapshot();
     const chunks = view.chunks()[Symbol.asyncIterator]();
     await chunks.next();
@@ -87,9 +99,9 @@ describe('a snapshot of MemStateMachine', () => {
   });
 
   test('is consistent when two are open at once', async () => {
-    const machine = await filledMap(TOO_MANY);
+    const machine = await pausingMap(2000);
     const [first, second] = [await machine.snapshot(), await machine.snapshot()];
-    const applied = machine.apply([put(TOO_MANY + 1, 'late', 1)]);
+    const applied = machine.apply([put(2001, 'late', 1)]);
     const firstChunks = await collect(first);
     assert.equal(machine.state.has('late'), false);
     const secondChunks = await collect(second);
@@ -248,15 +260,15 @@ describe('a restore of MemStateMachine', () => {
   });
 
   test('rejects a paused apply when the state is replaced or the state machine is closed', async () => {
-    const other = await take(await filledMap(20));
+    const other = await take(await pausingMap(20));
     const ends = [
       (machine: MapMachine) => restore(machine, other.snapshot, other.chunks),
       (machine: MapMachine) => machine.close(),
     ];
     for (const end of ends) {
-      const machine = await filledMap(TOO_MANY);
+      const machine = await pausingMap(2000);
       const view = await machine.snapshot();
-      const rejected = assert.rejects(async () => await machine.apply([put(TOO_MANY + 1, 'late', 1)]), {
+      const rejected = assert.rejects(async () => await machine.apply([put(2001, 'late', 1)]), {
         code: 'STORAGE',
       });
       await end(machine);

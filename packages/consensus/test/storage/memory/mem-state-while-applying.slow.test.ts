@@ -4,26 +4,13 @@ import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import {
-  busyTimers,
-  collect,
-  filledMap,
-  type MapMachine,
-  metaOf,
-  type Options,
-  open,
-  openMap,
-  put,
-  restore,
-  take,
-} from './mem-state-support.ts';
+import { collect, filledMap, metaOf, type Options, open, openMap, put, restore, take } from './mem-state-support.ts';
 
-/** Copying this many primitive values takes more than one step. */
-const LARGE = 200_000;
+const LARGE = 20_000;
 
 describe('while a snapshot of MemStateMachine is built', () => {
-  test('requests are applied immediately to a Map with mutableLevels 1', async () => {
-    const machine = await filledMap(20_000, { mutableLevels: 1 });
+  test('requests are applied immediately to a Map of objects', async () => {
+    const machine = await filledMap(20_000);
     const before = structuredClone(machine.state);
     const view = await machine.snapshot();
     const chunks: Uint8Array[] = [];
@@ -58,49 +45,6 @@ describe('while a snapshot of MemStateMachine is built', () => {
     }
   });
 
-  test('requests wait if they could modify something that was not copied', async () => {
-    const machines = [
-      await filledMap(2000),
-      await open({ initialState: () => new Map([['at', new Date(1)]]), apply: () => null }),
-      await open({ initialState: () => ({ bytes: new Uint8Array(1) }), apply: () => null }),
-      await open({ initialState: () => [1], apply: () => null, snapshot: (state) => state, restore: () => [1] }),
-    ];
-    for (const machine of machines) {
-      const view = await machine.snapshot();
-      const applied = machine.apply([put(machine.applied().lastApplied.index + 1, 'late', 1)]);
-      assert.ok(applied instanceof Promise, 'the apply did not wait');
-      await collect(view);
-      assert.deepEqual(await applied, [null]);
-    }
-  });
-
-  test('a shared container is copied once, and requests do not wait', async () => {
-    const shared = new Map([['a', 1]]);
-    const make = () =>
-      new Map<unknown, unknown>([
-        ['here', shared],
-        ['there', { shared }],
-        [shared, 'as a key'],
-      ]);
-    for (const options of [{}, { mutableLevels: 2 }, { mutableLevels: 3 }]) {
-      shared.set('a', 1);
-      const apply = () => {
-        shared.set('a', 2);
-        return null;
-      };
-      const machine = await openMap({ ...options, initialState: make, apply });
-      const view = await machine.snapshot();
-      assert.deepEqual(machine.apply([put(1, 'late', 1)]), [null]);
-      const copy = await openMap();
-      await restore(copy, view, await collect(view));
-      const restored = copy.state.get('here');
-      assert.deepEqual(restored, new Map([['a', 1]]));
-      assert.deepEqual([...copy.state.keys()][2], restored);
-      assert.ok(copy.state.has(restored));
-      assert.equal((copy.state.get('there') as { shared: unknown }).shared, restored);
-    }
-  });
-
   test('requests wait for a snapshot hook unless it is detached', async () => {
     const options: Partial<Options<Map<unknown, unknown>>> = {
       snapshot: (state) => [...state],
@@ -127,38 +71,8 @@ describe('while a snapshot of MemStateMachine is built', () => {
     }
   });
 
-  test('requests that arrive while a large state is copied are applied before it is encoded', async () => {
-    const waiting: unknown[] = [];
-    const machine: MapMachine = await openMap({
-      initialState: () => new Map(numbers(LARGE).map((number) => [number, number])),
-      timers: busyTimers(() => {
-        waiting.push(machine.apply([put(waiting.length + 1, waiting.length, 'late')]));
-      }),
-    });
-    const view = await machine.snapshot();
-    assert.ok(waiting.length > 0, 'the state was copied in one step');
-    assert.ok(waiting.every((result) => result instanceof Promise));
-    assert.deepEqual(await Promise.all(waiting), Array(waiting.length).fill([null]));
-    assert.equal(machine.state.get(0), 'late');
-    const copy = await openMap();
-    await restore(copy, view, await collect(view));
-    assert.deepEqual([...copy.state.values()], numbers(LARGE));
-  });
-
-  test('a container that is too large to spread is copied in many steps', async () => {
-    const count = 2 ** 20 + 5000;
-    let ticks = 0;
-    const options: Options<number[]> = { initialState: () => numbers(count), apply: () => null };
-    const machine = await open({ ...options, timers: busyTimers(() => (ticks += 1)) });
-    const view = await machine.snapshot();
-    assert.ok(ticks > 50, `${ticks} ticks`);
-    const copy = await open({ ...options, initialState: () => [] });
-    await restore(copy, view, await collect(view));
-    assert.deepEqual(copy.state, numbers(count));
-  });
-
   test('a view that is closed halfway releases its references', async () => {
-    const machine = await filledMap(20_000, { mutableLevels: 1 });
+    const machine = await filledMap(20_000);
     const replaced = weakRefTo(machine.state.get('key 19000'));
     const view = await machine.snapshot();
     for await (const chunk of view.chunks()) {
@@ -172,14 +86,6 @@ describe('while a snapshot of MemStateMachine is built', () => {
     await collectGarbage();
     assert.equal(replaced.deref(), undefined);
     assert.equal(view.applied.lastApplied.index, 20_000);
-  });
-
-  test('closing the state machine rejects the snapshot and waiting applies', async () => {
-    const machine = await openMap({ initialState: () => new Map(numbers(LARGE).map((number) => [number, number])) });
-    const rejected = assert.rejects(() => machine.snapshot(), { code: 'STORAGE' });
-    const dropped = assert.rejects(async () => await machine.apply([put(1, 'late', 1)]), { code: 'STORAGE' });
-    await machine.close();
-    await Promise.all([rejected, dropped]);
   });
 
   test('a restore replaces the state, and the view keeps the old state', async () => {
@@ -198,10 +104,7 @@ describe('while a snapshot of MemStateMachine is built', () => {
   test('contradictory snapshot options are rejected', () => {
     const options = { initialState: () => [1], apply: () => null };
     const hooks = { snapshot: () => [], restore: () => [1] };
-    const cases: readonly [Options<number[]>, typeof TypeError | typeof RangeError][] = [
-      [{ ...options, mutableLevels: 0 }, RangeError],
-      [{ ...options, mutableLevels: 1.5 }, RangeError],
-      [{ ...options, ...hooks, mutableLevels: 1 }, TypeError],
+    const cases: readonly [Options<number[]>, typeof TypeError][] = [
       [{ ...options, isSnapshotDetached: true }, TypeError],
       [{ ...options, ...hooks, isSnapshotDetached: true, *snapshot() {} }, TypeError],
       [{ ...options, ...hooks, isSnapshotDetached: true, async *snapshot() {} }, TypeError],

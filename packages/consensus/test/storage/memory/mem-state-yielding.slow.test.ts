@@ -14,12 +14,6 @@ describe('MemStateMachine yields to the event loop', () => {
   test('while a snapshot is encoded', async () => {
     let ticks = 0;
     const timers = busyTimers(() => (ticks += 1));
-    for (const mutableLevels of [1, 2]) {
-      ticks = 0;
-      const { chunks } = await take(await filledMap(KEYS, { mutableLevels, timers }));
-      assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(chunks), `${ticks} ticks for ${chunksIn(chunks)} chunks`);
-    }
-    ticks = 0;
     const { chunks } = await take(await filledMap(KEYS, { timers }));
     assert.ok(ticks >= YIELDS_PER_CHUNK_MIN * chunksIn(chunks), `${ticks} ticks for ${chunksIn(chunks)} chunks`);
   });
