@@ -54,6 +54,18 @@ test('reports no progress beyond the undelivered events of a lagging watch', asy
   );
 });
 
+test('renews a lease without a log entry', async (t) => {
+  const client = await clientOfOne(t);
+  await client.call('Lease.LeaseGrant', { ID: 7n, TTL: 600n });
+  const raftIndex = async () => ((await client.call('Maintenance.Status', {})) as { raftIndex: bigint }).raftIndex;
+  const before = await raftIndex();
+  const renewals = client.openStream('Lease.LeaseKeepAlive');
+  renewals.write({ ID: 7n });
+  const replies = await renewals.end({ ID: 8n }).toArray();
+  assert.deepEqual(Object.fromEntries(replies.map(({ ID, TTL }) => [ID, TTL])), { 7: 600n, 8: 0n });
+  assert.equal(await raftIndex(), before);
+});
+
 test('renews a lease while the disk is too full for writes', async (t) => {
   const client = await clientOfOne(t);
   await client.call('Lease.LeaseGrant', { ID: 7n, TTL: 600n });

@@ -29,10 +29,12 @@ interface TrackedLease {
   readonly ttlMs: number;
   /** See `RevokeRequest`. */
   readonly period: number;
-  readonly expiresAtMs: number;
-  /** A revocation was proposed and may commit at any time. Only a renewal through the log can save the lease. */
-  isRevoking: boolean;
-  isProposed: boolean;
+  /** The time of the grant or of the last renewal. */
+  readonly startedAtMs: number;
+  /** The term in which a revocation was proposed. It may commit at any time, unless a renewal through the log wins. */
+  revokingTerm: number | null;
+  /** The term of the revocation whose outcome is awaited. */
+  proposedTerm: number | null;
 }
 
 /** The interval between expiry checks. A lease can outlive its TTL by this much. */
@@ -47,6 +49,8 @@ export class LeaseClock implements LeaseTracker {
   readonly #failures: FailureLog;
   /** The term in which this node is the leader; otherwise `null`. */
   #term: number | null = null;
+  /** When this node noticed that it leads. Every TTL restarts then, without a pass over all leases. */
+  #leaderSinceMs = Number.NEGATIVE_INFINITY;
   /** All leases. Every node tracks them, but only the leader's expiry times are used. */
   readonly #leases = new Map<bigint, TrackedLease>();
   #revocationsInFlight = 0;
@@ -91,7 +95,7 @@ export class LeaseClock implements LeaseTracker {
     }
     return leases.filter((lease) => {
       const tracked = this.#leases.get(lease);
-      if (tracked === undefined || tracked.isRevoking) {
+      if (tracked === undefined || tracked.revokingTerm === term) {
         return false;
       }
       this.#restart(lease, tracked);
@@ -104,12 +108,16 @@ export class LeaseClock implements LeaseTracker {
     // Restart the TTLs first if this node has become the leader since the last check.
     this.#leadingTerm();
     const tracked = this.#leases.get(lease);
-    return tracked === undefined ? null : Math.max(0, tracked.expiresAtMs - this.#deps.clock.nowMs());
+    return tracked === undefined ? null : Math.max(0, this.#expiresAtMs(tracked) - this.#deps.clock.nowMs());
   }
 
   #restart(lease: bigint, { ttlMs, period }: Pick<TrackedLease, 'ttlMs' | 'period'>): void {
-    const expiresAtMs = this.#deps.clock.nowMs() + ttlMs;
-    this.#leases.set(lease, { ttlMs, period, expiresAtMs, isRevoking: false, isProposed: false });
+    const startedAtMs = this.#deps.clock.nowMs();
+    this.#leases.set(lease, { ttlMs, period, startedAtMs, revokingTerm: null, proposedTerm: null });
+  }
+
+  #expiresAtMs({ startedAtMs, ttlMs }: TrackedLease): number {
+    return Math.max(startedAtMs, this.#leaderSinceMs) + ttlMs;
   }
 
   #tick(): void {
@@ -123,17 +131,18 @@ export class LeaseClock implements LeaseTracker {
 
   #revokeExpired(): void {
     this.#isBehind = false;
-    if (this.#leadingTerm() === null) {
+    const term = this.#leadingTerm();
+    if (term === null) {
       return;
     }
     const nowMs = this.#deps.clock.nowMs();
     for (const [lease, tracked] of this.#leases) {
-      if (tracked.expiresAtMs <= nowMs && !tracked.isProposed) {
+      if (this.#expiresAtMs(tracked) <= nowMs && tracked.proposedTerm !== term) {
         if (this.#revocationsInFlight === REVOCATIONS_MAX) {
           this.#isBehind = true;
           return;
         }
-        void this.#revoke(lease, tracked);
+        void this.#revoke(lease, tracked, term);
       }
     }
   }
@@ -143,17 +152,15 @@ export class LeaseClock implements LeaseTracker {
     const { state, currentTerm } = this.#deps.node.metrics();
     const term = state === 'leader' ? currentTerm : null;
     if (term !== null && term !== this.#term) {
-      for (const [lease, tracked] of this.#leases) {
-        this.#restart(lease, tracked);
-      }
+      this.#leaderSinceMs = this.#deps.clock.nowMs();
     }
     this.#term = term;
     return term;
   }
 
-  async #revoke(lease: bigint, tracked: TrackedLease): Promise<void> {
-    tracked.isRevoking = true;
-    tracked.isProposed = true;
+  async #revoke(lease: bigint, tracked: TrackedLease, term: number): Promise<void> {
+    tracked.revokingTerm = term;
+    tracked.proposedTerm = term;
     this.#revocationsInFlight += 1;
     try {
       // Never forward this: another leader has restarted the TTL.
@@ -164,7 +171,9 @@ export class LeaseClock implements LeaseTracker {
       this.#failures.failed(error);
       this.#isBehind = false;
     }
-    tracked.isProposed = false;
+    if (tracked.proposedTerm === term) {
+      tracked.proposedTerm = null;
+    }
     this.#revocationsInFlight -= 1;
     if (this.#isBehind && this.#revocationsInFlight === 0) {
       this.#revokeExpired();

@@ -373,3 +373,15 @@ describe('a lease', () => {
     assert.equal(machine.state.lease(LEASE), undefined);
   });
 });
+
+test('a new leader restarts all TTLs without a pass over the leases', async (t) => {
+  const machine = await Machine.open(backends.memory());
+  t.after(() => machine.end());
+  const node = new FakeNode(machine);
+  const leases = Array.from({ length: 100 }, (_, index) => BigInt(index + 1));
+  await machine.apply(...leases.map((lease) => ({ type: 'grant', lease, ttlMs: TTL_MS }) as const));
+  const { mock } = t.mock.method(node.time, 'nowMs', () => 1_000_000);
+  node.lead(true);
+  assert.equal(node.clock.leftMs(LEASE), TTL_MS);
+  assert.equal(mock.callCount(), 2);
+});

@@ -4,11 +4,12 @@ import type { Member } from '../member/member.ts';
 import { StatusError, status } from '../rpc/status.ts';
 import type { RangeMessage } from '../wire/messages.ts';
 import { rangeRequest } from './convert.ts';
+import type { RangeReader } from './range-reader.ts';
+import { keyAfter } from './scan-keys.ts';
 
 const FIRST_KEYS = 10;
 /** The target size of one message. */
 const PART_BYTES = 1024 * 1024;
-const AFTER = Buffer.of(0);
 
 /**
  * Streams the range as of one revision, regardless of concurrent writes. The last message carries the header and the
@@ -16,14 +17,16 @@ const AFTER = Buffer.of(0);
  * @throws StatusError for sort orders and revision filters, which etcd also rejects
  * @throws RevisionCompactedError if the revision is compacted during the scan
  */
-export async function* rangeStream(member: Member, message: RangeMessage): AsyncGenerator<object, void, undefined> {
+export async function* rangeStream(
+  member: Member,
+  reader: RangeReader,
+  message: RangeMessage,
+): AsyncGenerator<object, void, undefined> {
   checkPlain(message);
   const request = rangeRequest(message);
-  const consistency = message.serializable ? 'stale' : 'linearizable';
+  await member.read(message.serializable ? 'stale' : 'linearizable', () => null);
   const read = (key: Uint8Array, limit: number, atRevision: number): Promise<RangeResponse> =>
-    member.read(consistency, (state) =>
-      state.range({ ...request, key, limit, revision: atRevision, withCount: key === request.key }),
-    );
+    reader.read({ ...request, key, limit, revision: atRevision });
   const limit = request.limit || Number.POSITIVE_INFINITY;
   let pageKeys = Math.min(FIRST_KEYS, limit);
   let page = await read(request.key, pageKeys, request.revision ?? 0);
@@ -38,7 +41,7 @@ export async function* rangeStream(member: Member, message: RangeMessage): Async
   ) {
     yield { rangeResponse: { kvs: page.keyValues } };
     pageKeys = Math.min(Math.ceil((pageKeys * PART_BYTES) / bytesOf(page.keyValues)), 10 * pageKeys, limit - sent);
-    page = await read(Buffer.concat([last.key, AFTER]), pageKeys, atRevision);
+    page = await read(keyAfter(last.key), pageKeys, atRevision);
     sent += page.keyValues.length;
   }
   yield { rangeResponse: { header, kvs: page.keyValues, more: page.hasMore, count } };

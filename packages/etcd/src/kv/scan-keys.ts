@@ -1,28 +1,33 @@
-/** Scans all keys at one revision, yielding to the event loop between pages. */
+/** Scans keys at one revision, yielding to the event loop between pages. */
 
 import { crc32 } from 'node:zlib';
-import type { CoordinationStateMachine, KeyValue } from 'zlayer-coordination';
+import type { CoordinationStateMachine, KeyValue, RangeRequest } from 'zlayer-coordination';
 import { nextTurn } from '../system/timers.ts';
 
-const FIRST_KEY = Uint8Array.of(0);
-const NO_END = Uint8Array.of(0);
-const KEYS_PER_PAGE = 500;
+const ZERO = Uint8Array.of(0);
+const ALL_KEYS = { key: ZERO, end: ZERO };
+export const KEYS_PER_PAGE = 1000;
+
+/** Returns the smallest key that is greater than `key`. */
+export function keyAfter(key: Uint8Array): Uint8Array {
+  return Buffer.concat([key, ZERO]);
+}
 
 /** @throws RevisionCompactedError if the revision is compacted during the scan */
 export async function* scanKeys(
-  state: CoordinationStateMachine,
+  state: Pick<CoordinationStateMachine, 'range'>,
   revision: number,
+  range: Pick<RangeRequest, 'key' | 'end' | 'isKeysOnly'> = ALL_KEYS,
 ): AsyncGenerator<readonly KeyValue[], void, undefined> {
-  let key: Uint8Array = FIRST_KEY;
+  let { key } = range;
   for (;;) {
-    const { keyValues, hasMore } = state.range({ type: 'range', key, end: NO_END, revision, limit: KEYS_PER_PAGE });
+    const { keyValues, hasMore } = state.range({ ...range, type: 'range', key, revision, limit: KEYS_PER_PAGE });
     yield keyValues;
     const last = keyValues.at(-1);
     if (!hasMore || last === undefined) {
       return;
     }
-    // Continue at the smallest key after the last one.
-    key = Buffer.concat([last.key, FIRST_KEY]);
+    key = keyAfter(last.key);
     await nextTurn();
   }
 }

@@ -12,6 +12,7 @@ import {
   transactionMessage,
   transactionRequest,
 } from '../kv/convert.ts';
+import { RangeReader } from '../kv/range-reader.ts';
 import { rangeStream } from '../kv/range-stream.ts';
 import type { Member } from '../member/member.ts';
 import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, TxnMessage } from '../wire/messages.ts';
@@ -19,15 +20,15 @@ import type { Service } from './grpc-server.ts';
 import { cancellable, stream, unary } from './methods.ts';
 
 export function kvService(member: Member, operationsMax: number): Service {
+  const reader = new RangeReader(member.state);
   return {
     Range: unary(async (message: RangeMessage) => {
       const request = rangeRequest(message);
-      const response = await member.read(message.serializable ? 'stale' : 'linearizable', (state) =>
-        state.range(request),
-      );
+      await member.read(message.serializable ? 'stale' : 'linearizable', () => null);
+      const response = await reader.read(request);
       return rangeMessage(response, member.header(response.revision));
     }),
-    RangeStream: stream((message: RangeMessage) => rangeStream(member, message)),
+    RangeStream: stream((message: RangeMessage) => rangeStream(member, reader, message)),
     Put: cancellable(async (message: PutMessage, signal) => {
       const response = await member.change(putRequest(message), signal);
       return putMessage(response, member.header(response.revision));

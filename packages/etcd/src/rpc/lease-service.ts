@@ -5,7 +5,7 @@ import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { type BidiCall, bidiStream, cancellable, type Listener, unary } from './methods.ts';
-import { NO_SPACE, rejection, StatusError } from './status.ts';
+import { rejection } from './status.ts';
 
 export function leaseService(member: Member): Service {
   return {
@@ -42,23 +42,21 @@ export function leaseService(member: Member): Service {
   };
 }
 
-/** Renews through the log, which waits out an election. If the disks are full, renews on the leader's clock instead. */
-async function renewLease(member: Member, lease: bigint): Promise<boolean> {
-  try {
-    return (await member.change({ type: 'renew', leases: [lease] })).renewed.length > 0;
-  } catch (error) {
-    if (!(error instanceof StatusError && error.details === NO_SPACE)) {
-      throw error;
-    }
-    return await member.keys.renewLease(lease, member.times.requestMs);
+/** Renews on the leader's clock, without a log entry. Returns the TTL in milliseconds, or 0 if the lease is gone. */
+async function renewLease(member: Member, id: bigint): Promise<number> {
+  if (!(await member.keys.renewLease(id, member.times.requestMs))) {
+    return 0;
   }
+  // This member may not have applied the grant yet, and a TTL of 0 would make the client give up its lease.
+  const lease = member.state.lease(id) ?? (await member.read('linearizable', (state) => state.lease(id)));
+  return lease?.ttlMs ?? 0;
 }
 
 function keepAlive(member: Member, call: BidiCall): Listener<LeaseMessage> {
   const renew = async (ID: bigint): Promise<void> => {
     // Read the header first, so that a revocation right after the renewal has a later revision.
     const header = member.header();
-    const ttlMs = (await renewLease(member, ID)) ? (member.state.lease(ID)?.ttlMs ?? 0) : 0;
+    const ttlMs = await renewLease(member, ID);
     await call.send({ header, ID, TTL: ttlMs / 1000 });
   };
   const inFlight = new Set<Promise<void>>();

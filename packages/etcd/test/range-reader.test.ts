@@ -1,0 +1,65 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { RangeRequest } from 'zlayer-coordination';
+import { Random } from '../../../test/support/random.ts';
+import { backends, Machine } from '../../coordination/test/support/machines.ts';
+import { RangeReader } from '../src/kv/range-reader.ts';
+import { KEYS_PER_PAGE, keyAfter } from '../src/kv/scan-keys.ts';
+
+const KEYS = 2500;
+const keyOf = (index: number) => Buffer.from(`k${String(index).padStart(4, '0')}`);
+const put = (index: number) => ({ type: 'put', key: keyOf(index), value: Buffer.of(1) }) as const;
+const ALL = { type: 'range', key: Buffer.from('k'), end: Buffer.from('l') } as const;
+
+/** Returns a store with `KEYS` keys, and a reader that records how many keys each of its steps has visited. */
+async function filled() {
+  const machine = await Machine.open(backends.memory());
+  await machine.apply({ type: 'batch', requests: Array.from({ length: KEYS }, (_, index) => put(index)) });
+  const visits: number[] = [];
+  const range = (request: RangeRequest) => {
+    const response = machine.state.range(request);
+    visits.push(response.count ?? response.keyValues.length);
+    return response;
+  };
+  return { machine, visits, reader: new RangeReader({ range }) };
+}
+
+test('returns what the store returns for random ranges, limits and revisions', async () => {
+  const { machine, reader } = await filled();
+  await machine.apply({ type: 'delete', key: keyOf(100), end: keyOf(300) });
+  const random = new Random(1);
+  for (let i = 0; i < 60; i += 1) {
+    const request = {
+      ...ALL,
+      key: random.pick([Buffer.of(0), keyOf(0), keyOf(200), keyOf(700), keyOf(1999)]),
+      end: random.pick([Buffer.of(0), keyOf(2000)]),
+      limit: random.pick([0, 1, 50, 1200]),
+      revision: random.pick([0, 1500]),
+      isCountOnly: random.pick([false, false, true]),
+    };
+    assert.deepEqual(await reader.read(request), machine.state.range({ ...request, withCount: true }));
+  }
+});
+
+test('visits each key at most twice while a client pages through a range, in bounded steps', async () => {
+  const { machine, reader, visits } = await filled();
+  let page = await reader.read({ ...ALL, limit: 100 });
+  const { revision } = page;
+  for (let left = KEYS - 100; left > 0; left -= 100) {
+    await machine.apply(put(KEYS + left));
+    page = await reader.read({ ...ALL, key: keyAfter(page.keyValues.at(-1)?.key ?? ALL.key), limit: 100, revision });
+    assert.equal(page.count, left);
+  }
+  assert.ok(visits.reduce((sum, count) => sum + count) <= 2 * KEYS);
+  assert.equal(Math.max(...visits), KEYS_PER_PAGE);
+});
+
+test('shows one revision despite a write during the scan, and survives a compaction', async () => {
+  const { machine, reader } = await filled();
+  const before = reader.read(ALL);
+  await machine.apply({ type: 'delete', key: keyOf(KEYS - 1) });
+  assert.equal((await before).keyValues.length, KEYS);
+  const overtaken = reader.read(ALL);
+  await machine.apply({ type: 'delete', key: keyOf(0) }, { type: 'compact', revision: KEYS + 3 });
+  assert.deepEqual(await overtaken, machine.state.range({ ...ALL, withCount: true }));
+});
