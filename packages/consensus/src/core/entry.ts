@@ -1,5 +1,5 @@
 /** Log entries and their factories. */
-import type { LogId } from './ids.ts';
+import type { LogId, LogIndex } from './ids.ts';
 import type { Membership } from './membership/membership.ts';
 
 /**
@@ -13,7 +13,10 @@ export type EntryKind = 'normal' | 'membership' | 'blank';
 
 /** A log entry. The log cache, store, network and applier share it, so `payload` must never be modified. */
 export interface Entry {
+  /** The term, and the first index that the entry occupies. */
   readonly logId: LogId;
+  /** The number of consecutive indexes that the entry occupies: one for each request, and 1 for other kinds. */
+  readonly count: number;
   readonly kind: EntryKind;
   /**
    * When the leader appended the entry, in milliseconds since 1970, based on the median of the voters' clocks. Never
@@ -35,18 +38,23 @@ export const ENTRY_OVERHEAD_BYTES = 48;
 const MEMBER_BYTES = 128;
 
 /** Creates an entry for an encoded request. Takes ownership of `payload`, which must not be modified afterwards. */
-export function normalEntry(id: LogId, timeMs: number, payload: Uint8Array): Entry {
-  return { logId: id, kind: 'normal', timeMs, payload, membership: null };
+export function normalEntry(id: LogId, timeMs: number, payload: Uint8Array, count: number = 1): Entry {
+  return { logId: id, count, kind: 'normal', timeMs, payload, membership: null };
 }
 
 /** Creates the no-op entry with which a new leader commits the entries of earlier terms (§8). */
 export function blankEntry(id: LogId, timeMs: number): Entry {
-  return { logId: id, kind: 'blank', timeMs, payload: NO_PAYLOAD, membership: null };
+  return { logId: id, count: 1, kind: 'blank', timeMs, payload: NO_PAYLOAD, membership: null };
 }
 
 /** Creates a configuration entry (§6). */
 export function membershipEntry(id: LogId, timeMs: number, membership: Membership): Entry {
-  return { logId: id, kind: 'membership', timeMs, payload: NO_PAYLOAD, membership };
+  return { logId: id, count: 1, kind: 'membership', timeMs, payload: NO_PAYLOAD, membership };
+}
+
+/** Returns the last index that an entry occupies. */
+export function lastIndexOf(entry: Entry): LogIndex {
+  return entry.logId.index + entry.count - 1;
 }
 
 /** Returns the size of an entry for flow control and other size limits. */

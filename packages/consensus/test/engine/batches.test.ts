@@ -73,7 +73,14 @@ test('writes and acknowledges the appends of one iteration together on a followe
   for (const index of [2, 3, 4]) {
     const prevTerm = index === 2 ? first.logId.term : 5;
     const id = { term: 5, index };
-    const entry = { logId: id, kind: 'normal' as const, timeMs: 1, payload: encodeText('x'), membership: null };
+    const entry = {
+      logId: id,
+      count: 1,
+      kind: 'normal' as const,
+      timeMs: 1,
+      payload: encodeText('x'),
+      membership: null,
+    };
     const prevLogId = { term: prevTerm, index: index - 1 };
     const rest = { epoch: 1, round: 1, commitIndex: 0 };
     peers.receive(2, { type: 'append-request', term: 5, prevLogId, entries: [entry], ...rest }, replies);

@@ -72,6 +72,7 @@ export class Machine {
 function entryOf(index: number, request: Request): Entry {
   return {
     logId: { term: 1, index },
+    count: 1,
     kind: 'normal',
     timeMs: index,
     payload: codec.encodeRequest(request),

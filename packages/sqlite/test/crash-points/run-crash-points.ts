@@ -53,7 +53,7 @@ async function start(path: string, log: Entry[]): Promise<Node> {
   machine.connect({
     async propose(batch) {
       const logId = { term: 1, index: log.length + 1 };
-      log.push({ logId, kind: 'normal', timeMs: 0, payload: CODEC.encodeRequest(batch), membership: null });
+      log.push({ logId, count: 1, kind: 'normal', timeMs: 0, payload: CODEC.encodeRequest(batch), membership: null });
       return 'duplicate';
     },
   });

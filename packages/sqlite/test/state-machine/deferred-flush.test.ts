@@ -38,7 +38,7 @@ async function openGathering(t: TestContext) {
     machine.connect({
       async propose(batch) {
         const logId = { term: 1, index: log.length + 1 };
-        log.push({ logId, kind: 'normal', timeMs: 1, payload: CODEC.encodeRequest(batch), membership: null });
+        log.push({ logId, count: 1, kind: 'normal', timeMs: 1, payload: CODEC.encodeRequest(batch), membership: null });
         return await new Promise(() => undefined);
       },
     });
@@ -102,7 +102,7 @@ describe('buffered batches', () => {
     const writeMuchLater = async (): Promise<void> => {
       for (let count = 0; count < UNWATCHED_ENTRIES_MAX; count += 1) {
         const logId = { term: 1, index: log.length + 1 };
-        log.push({ logId, kind: 'blank', timeMs: 1, payload: new Uint8Array(), membership: null });
+        log.push({ logId, count: 1, kind: 'blank', timeMs: 1, payload: new Uint8Array(), membership: null });
       }
       await write(INSERT);
       await write(INSERT);

@@ -10,6 +10,7 @@ import { newPath } from '../support/replica.ts';
 const IDENTITY: StoreIdentity = { nodeId: 1, clusterName: 'shop', instanceId: 'a', clusterId: 'b' };
 const BLANK: Entry = {
   logId: { term: 1, index: 7 },
+  count: 1,
   kind: 'blank',
   timeMs: 5,
   payload: new Uint8Array(0),

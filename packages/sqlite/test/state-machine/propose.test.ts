@@ -30,7 +30,7 @@ describe('a pending batch', () => {
     const created = machine.transaction(create);
     const payload = CODEC.encodeRequest(await proposed);
     const snapshot = await machine.snapshot();
-    machine.apply([{ logId: { term: 1, index: 1 }, kind: 'normal', timeMs: 1, payload, membership: null }]);
+    machine.apply([{ logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null }]);
     await created;
     assert.deepEqual(machine.connection.all(sql`SELECT * FROM item`), []);
     const copy = newPath(t);
@@ -60,7 +60,7 @@ describe('a batch whose proposal fails', () => {
         throw error;
       }
       const payload = CODEC.encodeRequest(batch);
-      machine.apply([{ logId: { term: 1, index: 1 }, kind: 'normal', timeMs: 1, payload, membership: null }]);
+      machine.apply([{ logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null }]);
       return 'confirmed';
     });
     await machine.transaction(create);
