@@ -38,3 +38,9 @@ export function seededRandom(seed: number): () => number {
   const random = new Random(seed);
   return () => random.next();
 }
+
+/** The seed of all randomized tests. It is fixed, so that a run can be repeated; `TEST_SEED=7 npm test` tries another. */
+export const TEST_SEED: number = Number(process.env['TEST_SEED'] ?? 1);
+if (!Number.isSafeInteger(TEST_SEED) || TEST_SEED < 1) {
+  throw new RangeError(`TEST_SEED must be a positive integer, got ${process.env['TEST_SEED']}`);
+}

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../test/support/fast-check.ts';
 import { summarize } from '../../bench/support/figure.ts';
 import { Latencies } from '../../bench/support/load.ts';
 import { percentile } from '../../shared/percentile.ts';

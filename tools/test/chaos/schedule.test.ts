@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../test/support/fast-check.ts';
 import { DEFAULT_FAULTS, describeFault, FAULTS, type FaultName, makeSchedule } from '../../chaos/nemesis/fault.ts';
 
 const nemeses = fc.subarray([...DEFAULT_FAULTS], { minLength: 1 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { SerialMap } from '../../src/base/serial-map.ts';
 
 test('behaves like a Map, also for keys that share a slot', () => {

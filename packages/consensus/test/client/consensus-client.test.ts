@@ -36,6 +36,7 @@ function clientOf(t: TestContext, cluster: Cluster, endpoints: readonly number[]
     endpoints: endpoints.map(addressOf),
     clusterName: 'test',
     network: cluster.hub.network(CLIENT),
+    ...cluster.ports,
   });
   t.after(() => client.close());
   return client;
@@ -93,6 +94,7 @@ describe('a client', () => {
       clusterName: 'test',
       timeoutMs: 100,
       network: cluster.hub.network('late:1'),
+      ...cluster.ports,
     });
     t.after(() => client.close());
     cluster.hub.cut('late:1', addressOf(1));
@@ -164,7 +166,7 @@ describe('a client', () => {
     const abort = new AbortController();
     const reading = client.query('a', { signal: abort.signal });
     const reason = new Error('no longer needed');
-    setImmediate(() => abort.abort(reason));
+    cluster.ports.timers.scheduleImmediate(() => abort.abort(reason));
     await assert.rejects(reading, reason);
     await assert.rejects(client.propose({ key: 'a', value: 2 }, { timeoutMs: 100 }), IndeterminateError);
     cluster.isolate(1);

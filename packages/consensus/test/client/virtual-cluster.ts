@@ -3,6 +3,7 @@ import type { TestContext } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { addressOf, Cluster, type ClusterOptions, type KvRequest, type KvResponse } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
+import { portsOn } from '../support/fake-ports.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 export interface VirtualCluster {
@@ -20,13 +21,13 @@ export async function startVirtualCluster(
   overrides: Pick<ClusterOptions, 'adapt'> = {},
 ): Promise<VirtualCluster> {
   const time = new FakeTime();
-  const ports = { clock: time, timers: time };
+  const ports = portsOn(time);
   const run = async <T>(work: Promise<T>): Promise<T> => {
     const watched = watch(work);
     await time.until(() => watched.result !== null);
     return await work;
   };
-  const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ports, ...overrides });
+  const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ...overrides }, ports);
   const network = cluster.hub.network('client:1');
   const options = { endpoints: endpoints.map(addressOf), clusterName: 'test', network, ...ports };
   const client = new ConsensusClient<KvRequest, KvResponse>(options);

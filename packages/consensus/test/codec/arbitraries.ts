@@ -1,6 +1,6 @@
 /** Generators of arbitrary values for every binary format, covering all fields and all integer sizes. */
 
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../src/core/membership/membership.ts';

@@ -1,6 +1,6 @@
 /** Every checksummed format with its encoder, decoder and value generator, for the tests that apply to all formats. */
 
-import type fc from 'fast-check';
+import type { fc } from '../../../../test/support/fast-check.ts';
 import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
 import {

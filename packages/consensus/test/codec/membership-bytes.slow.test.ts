@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { ProtocolError } from '../../src/base/errors.ts';
 import { ByteWriter, protocolErrorIn } from '../../src/codec/bytes.ts';
 import { decodeMembership, encodeMembership, roundTripNodes } from '../../src/codec/membership-bytes.ts';

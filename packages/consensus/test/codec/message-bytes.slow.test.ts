@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage, MESSAGE_TYPES } from '../../src/codec/message-bytes.ts';
 import { encodeEntries } from '../../src/codec/record.ts';

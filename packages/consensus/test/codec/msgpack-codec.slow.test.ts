@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { expectSameValue } from '../../../testing/src/conformance/same-value.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SerializationError } from '../../src/base/errors.ts';

@@ -1,7 +1,7 @@
 /** The initial state that a start derives from the log, the snapshot and the state machine. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { type Entry, membershipEntry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';

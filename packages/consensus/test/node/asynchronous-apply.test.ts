@@ -1,15 +1,17 @@
 /** A state machine that applies a request in several asynchronous steps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
 import type { Entry } from '../../src/core/entry.ts';
 import type { ReadConsistency } from '../../src/rpc/reader.ts';
 import { type MemberParts, startCluster } from '../support/cluster.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
 import { override } from '../support/override.ts';
 
 const LEVELS: readonly ReadConsistency[] = ['linearizable', 'lease', 'stale', { atLeast: 1 }];
 
 test('never exposes a partially applied request to reads or snapshots', async (t) => {
+  const { timers } = virtualPorts(t);
+  const turn = (): Promise<void> => new Promise((resolve) => timers.scheduleImmediate(resolve));
   /** The nodes on which a request is partially applied. */
   const half = new Set<number>();
   const slowly = (parts: MemberParts, id: number): MemberParts => {

@@ -92,6 +92,7 @@ test('continues a client feed without gaps or duplicates when its node is lost',
   const client = new ConsensusClient<KvRequest>({
     endpoints: [1, 2, 3].map(addressOf),
     network: cluster.hub.network('client:1'),
+    ...cluster.ports,
   });
   t.after(() => client.close());
   const changes = client.changes({ from: 1 });
@@ -115,6 +116,7 @@ test('serves a client feed from the only node that retains the entries, and fail
   const client = new ConsensusClient<KvRequest>({
     endpoints: [addressOf(1)],
     network: cluster.hub.network('client:1'),
+    ...cluster.ports,
   });
   t.after(() => client.close());
   await writeMany(cluster.node(1), 2);

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { ConsensusNodeBuilder, type NodeEvent } from '../../src/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
 
 /** Proposes requests until the event is emitted. */
 async function proposeUntil(
@@ -28,7 +29,10 @@ async function proposeUntil(
 }
 
 test('reports a health warning and keeps running when the state cannot be snapshotted', async (t) => {
+  const ports = virtualPorts(t);
   const state = new MemStateMachine<Map<string, unknown>, string, number>({
+    clock: ports.clock,
+    timers: ports.timers,
     initialState: () => new Map(),
     apply: (values, key) => values.set(key, key === 'bad' ? () => 1 : values.delete('bad')).size,
   });
@@ -39,6 +43,7 @@ test('reports a health warning and keeps running when the state cannot be snapsh
       electionTimeoutMinMs: 100,
       electionTimeoutMaxMs: 200,
     })
+    .withPorts(ports)
     .buildWith(
       { logStore: new MemLogStore(), snapshotStore: new MemSnapshotStore() },
       state,

@@ -18,7 +18,6 @@ import type { NodeStorage } from '../../src/ports/node-storage.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { systemClock } from '../../src/system/system-ports.ts';
 import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
 import { collect } from '../support/collect.ts';
 import { Gate } from '../support/gate.ts';
@@ -196,7 +195,7 @@ describe('bootstrap', () => {
     const abort = new AbortController();
     const aborted = failureOf(node.bootstrap({ signal: abort.signal }));
     const again = node.bootstrap();
-    setImmediate(() => abort.abort());
+    cluster.ports.timers.scheduleImmediate(() => abort.abort());
     const interrupted = await aborted;
     assert.ok(interrupted instanceof IndeterminateError);
     assert.match(interrupted.message, /the cluster is formed and this node continues its election/);
@@ -221,9 +220,9 @@ describe('leadership', () => {
     const node = cluster.node(1);
     assert.equal(node.isLeader(), true);
     cluster.isolate(1);
-    const startedMs = systemClock.nowMs();
+    const startedMs = cluster.ports.clock.nowMs();
     await node.wait().metrics(() => !node.isLeader(), 'the leader to know that it is alone');
-    assert.ok(systemClock.nowMs() - startedMs < 600);
+    assert.ok(cluster.ports.clock.nowMs() - startedMs < 600);
     assert.equal(node.metrics().state, 'leader', 'only the claim is given up: check-quorum is off');
     const next = await cluster.leader([2, 3]);
     assert.equal(node.isLeader() && next.isLeader(), false);
@@ -311,9 +310,9 @@ describe('shutdown', () => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     cluster.hang(2);
     cluster.hang(3);
-    const startedMs = systemClock.nowMs();
+    const startedMs = cluster.ports.clock.nowMs();
     await cluster.node(1).shutdown();
-    assert.ok(systemClock.nowMs() - startedMs < 2000);
+    assert.ok(cluster.ports.clock.nowMs() - startedMs < 2000);
   });
 
   test('completes accepted writes on the only voter', async (t) => {

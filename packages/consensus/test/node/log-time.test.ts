@@ -3,11 +3,13 @@ import { test } from 'node:test';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
-import { systemClock } from '../../src/system/system-ports.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
 
 const DAY_MS = 24 * 3_600_000;
 
 test('keeps a one-day jump of the leader clock out of entry timestamps, and reports it', async (t) => {
+  const ports = virtualPorts(t);
+  const time = ports.clock;
   const hub = new MemHub();
   let jumpMs = 0;
   const stamps: number[] = [];
@@ -21,10 +23,10 @@ test('keeps a one-day jump of the leader clock out of entry timestamps, and repo
         return null;
       },
     });
-    const wallMs = (): number => systemClock.wallMs() + (id === 1 ? jumpMs : 0);
+    const wallMs = (): number => time.wallMs() + (id === 1 ? jumpMs : 0);
     const node = await new ConsensusNodeBuilder<string, null>(id, `n${id}`)
       .withConfig({ heartbeatIntervalMs: 50 })
-      .withPorts({ clock: { nowMs: () => systemClock.nowMs(), wallMs } })
+      .withPorts({ ...ports, clock: { nowMs: () => time.nowMs(), wallMs } })
       .buildWith(new MemStorage(), stateMachine, hub.network(`n${id}`));
     t.after(() => node.shutdown());
     return node;
@@ -43,5 +45,5 @@ test('keeps a one-day jump of the leader clock out of entry timestamps, and repo
     break;
   }
   await leader.propose('after the jump');
-  assert.ok((stamps[0] ?? Number.POSITIVE_INFINITY) < systemClock.wallMs() + DAY_MS / 2);
+  assert.ok((stamps[0] ?? Number.POSITIVE_INFINITY) < time.wallMs() + DAY_MS / 2);
 });

@@ -11,8 +11,8 @@ import {
 } from '../../src/base/errors.ts';
 import { Status } from '../../src/core/status.ts';
 import type { Network, PeerConnection } from '../../src/ports/network.ts';
-import { systemClock } from '../../src/system/system-ports.ts';
 import { type KvNode, startCluster } from '../support/cluster.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
 import { override } from '../support/override.ts';
 
 const failureOf = async (call: Promise<unknown>): Promise<unknown> =>
@@ -99,10 +99,10 @@ describe('linearizable reads', () => {
     cluster.hang(2);
     cluster.hang(3);
     const before = await roundsOf(cluster.node(1));
-    const startedMs = systemClock.nowMs();
+    const startedMs = cluster.ports.clock.nowMs();
     const error = await failureOf(cluster.node(1).read(() => 1, { timeoutMs: 500 }));
     assert.ok(error instanceof QuorumNotEnoughError || error instanceof TimeoutError, String(error));
-    assert.ok(systemClock.nowMs() - startedMs >= 400);
+    assert.ok(cluster.ports.clock.nowMs() - startedMs >= 400);
     const rounds = (await roundsOf(cluster.node(1))) - before;
     assert.ok(rounds <= 30, `${rounds} rounds in ten heartbeat intervals`);
   });
@@ -140,7 +140,8 @@ describe('weaker consistency levels', () => {
 
   test('reads with maxAgeMs respect the bound, and need only an occasional round', async (t) => {
     let offsetMs = 0;
-    const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
+    const time = virtualPorts(t).clock;
+    const clock = override(time, { nowMs: () => time.nowMs() + offsetMs });
     const cluster = await startCluster(t, { ids: [1, 2, 3], ports: { clock } });
     for (const id of cluster.ids) {
       cluster.node(id).raft.runtimeConfig().tick(false);
@@ -206,7 +207,8 @@ describe('weaker consistency levels', () => {
 
   test('lease reads need a round only on a follower or after the lease has expired', async (t) => {
     let offsetMs = 0;
-    const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
+    const time = virtualPorts(t).clock;
+    const clock = override(time, { nowMs: () => time.nowMs() + offsetMs });
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       config: { leaseReads: true, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 9000 },
@@ -230,16 +232,17 @@ describe('weaker consistency levels', () => {
   test('lease reads resolve immediately, but a loop of them does not starve the event loop', async (t) => {
     const config = { leaseReads: true, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 9000 };
     let heldMs: number | null = null;
-    const clock = override(systemClock, { nowMs: () => heldMs ?? systemClock.nowMs() });
+    const time = virtualPorts(t).clock;
+    const clock = override(time, { nowMs: () => heldMs ?? time.nowMs() });
     const node = (await startCluster(t, { ids: [1, 2, 3], config, ports: { clock } })).node(1);
     await node.ensureLinearizable();
     const readsInOneTurn = async (costMs: number): Promise<number> => {
       let hadTurn = false;
-      setImmediate(() => {
+      time.scheduleImmediate(() => {
         hadTurn = true;
       });
       let reads = 0;
-      for (heldMs = systemClock.nowMs(); !(await node.read(() => hadTurn, { consistency: 'lease' })); reads += 1) {
+      for (heldMs = time.nowMs(); !(await node.read(() => hadTurn, { consistency: 'lease' })); reads += 1) {
         heldMs += costMs;
       }
       heldMs = null;

@@ -5,6 +5,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import type { RequestVersions } from '../../src/ports/state-machine.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
 import { addressOf, type Cluster, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
 
 /** From version 2 on, each number is counted twice. */
 class Releases {
@@ -17,13 +18,16 @@ class Releases {
     return await startCluster(t, {
       ids: [1, 2, 3],
       spares,
-      adapt: (parts, id) => ({ ...parts, stateMachine: this.#machine(id) }),
+      adapt: (parts, id) => ({ ...parts, stateMachine: this.#machine(t, id) }),
     });
   }
 
-  #machine(id: NodeId): MemStateMachine<Map<string, unknown>, KvRequest, KvResponse> {
+  #machine(t: TestContext, id: NodeId): MemStateMachine<Map<string, unknown>, KvRequest, KvResponse> {
     const applied = new Map<number, number>();
+    const { clock, timers } = virtualPorts(t);
     const machine = new MemStateMachine<Map<string, unknown>, KvRequest, KvResponse>({
+      clock,
+      timers,
       initialState: () => new Map(),
       versions: this.versions.get(id),
       apply: (state, { key, value }, { version, logId }) => {

@@ -1,6 +1,6 @@
 /**
- * A cluster of complete nodes in one process, with the in-memory adapters and real time. Use it for behavior that only
- * a running cluster shows. Tests await conditions with `wait()` instead of sleeping.
+ * A cluster of complete nodes in one process, with the in-memory adapters. Use it for behavior that only a running
+ * cluster shows. It runs in virtual time with seeded randomness, so a test takes the same course on every machine.
  */
 import type { TestContext } from 'node:test';
 import type { ConsensusConfig } from '../../src/config.ts';
@@ -8,14 +8,15 @@ import type { NodeId } from '../../src/core/ids.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import type { NodePorts } from '../../src/ports/clock.ts';
+import type { Clock, Random, Timers } from '../../src/ports/clock.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import type { Network } from '../../src/ports/network.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import type { Logger } from '../../src/ports/telemetry.ts';
 import { type ApplyContext, MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
-import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
+import { systemClock, systemRandom, systemTimers } from '../../src/system/system-ports.ts';
+import { virtualPorts } from './fake-ports.ts';
 
 export interface KvRequest {
   readonly key: string;
@@ -41,6 +42,19 @@ export interface MemberParts {
   readonly network: Network;
 }
 
+export interface ClusterPorts {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+}
+
+/** For tests that use sockets, files or processes. Their nodes wait long enough to keep their leader on a busy machine. */
+export const REAL_TIME: ClusterPorts = Object.freeze({
+  clock: systemClock,
+  timers: systemTimers,
+  random: systemRandom,
+});
+
 export interface ClusterOptions {
   /** The initial voters. The first one bootstraps the cluster and becomes the leader. */
   readonly ids: readonly NodeId[];
@@ -50,7 +64,8 @@ export interface ClusterOptions {
   /** If `false`, the cluster is not initialized. */
   readonly isFormed?: boolean;
   readonly config?: Partial<ConsensusConfig>;
-  readonly ports?: NodePorts;
+  /** Default: `virtualPorts(t)`. */
+  readonly ports?: Partial<ClusterPorts>;
   /** The logger of all nodes. Default: silent. */
   readonly logger?: Logger;
   readonly adapt?: (parts: MemberParts, id: NodeId) => MemberParts;
@@ -83,7 +98,6 @@ export interface Member {
 const nothing = (): void => undefined;
 export const SILENT: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
 
-/** Short enough for quick tests, long enough for a busy machine. */
 const TEST_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   clusterName: 'test',
   heartbeatIntervalMs: 50,
@@ -91,20 +105,30 @@ const TEST_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   electionTimeoutMaxMs: 600,
 });
 
+const REAL_TIME_CONFIG: Partial<ConsensusConfig> = Object.freeze({
+  electionTimeoutMinMs: 5000,
+  electionTimeoutMaxMs: 10_000,
+  proposeTimeoutMs: 60_000,
+});
+
 /** Starts the nodes and bootstraps the cluster. All nodes are stopped when the test ends. */
 export async function startCluster(t: TestContext, options: ClusterOptions): Promise<Cluster> {
-  const cluster = new Cluster(options);
+  const cluster = new Cluster(options, { ...virtualPorts(t), ...options.ports });
   t.after(() => cluster.close());
   await cluster.start();
   return cluster;
 }
 
 export class Cluster {
-  readonly hub: MemHub = new MemHub({ timers: systemTimers, random: systemRandom });
-  readonly #options: ClusterOptions;
+  readonly hub: MemHub;
+  /** The ports of the nodes. Pass them to clients too. */
+  readonly ports: ClusterPorts;
+  readonly #options: Omit<ClusterOptions, 'ports'>;
   readonly #members = new Map<NodeId, Member>();
 
-  constructor(options: ClusterOptions) {
+  constructor(options: Omit<ClusterOptions, 'ports'>, ports: ClusterPorts) {
+    this.hub = new MemHub({ timers: ports.timers, random: ports.random });
+    this.ports = ports;
     this.#options = options;
   }
 
@@ -160,8 +184,12 @@ export class Cluster {
     const plain: MemberParts = { ...stores, stateMachine, network: this.hub.network(address) };
     const parts = this.#options.adapt?.(plain, id) ?? plain;
     const node = await new ConsensusNodeBuilder<KvRequest, KvResponse>(id, address)
-      .withConfig({ ...TEST_CONFIG, ...this.#options.config })
-      .withPorts(this.#options.ports ?? {})
+      .withConfig({
+        ...TEST_CONFIG,
+        ...(this.ports.timers === systemTimers && REAL_TIME_CONFIG),
+        ...this.#options.config,
+      })
+      .withPorts(this.ports)
       .withLogger(this.#options.logger ?? SILENT)
       .buildWith(parts, parts.stateMachine, parts.network);
     this.#members.set(id, { id, address, node, stateMachine, journal, ...stores });
@@ -232,6 +260,8 @@ export class Cluster {
     return new MemStateMachine<Map<string, number | string>, KvRequest, KvResponse>({
       initialState: () => new Map(),
       fatalApplyErrors,
+      clock: this.ports.clock,
+      timers: this.ports.timers,
       ...(validate !== undefined && { validate }),
       apply: (state, request, context) => {
         onApply?.(request, id);

@@ -1,5 +1,6 @@
 /** Complete runtimes on fake ports: a single node with scripted peers, or a cluster in virtual time. */
 
+import { TEST_SEED } from '../../../../test/support/random.ts';
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
@@ -46,7 +47,7 @@ export class FakeNode {
     this.id = options.nodeId ?? 1;
     this.options = options;
     this.logStore = new FakeLogStore(new MemLogStore(), basicNode(this.id).instanceId);
-    this.#random = new SeededRandom((options.seed ?? 1) * 1000 + this.id);
+    this.#random = new SeededRandom((options.seed ?? TEST_SEED) * 1000 + this.id);
   }
 
   get runtime(): Runtime {
@@ -159,7 +160,7 @@ export class FakeCluster {
 
   constructor(options: FakeClusterOptions = {}) {
     this.#options = options;
-    this.hub = new MemHub({ timers: this.time, random: new SeededRandom(options.seed ?? 1) });
+    this.hub = new MemHub({ timers: this.time, random: new SeededRandom(options.seed ?? TEST_SEED) });
   }
 
   node(id: NodeId): FakeNode {
@@ -185,7 +186,7 @@ export class FakeCluster {
   }
 
   async add(id: NodeId): Promise<FakeNode> {
-    const { configOf, seed = 1 } = this.#options;
+    const { configOf, seed = TEST_SEED } = this.#options;
     const config = { ...this.#options.config, ...configOf?.(id) };
     const node = new FakeNode({ nodeId: id, time: this.time, network: this.#network(id), config, seed });
     this.nodes.set(id, node);

@@ -1,6 +1,7 @@
 /** Fakes of the small ports: seeded randomness, a recording logger and observer, and a string codec. */
 
-import { seededRandom } from '../../../../test/support/random.ts';
+import type { TestContext } from 'node:test';
+import { seededRandom, TEST_SEED } from '../../../../test/support/random.ts';
 import { DEFAULT_CONFIG } from '../../src/config.ts';
 import type { RuntimeDeps } from '../../src/engine/runtime-deps.ts';
 import type { Random } from '../../src/ports/clock.ts';
@@ -8,6 +9,7 @@ import type { Codec } from '../../src/ports/codec.ts';
 import type { Logger, Observer } from '../../src/ports/telemetry.ts';
 import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
 import { decodeText, encodeText } from './fake-state-machine.ts';
+import { FakeTime } from './fake-time.ts';
 
 /** The same seed produces the same sequence. */
 export class SeededRandom implements Random {
@@ -24,6 +26,30 @@ export class SeededRandom implements Random {
     this.#lastId += 1;
     return `id-${this.#seed}-${this.#lastId}`;
   }
+}
+
+export interface VirtualPorts {
+  readonly clock: FakeTime;
+  readonly timers: FakeTime;
+  readonly random: SeededRandom;
+}
+
+const PORTS_OF_TESTS = new WeakMap<TestContext, VirtualPorts>();
+
+/** Returns ports on the given virtual time, with seeded randomness. */
+export function portsOn(time: FakeTime): VirtualPorts {
+  return { clock: time, timers: time, random: new SeededRandom(TEST_SEED) };
+}
+
+/** Returns the ports that all nodes and clients of a test share. Their time runs freely; see `FakeTime.runFreely`. */
+export function virtualPorts(t: TestContext): VirtualPorts {
+  let ports = PORTS_OF_TESTS.get(t);
+  if (ports === undefined) {
+    ports = portsOn(new FakeTime());
+    ports.clock.runFreely();
+    PORTS_OF_TESTS.set(t, ports);
+  }
+  return ports;
 }
 
 export interface LogLine {

@@ -1,6 +1,6 @@
 /**
  * An event loop with virtual time. Like that of Node.js, each iteration runs timers, then I/O, then immediates. Running
- * code takes no time unless it calls `spend`.
+ * code takes no time unless it calls `spend`. Either the test advances the time, or it calls `runFreely` once.
  */
 import type { Clock, TimerHandle, Timers } from '../../src/ports/clock.ts';
 
@@ -15,6 +15,12 @@ const WALL_START_MS = 1_700_000_000_000;
 /** Reaching this many iterations means that a callback reschedules itself forever. */
 const TURNS_MAX = 100_000;
 
+/** The duration of an iteration under `runFreely`, so that timers fire under load too. A power of two is exact. */
+const FREE_TURN_MS = 1 / 64;
+
+/** Under `runFreely`, a test that is still running after this long waits for something that never happens. */
+const FREE_LIMIT_MS = 600_000;
+
 export class FakeTime implements Clock, Timers {
   #nowMs = 0;
   #wallOffsetMs = WALL_START_MS;
@@ -22,6 +28,8 @@ export class FakeTime implements Clock, Timers {
   #timers: FakeTimer[] = [];
   readonly #io: (() => void)[] = [];
   readonly #turns: (() => void)[] = [];
+  /** Resumes `runFreely` when it has nothing to run. */
+  #wake: (() => void) | null = null;
 
   nowMs(): number {
     return this.#nowMs;
@@ -36,6 +44,7 @@ export class FakeTime implements Clock, Timers {
     const timer: FakeTimer = { dueMs: this.#nowMs + Math.max(1, delayMs), callback };
     const index = this.#timers.findIndex(({ dueMs }) => dueMs > timer.dueMs);
     this.#timers.splice(index === -1 ? this.#timers.length : index, 0, timer);
+    this.#wake?.();
     return {
       cancel: () => {
         this.#timers = this.#timers.filter((other) => other !== timer);
@@ -45,11 +54,13 @@ export class FakeTime implements Clock, Timers {
 
   scheduleImmediate(callback: () => void): void {
     this.#turns.push(callback);
+    this.#wake?.();
   }
 
   /** Simulates data that is waiting in a socket. The callback runs in the next I/O phase. */
   io(callback: () => void): void {
     this.#io.push(callback);
+    this.#wake?.();
   }
 
   /** The number of pending timers. */
@@ -117,6 +128,33 @@ export class FakeTime implements Clock, Timers {
       }
       this.#nowMs = Math.max(this.#nowMs, this.nextTimerMs);
       await this.runTurns();
+    }
+  }
+
+  /**
+   * From now on, runs callbacks in the background and jumps to the next timer whenever none is ready. A test then awaits
+   * promises as it would in real time. Time does not wait for real I/O or real timers, so the test must use none.
+   */
+  runFreely(): void {
+    void this.#runFreelyUntil(this.#nowMs + FREE_LIMIT_MS).then(() => {
+      // The unhandled rejection fails the test, whose cleanup still needs time to pass.
+      void this.#runFreelyUntil(this.#nowMs + FREE_LIMIT_MS);
+      throw new Error(`the test is still running after ${FREE_LIMIT_MS} ms of virtual time`);
+    });
+  }
+
+  async #runFreelyUntil(limitMs: number): Promise<void> {
+    while (this.#nowMs < limitMs) {
+      await this.runTurn();
+      if (this.#isBusy()) {
+        this.#nowMs += FREE_TURN_MS;
+      } else if (this.#timers.length > 0) {
+        this.#nowMs = this.nextTimerMs;
+      } else {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve;
+        });
+      }
     }
   }
 

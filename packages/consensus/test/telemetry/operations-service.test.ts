@@ -11,7 +11,7 @@ import {
   type StatusUpdate,
 } from '../../src/telemetry/index.ts';
 import { closeServer, listen } from '../network/http/http-fixture.ts';
-import { SILENT, startCluster } from '../support/cluster.ts';
+import { REAL_TIME, SILENT, startCluster } from '../support/cluster.ts';
 
 async function serve(t: TestContext, target: OperationsTarget, options?: OperationsOptions): Promise<string> {
   const server = createServer(operationsService(target, options));
@@ -24,7 +24,7 @@ const statusOf = async (url: string, token?: string): Promise<number> =>
 
 describe('operationsService', () => {
   test('serves probes to any caller, and their reasons to callers with read access', async (t) => {
-    const cluster = await startCluster(t, { ids: [1], spares: [2] });
+    const cluster = await startCluster(t, { ids: [1], spares: [2], ports: REAL_TIME });
     const options = { authToken: 'secret', readToken: 'look' };
     const [member, spare] = await Promise.all([1, 2].map((id) => serve(t, cluster.node(id), options)));
     assert.equal(await statusOf(`${member}/livez`), 200);
@@ -45,7 +45,7 @@ describe('operationsService', () => {
     assert.equal(await statusOf(`${starting}/livez`), 200);
     assert.equal(await statusOf(`${starting}/readyz`), 503);
     assert.equal(await statusOf(`${starting}/raft/metrics`), 503);
-    const cluster = await startCluster(t, { ids: [1] });
+    const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
     const node = cluster.node(1);
     const failed = await serve(t, node);
     node.raft.runtime.fail(new Error('the disk is gone'));
@@ -55,7 +55,7 @@ describe('operationsService', () => {
   });
 
   test('serves metrics to callers with either token', async (t) => {
-    const cluster = await startCluster(t, { ids: [1] });
+    const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
     const url = `${await serve(t, cluster.node(1), { authToken: ['new', 'old'], readToken: 'look' })}/raft/metrics`;
     assert.equal(await statusOf(url), 401);
     assert.equal(await statusOf(url, 'wrong'), 401);
@@ -66,7 +66,7 @@ describe('operationsService', () => {
   });
 
   test('without a token, grants read access to loopback callers, but not under a foreign host name', async (t) => {
-    const cluster = await startCluster(t, { ids: [1] });
+    const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
     const url = await serve(t, cluster.node(1));
     assert.equal(await statusOf(`${url}/raft/metrics`), 200);
     const status = await new Promise((resolve, reject) => {
@@ -116,7 +116,7 @@ describe('operationsService', () => {
   });
 
   test("requires the cluster's token for changes, and allowActions for changes from a browser", async (t) => {
-    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
     const options = { authToken: 'secret', readToken: 'look' };
     const [shown, acting, open] = await Promise.all([
       serve(t, cluster.node(1), options),
@@ -144,7 +144,7 @@ describe('operationsService', () => {
   });
 
   test('streams the status until the node stops or the reader disconnects', async (t) => {
-    const cluster = await startCluster(t, { ids: [1] });
+    const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
     const url = `${await serve(t, cluster.node(1))}/raft/watch`;
     const leaving = new AbortController();
     await fetch(url, { signal: leaving.signal });

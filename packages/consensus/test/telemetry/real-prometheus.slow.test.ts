@@ -12,7 +12,7 @@ import { findCodeBlocks, readRepositoryFile } from '../../../../test/docs/markdo
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { operationsService } from '../../src/telemetry/index.ts';
 import { closeServer, listen } from '../network/http/http-fixture.ts';
-import { startCluster, writeMany } from '../support/cluster.ts';
+import { REAL_TIME, startCluster, writeMany } from '../support/cluster.ts';
 
 const ALERTS = new URL('../../../../examples/monitoring/alerts.yml', import.meta.url);
 
@@ -63,7 +63,7 @@ test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { tim
     t.skip('LEFT OUT: prometheus is not installed (Debian: apt-get install prometheus)');
     return;
   }
-  const cluster = await startCluster(t, { ids: [1, 2, 3] });
+  const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
   await writeMany(cluster.node(1), 7);
   const targets: string[] = [];
   for (const id of [1, 2, 3]) {

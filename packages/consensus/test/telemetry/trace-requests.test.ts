@@ -105,6 +105,7 @@ test("traces a client's request together with the node's span", async (t) => {
     endpoints: [addressOf(1)],
     clusterName: 'test',
     network: cluster.hub.network('client:1'),
+    ...cluster.ports,
   });
   t.after(() => client.close());
   traceRequests(cluster.node(1), openTelemetry);

@@ -1,7 +1,7 @@
 /** Ordered reads over large numbers of changes that are still buffered in memory. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import type { StateReadTransaction } from '../../src/state-transaction.ts';
 import { entry, openMachine, stateOf } from './state-kit.ts';
 import { openFixture } from './transaction-fixture.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { ChangeLayer, RemovedRuns } from '../../src/change-layer.ts';
 import { mergedRows } from '../../src/sorted-changes.ts';
 import type { RowRange } from '../../src/state-key.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { keyOf, ROW_KEY_BYTES_MAX, rowKey, rowRange, type StateKey, tablePrefix } from '../../src/state-key.ts';
 
 const part = fc.oneof(

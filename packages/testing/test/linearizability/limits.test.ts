@@ -1,7 +1,7 @@
 /** Tests of the checker's resource limits and of its `undecided` results. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type CounterInput, type CounterOutput, counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';

@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type LockInput, type LockOutput, lockModel } from '../../src/linearizability/models/lock.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';

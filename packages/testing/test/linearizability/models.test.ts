@@ -1,7 +1,7 @@
 /** Tests of the single steps of each model, and of how models partition histories. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type Model, perKey } from '../../src/linearizability/model.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';

@@ -1,5 +1,5 @@
 /** Straightforward reference objects, and generators of random requests for them. */
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import type { CounterInput, CounterOutput } from '../../src/linearizability/models/counter.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
 import type { LockInput, LockOutput } from '../../src/linearizability/models/lock.ts';

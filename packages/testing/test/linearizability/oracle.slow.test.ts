@@ -1,7 +1,7 @@
 /** Compares the checker with a brute-force search on small random histories of every model. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../src/linearizability/check-result.ts';
 import type { Model } from '../../src/linearizability/model.ts';

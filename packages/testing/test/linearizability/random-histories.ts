@@ -1,5 +1,5 @@
 /** Generates small random histories that are correct or nearly correct. */
-import fc from 'fast-check';
+import { fc } from '../../../../test/support/fast-check.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 
 /** A straightforward mutable implementation to compare a model with. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../../src/core/membership/membership.ts';
 import { MembershipState } from '../../../src/core/membership/membership-state.ts';

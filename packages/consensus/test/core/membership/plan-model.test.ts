@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { isJoint, isVoter, type Membership, type MembershipChange } from '../../../src/core/membership/membership.ts';
 import { checkMembership, leaveJoint, planChange } from '../../../src/core/membership/plan.ts';
 import { isQuorum } from '../../../src/core/quorum.ts';

@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { quorumValue } from '../../../src/core/quorum.ts';
 import { naiveQuorumValue } from './naive-quorum.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { isQuorum, quorumValue, quorumVote } from '../../../src/core/quorum.ts';
 import { naiveIsQuorum, naiveQuorumValue, naiveQuorumVote } from './naive-quorum.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import * as fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';

@@ -1,7 +1,7 @@
 /** A child process for `lifecycle.test.ts`. It must exit by itself once its node is shut down. */
-import { addressOf, Cluster } from '../../support/cluster.ts';
+import { addressOf, Cluster, REAL_TIME } from '../../support/cluster.ts';
 
-const cluster = new Cluster({ ids: [1], spares: [2] });
+const cluster = new Cluster({ ids: [1], spares: [2] }, REAL_TIME);
 await cluster.start();
 const node = cluster.node(1);
 await node.addVoter(2, addressOf(2));

@@ -15,7 +15,6 @@ import {
 import { type LogId, NO_LOG_ID } from '../../../src/core/ids.ts';
 import type { Raft } from '../../../src/node/raft.ts';
 import { encodeRequest } from '../../../src/rpc/methods.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import {
   addressOf,
   type Cluster,
@@ -24,6 +23,7 @@ import {
   startCluster,
   writeMany,
 } from '../../support/cluster.ts';
+import { virtualPorts } from '../../support/fake-ports.ts';
 import { override } from '../../support/override.ts';
 
 type KvRaft = Raft<KvRequest, KvResponse>;
@@ -205,12 +205,13 @@ describe('stopping a node', () => {
 
   test('Y-07 an internal exception fails the call in flight and all later calls with FATAL', async (t) => {
     let isBroken = false;
-    const clock = override(systemClock, {
+    const time = virtualPorts(t).clock;
+    const clock = override(time, {
       wallMs: () => {
         if (isBroken) {
           throw new Error('the clock is broken');
         }
-        return systemClock.wallMs();
+        return time.wallMs();
       },
     });
     const cluster = await startCluster(t, { ids: [1], ports: { clock } });

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StoppedError, TimeoutError } from '../../../src/base/errors.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import type { RaftMetrics } from '../../../src/telemetry/metrics.ts';
 import { addressOf, startCluster, writeMany } from '../../support/cluster.ts';
 import { collect } from '../../support/collect.ts';
+import { virtualPorts } from '../../support/fake-ports.ts';
 import { override } from '../../support/override.ts';
 
 describe('metrics', () => {
@@ -24,7 +24,8 @@ describe('metrics', () => {
   test('X-02 the time since the last quorum acknowledgement grows until a quorum responds', async (t) => {
     // The test advances all clocks manually. Elections are disabled, so nothing else happens.
     let offsetMs = 0;
-    const clock = override(systemClock, { nowMs: () => systemClock.nowMs() + offsetMs });
+    const time = virtualPorts(t).clock;
+    const clock = override(time, { nowMs: () => time.nowMs() + offsetMs });
     const config = { heartbeatIntervalMs: 50, checkQuorum: false };
     const cluster = await startCluster(t, { ids: [1, 2, 3], config, ports: { clock } });
     for (const id of cluster.ids) {

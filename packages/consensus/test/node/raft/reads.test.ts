@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { LeaseExpiredError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../../src/base/errors.ts';
 import type { Entry } from '../../../src/core/entry.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 import { Gate } from '../../support/gate.ts';
 import { override } from '../../support/override.ts';
@@ -79,9 +78,9 @@ describe('linearizable reads', () => {
     const { raft } = cluster.node(1);
     cluster.hang(2);
     cluster.hang(3);
-    const startedMs = systemClock.nowMs();
+    const startedMs = cluster.ports.clock.nowMs();
     await assert.rejects(raft.ensureLinearizable(), QuorumNotEnoughError);
-    const tookMs = systemClock.nowMs() - startedMs;
+    const tookMs = cluster.ports.clock.nowMs() - startedMs;
     assert.ok(tookMs >= 50 && tookMs < 1000, `took ${tookMs} ms`);
   });
 

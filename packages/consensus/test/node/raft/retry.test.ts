@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Deadline } from '../../../src/base/deadline.ts';
 import { retryOnLeader } from '../../../src/rpc/leadership.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 
 test('makes no attempt until a leader is known', async (t) => {
@@ -11,7 +10,7 @@ test('makes no attempt until a leader is known', async (t) => {
   const node = cluster.node(2);
   await node.wait().metrics(({ currentLeader }) => currentLeader === null, 'no leader');
   const { runtime } = node.raft;
-  const deadline = new Deadline(systemClock, {}, 60_000);
+  const deadline = new Deadline(cluster.ports.clock, {}, 60_000);
   const leaderId = retryOnLeader(runtime, deadline, async () => runtime.leaderHint().leaderId);
   await cluster.startNode(1);
   assert.notEqual(await leaderId, null);

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Status } from '../../../src/core/status.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import { startCluster } from '../../support/cluster.ts';
 
 describe('runtime switches', () => {
@@ -51,9 +50,9 @@ describe('runtime switches', () => {
       }
       return 'deliver';
     });
-    const endMs = systemClock.nowMs() + 100;
+    const endMs = cluster.ports.clock.nowMs() + 100;
     let value = 0;
-    while (systemClock.nowMs() < endMs) {
+    while (cluster.ports.clock.nowMs() < endMs) {
       value += 1;
       await leader.propose({ key: 'a', value });
     }

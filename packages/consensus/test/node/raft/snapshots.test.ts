@@ -5,7 +5,6 @@ import { describe, test } from 'node:test';
 import { SnapshotError, StoppedError } from '../../../src/base/errors.ts';
 import type { SnapshotResponse } from '../../../src/core/message.ts';
 import type { SnapshotHeader, SnapshotStore } from '../../../src/ports/snapshot-store.ts';
-import { systemClock } from '../../../src/system/system-ports.ts';
 import { addressOf, type Cluster, type KvNode, startCluster, writeMany } from '../../support/cluster.ts';
 import { collect } from '../../support/collect.ts';
 import { Gate } from '../../support/gate.ts';
@@ -87,10 +86,10 @@ describe('building snapshots', () => {
     await cluster.node(1).propose({ key: 'a', value: 1 });
     await cluster.applied(3);
     const building = cluster.node(2).raft.trigger().snapshot();
-    const startedMs = systemClock.nowMs();
+    const startedMs = cluster.ports.clock.nowMs();
     // The commit needs the only other voter, whose state machine is being snapshotted.
     await cluster.node(1).raft.clientWrite({ key: 'a', value: 2 });
-    assert.ok(systemClock.nowMs() - startedMs < 500);
+    assert.ok(cluster.ports.clock.nowMs() - startedMs < 500);
     assert.equal(cluster.node(2).metrics().lastLogIndex, 4);
     gate.open();
     assert.equal((await building)?.meta.lastLogId.index, 3);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
 import { logStoreSuite } from '../../../../testing/src/conformance/log-store/suite.ts';
 import { type Entry, entryBytes, normalEntry } from '../../../src/core/entry.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import fc from 'fast-check';
+import { fc } from '../../../../../test/support/fast-check.ts';
 import type { MemStateMachine } from '../../../src/storage/memory/index.ts';
 import { busyTimers, collect, type Options, open, put, type Request, restore } from './mem-state-support.ts';
 
