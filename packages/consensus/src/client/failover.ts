@@ -256,8 +256,10 @@ export class Failover {
     } else if (isNodeSpecific(error)) {
       const leader = (error as Partial<NotLeaderError>).leaderNode?.addr ?? null;
       this.#selector.onFailure(address, { isUnreachable: false, leader });
-    } else if (error.code === 'TIMEOUT' || error.code === 'INDETERMINATE') {
-      progress.isSent = error.code === 'INDETERMINATE';
+    } else if (error.code === 'INDETERMINATE') {
+      progress.isSent = true;
+      this.#selector.onIndeterminate(address);
+    } else if (error.code === 'TIMEOUT') {
       this.#selector.demote(address);
     }
   }

@@ -7,7 +7,7 @@ const BACKOFF_MS = 100;
 /** For this long after a node was unreachable, the client ignores hints that it is the leader and uses a relay. */
 const UNREACHABLE_MS = 10_000;
 
-/** For this long after a node was unreachable, the client prefers the others, which may be electing a leader. */
+/** For this long after a node was unreachable or isolated, the client prefers the others, which may be electing a leader. */
 const ELECTION_MS = 3000;
 
 export class NodeSelector {
@@ -18,6 +18,7 @@ export class NodeSelector {
   #preferred: string | null = null;
   readonly #backoffUntilMs = new Map<string, number>();
   readonly #unreachableUntilMs = new Map<string, number>();
+  readonly #avoidedUntilMs = new Map<string, number>();
 
   constructor(clock: Clock, endpoints: readonly string[]) {
     this.#clock = clock;
@@ -43,10 +44,7 @@ export class NodeSelector {
     if (this.#preferred !== null && backoffMs(this.#preferred) === 0) {
       return { address: this.#preferred, inMs: 0 };
     }
-    const dueInMs = (address: string): number => {
-      const unreachableMs = (this.#unreachableUntilMs.get(address) ?? 0) - UNREACHABLE_MS + ELECTION_MS - nowMs;
-      return Math.max(backoffMs(address), unreachableMs);
-    };
+    const dueInMs = (address: string): number => Math.max(backoffMs(address), this.#avoidedForMs(address));
     let [best = ''] = this.#addresses;
     for (const address of this.#addresses) {
       best = dueInMs(address) < dueInMs(best) ? address : best;
@@ -57,6 +55,9 @@ export class NodeSelector {
   /** Records a response. `leader` is the leader's address, if that is another node. */
   onResponse(address: string, leader: string | null): void {
     this.#preferred = leader !== null && this.#isReachable(leader) ? leader : address;
+    if (this.#isReachable(this.#preferred)) {
+      this.#avoidedUntilMs.delete(this.#preferred);
+    }
   }
 
   /** Records a failure. `leader` is the address that the node suggested instead. */
@@ -65,15 +66,31 @@ export class NodeSelector {
     this.#backoffUntilMs.set(address, nowMs + BACKOFF_MS);
     if (isUnreachable) {
       this.#unreachableUntilMs.set(address, nowMs + UNREACHABLE_MS);
+      this.#avoidedUntilMs.set(address, nowMs + ELECTION_MS);
     }
     this.demote(address);
-    this.#preferred = leader !== null && leader !== address && this.#isReachable(leader) ? leader : null;
+    const isUsable = leader !== null && leader !== address && this.#isReachable(leader);
+    this.#preferred = isUsable && this.#avoidedForMs(leader) === 0 ? leader : null;
+  }
+
+  /**
+   * Records that a node could not learn the outcome of a call. It may be an isolated leader, which would hold the next
+   * call for another election timeout while the others elect its successor. A response that names it as the leader
+   * ends the avoidance.
+   */
+  onIndeterminate(address: string): void {
+    this.#avoidedUntilMs.set(address, this.#clock.nowMs() + ELECTION_MS);
+    this.demote(address);
   }
 
   /** Tries the other nodes first. If this one is merely a slow leader, the next response leads back to it. */
   demote(address: string): void {
     this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
     this.#preferred = this.#preferred === address ? null : this.#preferred;
+  }
+
+  #avoidedForMs(address: string): number {
+    return Math.max(0, (this.#avoidedUntilMs.get(address) ?? 0) - this.#clock.nowMs());
   }
 
   #isReachable(address: string): boolean {

@@ -116,15 +116,34 @@ describe('a client fails over from a partitioned node', () => {
     });
   }
 
-  test('and completes a write within an election timeout of the next election', async (t) => {
+  test('and completes a write within an election timeout of the next election, whenever that ends', async (t) => {
+    for (let delayMs = 0; delayMs <= 600; delayMs += 40) {
+      const { cluster, client, time, run } = await startVirtualCluster(t);
+      await run(client.propose({ key: 'a', value: 1 }));
+      cutOff(cluster, 1);
+      cluster.cut(2, 3);
+      const writing = client.propose({ key: 'a', value: 2 });
+      await time.advance(delayMs);
+      cluster.heal();
+      cutOff(cluster, 1);
+      await run(cluster.leader([2, 3]));
+      const electedMs = time.nowMs();
+      assert.equal(await run(writing), 1);
+      assert.ok(time.nowMs() - electedMs <= 300, `after ${delayMs} ms, the write took ${time.nowMs() - electedMs} ms`);
+    }
+  });
+
+  test('and does not return to it while the other nodes elect a leader', async (t) => {
     const { cluster, client, time, run } = await startVirtualCluster(t);
     await run(client.propose({ key: 'a', value: 1 }));
+    const calls = t.mock.method(cluster.node(1).raft.runtime.forwarder, 'untilIsolated');
     cutOff(cluster, 1);
+    cluster.cut(2, 3);
     const writing = client.propose({ key: 'a', value: 2 });
-    await run(cluster.leader([2, 3]));
-    const electedMs = time.nowMs();
+    await time.advance(1000);
+    cluster.heal();
+    assert.equal(calls.mock.callCount(), 1);
     assert.equal(await run(writing), 1);
-    assert.ok(time.nowMs() - electedMs <= 300, `the write took ${time.nowMs() - electedMs} ms`);
   });
 
   test('only after the call itself has waited for an election timeout', async (t) => {
