@@ -26,10 +26,10 @@ import { verifyCandidate } from './verify-candidate.ts';
 /**
  * Waits until a learner has caught up, in rounds (thesis §4.2.1). Each round replicates what the leader had at its
  * start. The learner has caught up once a round takes less than an election timeout, so promoting it cannot stall
- * writes for longer.
+ * writes for longer. The wait also ends if the learner is removed or this node stops leading.
  * @throws TimeoutError with the progress so far; the node remains a learner and continues to catch up
  */
-async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
+async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<RaftMetrics> {
   const { clock, config } = runtime.context;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
@@ -51,15 +51,21 @@ async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): P
     return status.matchIndex >= targetIndex;
   };
   try {
-    const metrics = await new Wait(runtime, deadline.rest).metrics(hasCaughtUp, `learner ${learner} to catch up`);
+    return await new Wait(runtime, deadline.rest).metrics(hasCaughtUp, `learner ${learner} to catch up`);
+  } catch (error) {
+    throw error instanceof TimeoutError ? catchUpTimeoutError(runtime.metrics(), learner, deadline.timeoutMs) : error;
+  }
+}
+
+/** Like `catchUp`, for a call that has added the learner, and whose errors must therefore report that change. */
+async function catchUpAdded(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
+  try {
+    const metrics = await catchUp(runtime, learner, deadline);
     if (metrics.replication?.has(learner) !== true) {
       throw catchUpInterruptedError(runtime, metrics, learner);
     }
   } catch (error) {
-    if (!(error instanceof TimeoutError)) {
-      throw deadline.afterChange(error, `node ${learner} is a learner now`);
-    }
-    throw catchUpTimeoutError(runtime.metrics(), learner, deadline.timeoutMs);
+    throw error instanceof TimeoutError ? error : deadline.afterChange(error, `node ${learner} is a learner now`);
   }
 }
 
@@ -134,10 +140,12 @@ export class Members {
     }
   }
 
+  /** Learners are determined anew in each attempt, because an overlapping call may have demoted one of `ids`. */
   async replaceVoters(ids: readonly NodeId[], options: ChangeMembershipOptions): Promise<void> {
     const deadline = this.#deadline(options, CHANGE_OPTIONS);
     checkNodeIds(ids);
-    await this.#change(deadline, () => ({ type: 'replace-all-voters', ids }), options);
+    const prepare = options.force === true ? undefined : () => this.#catchUpLearners(ids, deadline);
+    await this.#change(deadline, () => ({ type: 'replace-all-voters', ids }), options, prepare);
   }
 
   async remove(nodeId: NodeId, options: RemoveMemberOptions): Promise<void> {
@@ -173,16 +181,32 @@ export class Members {
       return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
     });
     if (isBlocking && nodeId !== runtime.context.nodeId) {
-      await catchUp(runtime, nodeId, deadline);
+      await catchUpAdded(runtime, nodeId, deadline);
     }
     return stored;
   }
 
-  /** Submits a change, and retries it while another change is in progress. */
+  /** Waits for those of `ids` that are learners or are being demoted, including any that are demoted meanwhile. */
+  async #catchUpLearners(ids: readonly NodeId[], deadline: Deadline): Promise<void> {
+    const runtime = this.#runtime;
+    const unchecked = new Set(ids.filter((id) => id !== runtime.context.nodeId));
+    const nextLearner = (): NodeId | undefined => {
+      const { nodes, configs } = runtime.status.membership.membership;
+      return [...unchecked].find((id) => nodes.has(id) && configs.at(-1)?.includes(id) !== true);
+    };
+    for (let id = nextLearner(); id !== undefined; id = nextLearner()) {
+      await catchUp(runtime, id, deadline);
+      this.#requireLeader();
+      unchecked.delete(id);
+    }
+  }
+
+  /** Submits a change, and retries it while another change is in progress. `prepare` precedes each attempt. */
   async #change(
     deadline: Deadline,
     makeChange: () => MembershipChange,
     manner: ChangeManner = {},
+    prepare?: () => Promise<void>,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
     const shouldRetry = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'CHANGE_IN_PROGRESS';
@@ -195,6 +219,9 @@ export class Members {
       });
     const stored = await retry(deadline, { shouldRetry, pause }, async () => {
       this.#requireLeader();
+      if (prepare !== undefined) {
+        await prepare();
+      }
       return await runtime.group.changes.changeMembership(makeChange(), manner, deadline.rest);
     });
     warnIfNoFaultTolerance(runtime);

@@ -456,7 +456,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   /**
    * Replaces the set of voters, using joint consensus (§6; openraft's `change_membership`). Resolves when the final
-   * membership is committed.
+   * membership is committed. Learners are promoted only after they have caught up (thesis §4.2.1).
    *
    * ```ts
    * await node.changeMembership([1, 2, 4], { retain: true });
@@ -464,7 +464,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    *
    * @param voterIds - The new voters. Each must already be a voter or learner.
    * @param options - With `retain`, former voters become learners instead of being removed. `force` skips the quorum
-   * check. Also the timeout in ms and the abort signal.
+   * check and the wait for learners. Also the timeout in ms and the abort signal.
    * @throws MembershipError (`MEMBERSHIP`) if a node is not a member, or if the responsive voters would not be a
    * majority afterwards
    * @throws ConsensusError with `CHANGE_IN_PROGRESS`, `NOT_LEADER` or `TIMEOUT` if nothing was changed by the deadline

@@ -130,7 +130,7 @@ describe('adding members', () => {
     const abort = new AbortController();
     const aborted = failureOf(node.addVoter(2, addressOf(2), { signal: abort.signal }));
     await node.wait().metrics(({ committedMembership: { membership } }) => membership.nodes.has(2), 'a learner');
-    setImmediate(() => abort.abort());
+    cluster.ports.timers.scheduleImmediate(() => abort.abort());
     const error = await aborted;
     assert.ok(error instanceof IndeterminateError, String(error));
     assert.match(error.message, /the caller stopped waiting, but node 2 is a learner now/);
@@ -234,8 +234,6 @@ describe('removing members', () => {
     const warnings: string[] = [];
     const cluster = await startCluster(t, {
       ids: [1, 2, 3, 4],
-      // Long timeouts, so that no node appears unreachable on a busy machine.
-      config: { electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000 },
       logger: { ...SILENT, warn: (_fields, message) => void warnings.push(message) },
     });
     const hasWarned = (): boolean =>
@@ -273,6 +271,32 @@ describe('removing members', () => {
     (await cluster.startNode(3)).raft.runtimeConfig().elect(false);
     await node.wait().metrics(({ committedMembership: { membership } }) => !membership.nodes.has(2), 'the change');
     await node.propose({ key: 'a', value: 2 });
+  });
+
+  test('changeMembership promotes a learner only after it has caught up, unless forced', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3], learners: [4, 5] });
+    const node = cluster.node(1);
+    cluster.isolate(4);
+    cluster.isolate(5);
+    await writeMany(node, 3);
+    await assert.rejects(node.changeMembership([1, 2, 3, 4]), { code: 'TIMEOUT', message: /catching up of node 4/ });
+    assert.deepEqual(node.voterIds(), [1, 2, 3]);
+    const change = node.changeMembership([1, 2, 3, 4]);
+    cluster.heal(4);
+    await change;
+    await node.changeMembership([1, 2, 3, 4, 5], { force: true });
+    assert.deepEqual(node.voterIds(), [1, 2, 3, 4, 5]);
+  });
+
+  test('changeMembership does not promote a lagging node that an overlapping call has demoted', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3, 4] });
+    const node = cluster.node(1);
+    cluster.isolate(4);
+    await writeMany(node, 3);
+    const first = node.changeMembership([1, 2, 3], { retain: true });
+    await assert.rejects(node.changeMembership([1, 2, 4], { retain: true }), { code: 'TIMEOUT' });
+    await first;
+    assert.deepEqual(node.voterIds(), [1, 2, 3]);
   });
 
   test('waits for a voter whose responses are only delayed', async (t) => {
