@@ -8,7 +8,7 @@ import { importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
-import { startDatabaseNode } from './thread/start-node.ts';
+import { type NodeThread, startDatabaseNode } from './thread/start-node.ts';
 
 /** Options of `openDatabase`. */
 export interface DatabaseOptions extends CommonNodeOptions {
@@ -47,6 +47,12 @@ export interface DatabaseOptions extends CommonNodeOptions {
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
+  // `listen` mounts the node in a server of the application, which a worker cannot reach.
+  return await openDatabaseOn(options.listen === undefined ? 'worker' : 'application', options);
+}
+
+/** Like `openDatabase`, with the Raft node on the given thread. */
+export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
   const { from, migrations: given = {}, rememberedMax = 100_000, ...nodeOptions } = options;
   const { directory, config, signal, logger = consoleLogger } = options;
   if (typeof directory !== 'string' || directory === '') {
@@ -58,7 +64,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkFinished(directory);
   const state = new SqliteStateMachine(join(directory, 'db'));
-  const node = await startDatabaseNode(nodeOptions, state);
+  const node = await startDatabaseNode(nodeOptions, state, thread);
   state.connect(node);
   try {
     await confirmFile(node, state, signal);

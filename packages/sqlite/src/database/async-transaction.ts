@@ -11,8 +11,7 @@ import type { View } from './view.ts';
 export interface AsyncTransactionOptions extends CallOptions {
   /**
    * Maximum time in milliseconds that the transaction may stay open. After that it is rolled back, and using it throws
-   * a TimeoutError. Writes on all nodes wait for up to this time, even if this node crashes. Default: 5000. Maximum:
-   * one hour.
+   * a TimeoutError. Writes on all nodes wait for up to this time. Default: 5000. Maximum: one hour.
    */
   readonly limitMs?: number | undefined;
   /**

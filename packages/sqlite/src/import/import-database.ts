@@ -29,8 +29,6 @@ export interface ImportOptions {
 
 /** Small enough for a chunk to fit in one log entry. */
 const CHUNK_PAGES: number = (3 * ENTRY_BYTES_MAX) / 4 / PAGE_BYTES;
-/** How long other nodes wait for the next chunk before they write. */
-const HOLD_MS = 5000;
 /** How often a node without the source file checks whether another node has imported it. */
 const POLL_INTERVAL_MS = 100;
 /** One day. */
@@ -56,7 +54,7 @@ export async function importDatabase(
   let hasWarned = false;
   while (await node.read((view) => view.get(TABLE) === undefined, options)) {
     if (existsSync(source)) {
-      await send(ImportedFile.copy(source, copy), (add) => state.addPages(add, HOLD_MS, options));
+      await send(ImportedFile.copy(source, copy), (add) => state.addPages(add, options));
     } else {
       if (!hasWarned) {
         logger.warn(
@@ -95,7 +93,7 @@ async function send(file: ImportedFile, addPages: (add: AddPages) => Promise<voi
       });
     }
     await addNext(({ next, usedPages }) => {
-      const { batchId, changed } = file.finish({ ...next, holdMs: 0 });
+      const { batchId, changed } = file.finish(next);
       const others = changed.pages.filter(({ number }) => number > usedPages);
       const pages = [...file.readPages(1, usedPages), ...others];
       return { batchId, pages, pageCount: changed.pageCount };
@@ -154,7 +152,7 @@ class ImportedFile {
     }
     file.confirm();
     // Create the position row now, so that the final update of that row changes few pages.
-    imported.finish({ previousId: NO_BATCH_ID, appliedBefore: new Uint8Array(0), holdMs: 0 });
+    imported.finish({ previousId: NO_BATCH_ID, appliedBefore: new Uint8Array(0) });
     return imported;
   }
 

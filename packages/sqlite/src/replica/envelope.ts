@@ -3,7 +3,7 @@
  *
  * ```text
  *   0  ID of the sending process : 8 bytes
- *   8  flags: 1 wants the token, 2 the batch has no hold time : u8
+ *   8  flags: 1 wants the token, 2 holds the lease : u8
  *   9  the batch (see replica.ts); empty if the entry is only an announcement
  * ```
  */
@@ -11,20 +11,20 @@ export interface Envelope {
   /** 16 hexadecimal digits. */
   readonly sender: string;
   readonly wantsToken: boolean;
-  /** True if the batch's `holdMs` is known to be 0, so the receiver need not read it from the file. */
-  readonly hasNoHold?: boolean;
+  /** With a batch: the sender has the write lease once the batch is accepted. Without one: it renews the lease. */
+  readonly holdsLease: boolean;
   readonly batch: Uint8Array;
 }
 
 const FLAGS_AT = 8;
 const HEAD_BYTES = 9;
 const WANTS_TOKEN = 1;
-const HAS_NO_HOLD = 2;
+const HOLDS_LEASE = 2;
 
-export function encodeEnvelope({ sender, wantsToken, hasNoHold, batch }: Envelope): Uint8Array {
+export function encodeEnvelope({ sender, wantsToken, holdsLease, batch }: Envelope): Uint8Array {
   const head = Buffer.alloc(HEAD_BYTES);
   head.write(sender, 'hex');
-  head[FLAGS_AT] = (wantsToken ? WANTS_TOKEN : 0) | (hasNoHold ? HAS_NO_HOLD : 0);
+  head[FLAGS_AT] = (wantsToken ? WANTS_TOKEN : 0) | (holdsLease ? HOLDS_LEASE : 0);
   return Buffer.concat([head, batch]);
 }
 
@@ -34,7 +34,7 @@ export function decodeEnvelope(entry: Uint8Array): Envelope {
   return {
     sender: head.toString('hex', 0, FLAGS_AT),
     wantsToken: (flags & WANTS_TOKEN) !== 0,
-    hasNoHold: (flags & HAS_NO_HOLD) !== 0,
+    holdsLease: (flags & HOLDS_LEASE) !== 0,
     batch: entry.subarray(HEAD_BYTES),
   };
 }

@@ -1,4 +1,4 @@
-/** The lifecycle of a transaction that stays open across event-loop ticks, while its node holds the write token. */
+/** The lifecycle of a transaction that stays open across event-loop ticks, while its node holds the write lease. */
 import type { DatabaseSync } from 'node:sqlite';
 import { TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
@@ -12,11 +12,16 @@ export interface Ending {
   readonly onEnd: () => void;
 }
 
+/** The error of a transaction that stayed open for longer than `limitMs`. */
+export function limitError(limitMs: number): TimeoutError {
+  const outcome = "it was rolled back; raise the option limitMs, or migrationLimitMs if it is an ORM's migration";
+  return new TimeoutError('the transaction', limitMs, outcome);
+}
+
 export class OpenTransaction {
   /** Rejects if the transaction is rolled back without its owner's request, for example on timeout. Never resolves. */
   readonly lost: Promise<never>;
   readonly #writer: DatabaseSync;
-  readonly #limitMs: number;
   readonly #ending: Ending;
   readonly #cancelTimer: () => void;
   readonly #onLost: (reason: unknown) => void;
@@ -28,9 +33,8 @@ export class OpenTransaction {
     promise.catch(() => undefined);
     [this.lost, this.#onLost] = [promise, reject];
     this.#writer = writer;
-    this.#limitMs = limitMs;
     this.#ending = ending;
-    this.#cancelTimer = after(limitMs, () => this.timeOut());
+    this.#cancelTimer = after(limitMs, () => this.lose(limitError(limitMs)));
   }
 
   /** The write connection. Once the transaction has ended, this throws the reason. */
@@ -73,10 +77,6 @@ export class OpenTransaction {
     this.#end(reason);
     this.#onLost(reason);
     this.#rollBack();
-  }
-
-  timeOut(): void {
-    this.lose(new TimeoutError('the transaction', this.#limitMs));
   }
 
   #end(reason: unknown): void {

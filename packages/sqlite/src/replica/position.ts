@@ -13,8 +13,6 @@ export interface Position {
   readonly previousId: string;
   /** The encoded applied state of the writing node when it executed the batch; null before the first batch. */
   readonly appliedBefore: Uint8Array | null;
-  /** How long the writing node holds the write token after this batch; 0 for the default. */
-  readonly holdMs: number;
 }
 
 /** The position of a batch that has no ID yet. */
@@ -22,15 +20,14 @@ export type NextPosition = Omit<Position, 'batchId'>;
 
 export const NO_BATCH_ID: string = '0'.repeat(32);
 
-const NO_POSITION: Position = { batchId: NO_BATCH_ID, previousId: NO_BATCH_ID, appliedBefore: null, holdMs: 0 };
+const NO_POSITION: Position = { batchId: NO_BATCH_ID, previousId: NO_BATCH_ID, appliedBefore: null };
 
 const CREATE = `CREATE TABLE IF NOT EXISTS zlayer_position
-  (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, applied_before BLOB NOT NULL,
-  hold_ms INTEGER NOT NULL)`;
-const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?, ?) RETURNING batch_id`;
+  (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, applied_before BLOB NOT NULL)`;
+const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?) RETURNING batch_id`;
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'`;
-const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, applied_before AS appliedBefore,
-  hold_ms AS holdMs FROM zlayer_position`;
+const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, applied_before AS appliedBefore
+  FROM zlayer_position`;
 
 export function readPosition(connection: Connection): Position {
   const row = connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ);
@@ -39,8 +36,8 @@ export function readPosition(connection: Connection): Position {
 }
 
 /** Updates the position row for the batch being written, and returns the batch's new ID. */
-export function movePosition(writer: DatabaseSync, { previousId, appliedBefore, holdMs }: NextPosition): string {
+export function movePosition(writer: DatabaseSync, { previousId, appliedBefore }: NextPosition): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();
-  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore, holdMs)?.['batch_id']);
+  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore)?.['batch_id']);
 }

@@ -36,8 +36,6 @@ export interface Executed {
 export interface ExecuteOptions {
   /** If false, a referenced table can be dropped and recreated. Default: true. */
   readonly enforcesForeignKeys?: boolean;
-  /** How long this node holds the write token after the batch. Default: 0, the normal token timeout. */
-  readonly holdMs?: number;
 }
 
 /** A batch that so far contains only its position row. */
@@ -132,7 +130,7 @@ export class Replica {
     const writer = this.begin(options);
     try {
       const outcomes = runTransactions(writer, runs);
-      return { outcomes, entry: this.commit(writer, appliedBefore, options.holdMs) };
+      return { outcomes, entry: this.commit(writer, appliedBefore) };
     } catch (error) {
       this.rollBack();
       throw error;
@@ -149,10 +147,10 @@ export class Replica {
   /**
    * Commits the open transaction as a pending batch and returns its entry. If this throws, the caller must roll back.
    */
-  commit(writer: DatabaseSync, appliedBefore: Uint8Array, holdMs: number = 0): Uint8Array {
+  commit(writer: DatabaseSync, appliedBefore: Uint8Array): Uint8Array {
     // If SQLite has rolled back, the position update would autocommit without ever reaching the log.
     connectionWithin(Connection.of(writer));
-    const id = movePosition(writer, { previousId: this.#position.batchId, appliedBefore, holdMs });
+    const id = movePosition(writer, { previousId: this.#position.batchId, appliedBefore });
     this.#arena.reset();
     const entry = this.#propose(id, this.#file.commit(this.#arena));
     this.#enforceForeignKeys(true);
@@ -160,9 +158,9 @@ export class Replica {
   }
 
   /** Like `execute`, but for a batch of raw pages instead of transactions. Imports use it. */
-  executeWithPages(addPages: AddPages, appliedBefore: Uint8Array, holdMs: number): Executed {
+  executeWithPages(addPages: AddPages, appliedBefore: Uint8Array): Executed {
     this.flush();
-    const next = { previousId: this.#position.batchId, appliedBefore, holdMs };
+    const next = { previousId: this.#position.batchId, appliedBefore };
     const { result: batchId } = this.#file.write((writer) => movePosition(writer, next));
     try {
       const usedPages = readUsedPages(this.#file.readPage(1).bytes);
@@ -217,8 +215,7 @@ export class Replica {
    * Applies one entry. Call it for every entry, in log order.
    * @param next the following entry, which lets both be written as one commit. If it is given, the caller must apply it
    * immediately, without reading the file in between.
-   * @param mayWait allows another node's batch to stay buffered until `flush`. Pass it only if the batch's `holdMs` is
-   * 0.
+   * @param mayWait allows another node's batch to stay buffered until `flush`.
    */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     try {
@@ -268,7 +265,7 @@ export class Replica {
     this.#pendingId = null;
     this.#isStashed = false;
     if (applied === 'applied' && mayWait) {
-      this.#position = { batchId: id, previousId: before, appliedBefore: null, holdMs: 0 };
+      this.#position = { batchId: id, previousId: before, appliedBefore: null };
     } else {
       this.flush();
       this.#position = readPosition(this.#file.connection);

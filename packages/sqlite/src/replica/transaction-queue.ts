@@ -3,12 +3,12 @@
  * next. If a batch loses to another node's batch, its transactions are retried ahead of newer ones.
  *
  * The leader reaches the log fastest and would win every conflict, so concurrent writers pass a write token between
- * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that requests a hold
- * time.
+ * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that takes the write
+ * lease. That batch also makes every batch lose that another node has in flight.
  */
 
 import type { DatabaseSync } from 'node:sqlite';
-import { IndeterminateError, NoSpaceError, TimeoutError } from 'zlayer-consensus';
+import { ConsensusError, IndeterminateError, NoSpaceError } from 'zlayer-consensus';
 import { releaseBuffer } from 'zlayer-consensus/internal';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
@@ -26,12 +26,15 @@ import {
   WaitQueue,
   type WaitQueueOptions,
 } from './waiting-transaction.ts';
-import { COMMIT_MS, HoldEstimator, WriteToken } from './write-token.ts';
+import { LIMIT_MAX_MS, WriteToken } from './write-token.ts';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
   /** Appends an entry at least once, unless the node stops. */
   readonly append: (entry: Uint8Array) => void;
+  /** Appends `renewal` at intervals, even while this thread is blocked, until `stopRenewing` or for `limitMs`. */
+  readonly startRenewing: (renewal: Uint8Array, limitMs: number) => void;
+  readonly stopRenewing: () => void;
   /** Returns this node's applied state, encoded. The queue treats it as opaque. */
   readonly appliedState: () => Uint8Array;
 }
@@ -44,6 +47,8 @@ export interface TransactionQueueOptions extends WaitQueueOptions {
 export interface StartOptions {
   /** If true, the transaction runs in its own batch with foreign keys disabled. Default: false. */
   readonly isMigration?: boolean;
+  /** The caller's timeout, which also limits how long the transaction can hold the lease. Default: one hour. */
+  readonly timeoutMs?: number | undefined;
 }
 
 export class TransactionQueue {
@@ -51,8 +56,17 @@ export class TransactionQueue {
   #replica: Replica | null;
   readonly #log: EntryLog;
   readonly #waitQueue: WaitQueue;
-  readonly #holdEstimator: HoldEstimator;
   readonly #token: WriteToken;
+  /** A batch that runs for longer than this, and loses, has probably lost because the token timed out. */
+  readonly #slowMs: number;
+  /** True if the batch in flight ran for longer than `#slowMs`. */
+  #isSlow = false;
+  /** True if the next batch is too slow or too large to win against other writers without the lease. */
+  #needsLease = false;
+  /** True if the latest batch took the lease for this node, and no transaction has run under it yet. */
+  #hasUnusedLease = false;
+  /** True from the start of a transaction under the lease until its outcome is known. */
+  #isRenewing = false;
   /**
    * The entry in flight that shows whether this node wants the token: an announcement, or a batch that is known to
    * lose.
@@ -79,35 +93,36 @@ export class TransactionQueue {
     this.#waitQueue = new WaitQueue(options);
     const { tokenTimeoutMs = 100 } = options;
     this.#token = new WriteToken(tokenTimeoutMs);
-    this.#holdEstimator = new HoldEstimator(tokenTimeoutMs);
+    this.#slowMs = tokenTimeoutMs > 0 ? tokenTimeoutMs / 2 : Number.POSITIVE_INFINITY;
   }
 
   /**
    * Queues a transaction. `run` is called again if another node's batch wins, so it must only affect the database.
    * @throws BusyError if the queue is full
    */
-  start<T>(run: (writer: DatabaseSync) => T, { isMigration = false }: StartOptions = {}): TransactionHandle<T> {
+  start<T>(run: (writer: DatabaseSync) => T, options: StartOptions = {}): TransactionHandle<T> {
+    const { isMigration = false, timeoutMs = LIMIT_MAX_MS } = options;
     let last: { readonly value: T } | null = null;
     const keepResult: Run = (writer) => {
       last = { value: run(writer) };
     };
-    const kind = { isMigration, holdMs: 0, addPages: null };
+    const kind = { ...ORDINARY, isMigration, limitMs: Math.min(timeoutMs, LIMIT_MAX_MS) };
     // Safe: the result is read only after `run` has succeeded.
     return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
 
   /**
-   * Acquires the write token and opens a transaction, which is rolled back after `limitMs`. All nodes wait for it to
-   * end. If this node crashes, the others resume writing when the limit expires.
+   * Takes the write lease and opens a transaction, which is rolled back after `limitMs`. All nodes wait for it to
+   * end. If this node crashes, the others resume writing when the lease expires.
    * @throws BusyError if the queue is full
    */
   startOpen(limitMs: number, options: ExecuteOptions = {}): TransactionHandle<OpenTransaction> {
-    return this.#add(nothing, { ...ORDINARY, holdMs: limitMs + COMMIT_MS }, () => this.#begin(limitMs, options));
+    return this.#add(nothing, { ...ORDINARY, takesLease: true }, () => this.#begin(limitMs, options));
   }
 
-  /** Queues a batch of raw pages, after which this node holds the write token for `holdMs`. */
-  startPages(addPages: AddPages, holdMs: number): TransactionHandle<void> {
-    return this.#add(nothing, { ...ORDINARY, holdMs, addPages }, nothing);
+  /** Queues a batch of raw pages, after which this node has the write lease. */
+  startPages(addPages: AddPages): TransactionHandle<void> {
+    return this.#add(nothing, { ...ORDINARY, takesLease: true, addPages }, nothing);
   }
 
   get hasOpen(): boolean {
@@ -122,10 +137,14 @@ export class TransactionQueue {
     }
     const envelope = decodeEnvelope(entry);
     // Buffer the batch only if its sender is about to write another one.
-    const waits = mayWait && envelope.wantsToken && envelope.hasNoHold === true;
+    const waits = mayWait && envelope.wantsToken;
     const hasBatch = envelope.batch.byteLength > 0;
     const applied = hasBatch ? replica.apply(envelope.batch, next && decodeEnvelope(next).batch, waits) : 'rejected';
-    if (applied === 'rejected') {
+    // Each part of a large batch shows that its sender is alive. After a restart, the batch that took the lease is a
+    // duplicate.
+    if (applied === 'staged' || (envelope.holdsLease && (!hasBatch || applied === 'duplicate'))) {
+      this.#token.renew(envelope.sender);
+    } else if (applied === 'rejected') {
       this.#token.observe(envelope, hasBatch ? 'lost' : 'none');
       this.#announcement = envelope.sender === this.#token.ownId ? null : this.#announcement;
       this.#schedule();
@@ -133,7 +152,8 @@ export class TransactionQueue {
     if (applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
       return applied;
     }
-    this.#token.observe(envelope, 'accepted', replica.position.holdMs);
+    this.#token.observe(envelope, 'accepted');
+    this.#hasUnusedLease = applied === 'confirmed' && envelope.holdsLease;
     this.#endBatch(applied === 'confirmed');
     this.#schedule();
     return applied;
@@ -169,6 +189,7 @@ export class TransactionQueue {
    */
   detach(): void {
     this.#token.reset();
+    this.#hasUnusedLease = false;
     this.#announcement = null;
     this.#cancelTokenTimer?.();
     this.#cancelLinger?.();
@@ -216,22 +237,25 @@ export class TransactionQueue {
   /** Ends the batch in flight, if any: either it was confirmed, or it lost to another node's batch. */
   #endBatch(isConfirmed: boolean): void {
     const [batch, outcomes, own] = [this.#batch, this.#outcomes, this.#entry];
+    const hadLease = this.#isRenewing;
     this.#clearBatch();
     if (isConfirmed) {
       this.#waitQueue.onConfirmed();
-      if (batch.length > 0) {
-        this.#holdEstimator.onConfirmed();
-      }
+      this.#needsLease &&= batch.length === 0;
       this.#linger();
       for (const [index, outcome] of outcomes.entries()) {
         batch[index]?.end(outcome);
       }
     } else {
-      this.#open?.timeOut();
-      if (batch.length > 0) {
-        this.#holdEstimator.onLost();
+      this.#open?.lose(leaseLostError());
+      if (hadLease) {
+        // An open transaction cannot be rerun, and a slow one might lose the lease in every attempt.
+        this.#needsLease = false;
+        this.#waitQueue.reject(batch, leaseLostError());
+      } else {
+        this.#needsLease ||= batch.length > 0 && this.#isSlow;
+        this.#waitQueue.requeue(batch);
       }
-      this.#waitQueue.requeue(batch);
       // The losing entry doubles as a request for the token, so no separate announcement is needed.
       this.#announcement ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
     }
@@ -253,6 +277,22 @@ export class TransactionQueue {
     this.#batch = [];
     this.#outcomes = [];
     this.#entry = null;
+    this.#stopRenewing();
+  }
+
+  /** Starts a transaction under the lease, which is renewed until the transaction's outcome is known. */
+  #useLease(limitMs: number): void {
+    this.#hasUnusedLease = false;
+    this.#isRenewing = true;
+    const renewal = { sender: this.#token.ownId, wantsToken: true, holdsLease: true, batch: new Uint8Array(0) };
+    this.#log.startRenewing(encodeEnvelope(renewal), limitMs);
+  }
+
+  #stopRenewing(): void {
+    if (this.#isRenewing) {
+      this.#isRenewing = false;
+      this.#log.stopRenewing();
+    }
   }
 
   /** Schedules the next batch in a microtask, so that transactions started in the same tick share it. */
@@ -271,6 +311,12 @@ export class TransactionQueue {
 
   #runNext(replica: Replica): void {
     this.#cancelTokenTimer?.();
+    this.#stopRenewing();
+    // The last transaction was rolled back, so no batch has passed the token on.
+    if (this.#token.hasLease && !this.#hasUnusedLease && this.#token.isWantedByOthers) {
+      this.#announce(false);
+      return;
+    }
     if (this.#waitQueue.all.length === 0) {
       if (this.#token.isHeld && this.#cancelLinger === null) {
         this.#announce(false);
@@ -282,7 +328,7 @@ export class TransactionQueue {
       this.#execute(replica, this.#waitQueue.takeBatch());
       return;
     }
-    if (!this.#token.isQueued) {
+    if (this.#token.isRequestDue) {
       this.#announce(true);
     }
     this.#cancelTokenTimer = after(waitMs, () => this.#schedule());
@@ -290,10 +336,12 @@ export class TransactionQueue {
 
   /** Appends an entry without a batch, which requests or releases the write token. */
   #announce(wantsToken: boolean): void {
+    this.#hasUnusedLease = false;
     if (this.#announcement === null) {
       this.#announcement = encodeEnvelope({
         sender: this.#token.ownId,
         wantsToken,
+        holdsLease: false,
         batch: new Uint8Array(0),
       });
       this.#log.append(this.#announcement);
@@ -309,22 +357,32 @@ export class TransactionQueue {
   }
 
   #execute(replica: Replica, batch: readonly WaitingTransaction[]): void {
+    const [first] = batch;
+    const hasLease = this.#hasUnusedLease && this.#token.hasLease;
+    const takesLease = first?.kind.takesLease === true;
+    if (hasLease && first?.isBegin) {
+      first.end(null);
+      this.#schedule();
+      return;
+    }
     try {
-      const isAlone = this.#token.isExtended || batch.some(({ kind }) => kind.holdMs > 0);
-      if (this.#holdEstimator.holdMs > 0 && !isAlone) {
-        this.#requestHold(replica, batch);
+      if (this.#needsLease && !hasLease && !takesLease) {
+        this.#takeLease(replica, batch);
         return;
+      }
+      if (hasLease && !takesLease) {
+        this.#useLease(Math.max(...batch.map(({ kind }) => kind.limitMs)));
       }
       const startMs = nowMs();
       const executed = executeBatch(replica, batch, this.#log.appliedState());
-      this.#holdEstimator.recordRun(nowMs() - startMs);
-      if (this.#token.isExtended || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
-        this.#append(batch, executed);
+      this.#isSlow = nowMs() - startMs > this.#slowMs;
+      if (hasLease || takesLease || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
+        this.#append(batch, executed, takesLease);
       } else {
-        // The batch must be sent in parts, and without a hold time it would always lose to smaller batches.
+        // The batch must be sent in parts, and without the lease it would always lose to smaller batches.
         replica.undo();
-        this.#holdEstimator.recordLarge(executed.entry.byteLength);
-        this.#requestHold(replica, batch);
+        this.#needsLease = true;
+        this.#takeLease(replica, batch);
       }
     } catch (error) {
       // The whole batch was rolled back, for example by a deferred constraint, which SQLite checks at commit.
@@ -335,37 +393,35 @@ export class TransactionQueue {
     }
   }
 
-  /** Requeues the batch, and first writes an empty batch that requests a longer hold on the token. */
-  #requestHold(replica: Replica, batch: readonly WaitingTransaction[]): void {
+  /** Requeues the batch, and first writes an empty batch that takes the lease. */
+  #takeLease(replica: Replica, batch: readonly WaitingTransaction[]): void {
     this.#waitQueue.requeue(batch);
-    this.#append([], replica.execute([], this.#log.appliedState(), { holdMs: this.#holdEstimator.holdMs }));
+    this.#append([], replica.execute([], this.#log.appliedState()), true);
   }
 
-  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed): void {
+  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed, holdsLease: boolean): void {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
     this.#hasFollowUp = false;
     this.#batch = batch;
     this.#outcomes = outcomes;
-    const hasNoHold = batch[0]?.kind.holdMs === 0;
-    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, hasNoHold, batch: entry });
+    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, holdsLease, batch: entry });
     releaseBuffer(entry);
     this.#log.append(this.#entry);
   }
 
-  /** Opens a transaction. This node must hold the write token. */
+  /** Opens a transaction. This node must have the write lease. */
   #begin(limitMs: number, options: ExecuteOptions): OpenTransaction {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('cannot begin a transaction while the database file is being replaced');
     }
-    // An open transaction cannot be rerun. If its commit loses because the hold time expired, the retry times out.
-    const tooLate = (): never => {
-      throw new TimeoutError('the transaction', limitMs);
-    };
+    this.#useLease(limitMs);
     const commit = (writer: DatabaseSync): TransactionHandle<void> => {
       const entry = replica.commit(writer, this.#log.appliedState());
-      const { started, waiting } = this.#make(tooLate, ORDINARY, nothing);
-      this.#append([waiting], { outcomes: [null], entry });
+      const { started, waiting } = this.#make(nothing, ORDINARY, nothing);
+      // Keeping the lease saves the next open transaction the entry that would take it.
+      const expectsBegin = this.#waitQueue.all[0]?.isBegin ?? this.#hasFollowUp;
+      this.#append([waiting], { outcomes: [null], entry }, expectsBegin && !this.#token.isWantedByOthers);
       return started;
     };
     const onEnd = (): void => {
@@ -386,12 +442,20 @@ export class TransactionQueue {
  */
 function executeBatch(replica: Replica, batch: readonly WaitingTransaction[], applied: Uint8Array): Executed {
   const [first] = batch;
-  const { isMigration, holdMs, addPages } = first?.kind ?? ORDINARY;
+  const { isMigration, addPages } = first?.kind ?? ORDINARY;
   if (addPages !== null) {
-    return replica.executeWithPages(addPages, applied, holdMs);
+    return replica.executeWithPages(addPages, applied);
   }
   const runs = batch.map(({ run }) => run);
-  return replica.execute(runs, applied, { holdMs, enforcesForeignKeys: !isMigration });
+  return replica.execute(runs, applied, { enforcesForeignKeys: !isMigration });
+}
+
+function leaseLostError(): ConsensusError {
+  return new ConsensusError(
+    'TIMEOUT',
+    'the transaction was not applied: its write lease expired and another node wrote, because this node was ' +
+      'unreachable or the transaction exceeded its time limit',
+  );
 }
 
 /** SQLITE_NOMEM, SQLITE_IOERR, SQLITE_CORRUPT and SQLITE_FULL. */

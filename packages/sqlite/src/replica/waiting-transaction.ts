@@ -3,6 +3,7 @@ import { BusyError, type CallOptions, IndeterminateError, TimeoutError } from 'z
 import { whenAborted } from 'zlayer-consensus/internal';
 import { after } from '../system/pause.ts';
 import type { AddPages, Outcome, Run } from './replica.ts';
+import { LIMIT_MAX_MS } from './write-token.ts';
 
 /** The caller's handle to a queued transaction. */
 export interface TransactionHandle<T> {
@@ -18,13 +19,15 @@ export interface TransactionHandle<T> {
 export interface Kind {
   /** If true, it runs in its own batch with foreign keys disabled. */
   readonly isMigration: boolean;
-  /** How long the node holds the write token afterwards. If this is not 0, the transaction runs in its own batch. */
-  readonly holdMs: number;
+  /** If true, it runs in its own batch, which takes the write lease. */
+  readonly takesLease: boolean;
+  /** How long the lease is renewed if the transaction runs under it. */
+  readonly limitMs: number;
   /** Set for a batch of raw pages. */
   readonly addPages: AddPages | null;
 }
 
-export const ORDINARY: Kind = { isMigration: false, holdMs: 0, addPages: null };
+export const ORDINARY: Kind = { isMigration: false, takesLease: false, limitMs: LIMIT_MAX_MS, addPages: null };
 
 const ABORTED_IN_FLIGHT = 'the transaction timed out or was aborted while in flight, and may still be applied';
 
@@ -43,12 +46,17 @@ export class WaitingTransaction {
   }
 
   get isAlone(): boolean {
-    return this.kind.isMigration || this.kind.holdMs > 0;
+    return this.kind.isMigration || this.kind.takesLease;
+  }
+
+  /** True if it stands for the start of an open transaction. */
+  get isBegin(): boolean {
+    return this.kind.takesLease && this.kind.addPages === null;
   }
 
   /** `isSent` is true if the transaction has been proposed. Its outcome is then unknown, whatever the reason. */
   abort(reason: unknown, { isSent }: { readonly isSent: boolean }): void {
-    this.end({ error: isSent && this.kind.holdMs === 0 ? new IndeterminateError(ABORTED_IN_FLIGHT) : reason });
+    this.end({ error: isSent && !this.kind.takesLease ? new IndeterminateError(ABORTED_IN_FLIGHT) : reason });
   }
 
   /** Settles the transaction. Later calls are ignored. */
@@ -67,9 +75,13 @@ export function awaitTransaction<T>(
   result: () => T,
 ): { readonly done: Promise<T>; readonly waiting: WaitingTransaction } {
   const { promise: done, resolve, reject } = Promise.withResolvers<T>();
-  const waiting = new WaitingTransaction(run, kind, (outcome) =>
-    outcome === null ? resolve(result()) : reject(outcome.error),
-  );
+  const waiting = new WaitingTransaction(run, kind, (outcome) => {
+    try {
+      return outcome === null ? resolve(result()) : reject(outcome.error);
+    } catch (error) {
+      reject(error);
+    }
+  });
   return { done, waiting };
 }
 

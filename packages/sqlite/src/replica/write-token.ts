@@ -4,16 +4,34 @@
  *
  * ```text
  *   a batch is accepted         its sender moves to the back if it wants the token again, and leaves otherwise
+ *   ... and takes the lease     its sender moves to the front
  *   a batch loses               its sender joins at the back, unless it is already queued
  *   an entry has no batch       its sender joins at the back, or leaves
  * ```
  *
- * The token only avoids wasted work; safety does not depend on it. If a node writes without the token, for example
- * after a restart, the log still accepts only one of two conflicting batches.
+ * A holder that does not write within the token timeout is skipped, unless it has the **write lease**. The lease lasts
+ * until the next accepted batch, until its holder releases it, or until its holder stops renewing it (see
+ * thread/lease-renewer.ts).
+ *
+ * The lease expires by the log, not by a clock: a waiting node repeats its request at intervals, and the lease ends when
+ * `REQUESTS_MAX` requests of one node have no renewal between them. Time in which nothing can be committed, as during an
+ * election, or in which the waiting node applies nothing, therefore does not count against the holder.
+ *
+ * The token and the lease only avoid wasted work; safety does not depend on them. If a node writes out of turn, the log
+ * still accepts only one of two conflicting batches.
  */
 import { nowMs } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
 import type { Envelope } from './envelope.ts';
+
+/** How often the holder renews the lease. */
+export const RENEWAL_INTERVAL_MS = 250;
+/** How long a waiting node pauses between its requests. */
+export const REQUEST_INTERVAL_MS = 500;
+/** With `REQUEST_INTERVAL_MS`, the lease of a crashed node delays a write by 1.5 to 2 seconds. */
+export const REQUESTS_MAX = 4;
+/** Upper bound on the duration of a transaction under the lease. */
+export const LIMIT_MAX_MS = 3_600_000;
 
 /** The outcome of the batch in an entry; 'none' if the entry had no batch. */
 export type BatchOutcome = 'accepted' | 'lost' | 'none';
@@ -25,55 +43,78 @@ export class WriteToken {
   #waiting: readonly string[] = [];
   /** When the current holder received the token. */
   #sinceMs = 0;
-  /** When the last batch of any node was accepted. */
-  #writtenMs = 0;
-  /** The hold time that the current holder requested, or 0. */
-  #extendedMs = 0;
+  /** When the last batch of any node was accepted. Null if none was since the start or `reset`. */
+  #writtenMs: number | null = null;
+  /** When this node's last request was applied. */
+  #requestedMs = Number.NEGATIVE_INFINITY;
+  /** The number of requests by sender since the last renewal. Null unless the holder has the lease. */
+  #leaseRequests: Map<string, number> | null = null;
 
-  /** `tokenTimeoutMs` is how long to wait for a holder that has not requested a hold time. */
+  /** `tokenTimeoutMs` is how long to wait for a holder that does not have the lease. */
   constructor(tokenTimeoutMs: number) {
     this.#tokenTimeoutMs = tokenTimeoutMs;
   }
 
-  /** Call for every entry. `requestedMs` is the hold time of its batch, usually 0. */
-  observe({ sender, wantsToken }: Omit<Envelope, 'batch'>, outcome: BatchOutcome, requestedMs: number = 0): void {
-    // The value comes from another node, through a column that SQLite does not type-check.
-    const extendedMs = Number.isFinite(requestedMs) ? Math.min(requestedMs, LIMIT_MAX_MS + COMMIT_MS) : 0;
+  /** Call for every entry that is not a renewal. */
+  observe({ sender, wantsToken, holdsLease }: Omit<Envelope, 'batch'>, outcome: BatchOutcome): void {
     const others = this.#waiting.filter((name) => name !== sender);
     const [first] = this.#waiting;
-    if (outcome === 'accepted' && extendedMs > 0) {
-      this.#waiting = [sender, ...others];
-    } else if (outcome === 'accepted') {
-      this.#waiting = wantsToken ? [...others, sender] : others;
+    if (outcome === 'accepted') {
+      this.#writtenMs = nowMs();
+      this.#leaseRequests = holdsLease ? new Map() : null;
+      this.#waiting = holdsLease ? [sender, ...others] : [...others, ...(wantsToken ? [sender] : [])];
     } else if (outcome === 'none' && !wantsToken) {
       this.#waiting = others;
     } else if (!this.#waiting.includes(sender)) {
       this.#waiting = [...this.#waiting, sender];
     }
-    if (outcome === 'accepted') {
-      this.#writtenMs = nowMs();
+    if (outcome === 'none' && wantsToken && sender !== first) {
+      this.#countRequest(sender);
+    }
+    if (outcome !== 'accepted' && this.#waiting[0] !== first) {
+      this.#leaseRequests = null;
     }
     // Batches of other nodes do not restart the timer, or a crashed holder would never time out.
     if ((outcome === 'accepted' && sender === first) || this.#waiting[0] !== first) {
       this.#sinceMs = nowMs();
-      this.#extendedMs = extendedMs;
     }
   }
 
-  /** Returns 0 if this node may write now. Otherwise returns how long to wait, unless an entry is applied sooner. */
+  /** Call for every entry which shows that `sender` still uses its lease. It does not bring back a lease that ended. */
+  renew(sender: string): void {
+    // A node that has just started, or installed a copy, may have missed the batch that took the lease.
+    if (this.#writtenMs === null && this.#leaseRequests === null) {
+      this.#waiting = [sender, ...this.#waiting.filter((name) => name !== sender)];
+      this.#leaseRequests = new Map();
+    } else if (this.#waiting[0] === sender) {
+      this.#leaseRequests?.clear();
+    }
+  }
+
+  /**
+   * Returns 0 if this node may write now. Otherwise returns how long to wait, unless an entry is applied sooner. While
+   * another node has the lease, that is the time until `isRequestDue`.
+   */
   waitMs(): number {
+    if (this.#isLeasedToOther) {
+      return this.isRequestDue ? REQUEST_INTERVAL_MS : Math.max(1, this.#requestedMs + REQUEST_INTERVAL_MS - nowMs());
+    }
     while (this.#waiting.length > 0 && !this.isHeld) {
-      const limitMs = Math.max(this.#extendedMs, this.#tokenTimeoutMs);
-      const waitMs = this.#sinceMs + limitMs - nowMs();
+      const waitMs = this.#sinceMs + this.#tokenTimeoutMs - nowMs();
       if (waitMs > 0) {
         return waitMs;
       }
       // The holder has crashed, or failed to release the token.
       this.#waiting = this.#waiting.slice(1);
-      this.#sinceMs = Math.max(this.#sinceMs + limitMs, this.#writtenMs);
-      this.#extendedMs = 0;
+      this.#sinceMs = Math.max(this.#sinceMs + this.#tokenTimeoutMs, this.#writtenMs ?? 0);
     }
     return 0;
+  }
+
+  /** True if a node that has to wait must append a request for the token now. */
+  get isRequestDue(): boolean {
+    const isRepeatDue = this.#isLeasedToOther && nowMs() >= this.#requestedMs + REQUEST_INTERVAL_MS;
+    return isRepeatDue || !this.#waiting.includes(this.ownId);
   }
 
   /** True if this node holds the token, so other nodes are waiting for it. */
@@ -81,68 +122,35 @@ export class WriteToken {
     return this.#waiting[0] === this.ownId;
   }
 
-  /** True if this node holds the token with a hold time that it requested. */
-  get isExtended(): boolean {
-    return this.isHeld && this.#extendedMs > 0;
+  /** True if this node holds the token with the lease. */
+  get hasLease(): boolean {
+    return this.isHeld && this.#leaseRequests !== null;
   }
 
-  /** True if the log shows that this node wants the token. */
-  get isQueued(): boolean {
-    return this.#waiting.includes(this.ownId);
+  /** True if the log shows that another node wants the token. */
+  get isWantedByOthers(): boolean {
+    return this.#waiting.some((name) => name !== this.ownId);
   }
 
   /** Clears the queue. Call it when entries are skipped by installing a copy. */
   reset(): void {
     this.#waiting = [];
-  }
-}
-
-/** Allowance for replicating and committing one entry. */
-export const COMMIT_MS = 500;
-/** Upper bound on the duration of an open transaction, and on how long other nodes wait for it. */
-export const LIMIT_MAX_MS = 3_600_000;
-/** A conservative estimate of the replication throughput for large batches. */
-const LARGE_BYTES_PER_MS = 512;
-/** Upper bound on the hold time that a node requests after repeated losses. */
-const SLOW_MAX_MS = 60_000;
-
-/**
- * Estimates how long a node must hold the token for its next batch to succeed. A batch that executes or replicates for
- * longer than the token timeout would otherwise lose to other writers on every attempt. The first estimate is based on
- * the previous attempt, and it doubles with each further loss.
- */
-export class HoldEstimator {
-  readonly #tokenTimeoutMs: number;
-  #runMs = 0;
-  #requiredMs = 0;
-
-  /** `tokenTimeoutMs` is the default hold time. If it is 0, nodes do not wait, and a loss never leads to a request. */
-  constructor(tokenTimeoutMs: number) {
-    this.#tokenTimeoutMs = tokenTimeoutMs;
+    this.#writtenMs = null;
+    this.#leaseRequests = null;
   }
 
-  /** The hold time to request before executing the batch, or 0 if the default is enough. */
-  get holdMs(): number {
-    return this.#requiredMs > 0 ? Math.ceil(COMMIT_MS + this.#requiredMs) : 0;
+  get #isLeasedToOther(): boolean {
+    return this.#leaseRequests !== null && !this.isHeld;
   }
 
-  recordRun(runMs: number): void {
-    this.#runMs = runMs;
-  }
-
-  /** Records that the batch is too large for one entry. */
-  recordLarge(byteCount: number): void {
-    this.#requiredMs = 2 * this.#runMs + byteCount / LARGE_BYTES_PER_MS;
-  }
-
-  /** Records that the batch lost, possibly because the token timed out while it was executing. */
-  onLost(): void {
-    const isSlow = this.#tokenTimeoutMs > 0 && this.#runMs > this.#tokenTimeoutMs / 2;
-    const slowMs = Math.max(2 * this.#requiredMs, isSlow ? 2 * this.#runMs : 0);
-    this.#requiredMs = Math.max(this.#requiredMs, Math.min(slowMs, SLOW_MAX_MS));
-  }
-
-  onConfirmed(): void {
-    this.#requiredMs = 0;
+  #countRequest(sender: string): void {
+    if (sender === this.ownId) {
+      this.#requestedMs = nowMs();
+    }
+    const count = (this.#leaseRequests?.get(sender) ?? 0) + 1;
+    this.#leaseRequests?.set(sender, count);
+    if (count >= REQUESTS_MAX) {
+      this.#waiting = this.#waiting.slice(1);
+    }
   }
 }

@@ -65,6 +65,8 @@ type BatchDecoder = Pick<Codec<Uint8Array, ApplyOutcome>, 'decodeRequest'>;
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
   propose(entry: Uint8Array): Promise<ApplyOutcome>;
+  /** See `LeaseRenewer.start`; null stops it. Without this method, the write lease is not renewed. */
+  renewLease?(renewal: Uint8Array | null, limitMs: number): void;
 }
 
 /**
@@ -108,6 +110,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#path = path;
     this.#queue = new TransactionQueue(null, {
       append: (entry) => void this.#propose(entry),
+      startRenewing: (renewal, limitMs) => this.#node?.renewLease?.(renewal, limitMs),
+      stopRenewing: () => this.#node?.renewLease?.(null, 0),
       appliedState: () => encodeAppliedState(this.#applied),
     });
   }
@@ -170,9 +174,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
   }
 
-  /** Replicates a batch of raw pages, after which this node holds the write token for `holdMs`. */
-  addPages(addPages: AddPages, holdMs: number, options: CallOptions): Promise<void> {
-    return awaitWithTimeout(() => this.#queue.startPages(addPages, holdMs), options);
+  /** Replicates a batch of raw pages, after which this node has the write lease. */
+  addPages(addPages: AddPages, options: CallOptions): Promise<void> {
+    return awaitWithTimeout(() => this.#queue.startPages(addPages), options);
   }
 
   /** Reports changes to `tables` as this node applies them. */

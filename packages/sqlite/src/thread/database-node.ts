@@ -14,8 +14,22 @@ import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/interna
 import type { View } from '../database/view.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
+import type { LongLeaseWarning } from './lease-renewer.ts';
 import type { Call } from './thread-rpc.ts';
 import { deserializeError, type SerializedError } from './thread-rpc.ts';
+
+/** The result of `DatabaseNode.health`: the library's `NodeHealth`, with one more warning. */
+export interface DatabaseHealth {
+  /** True if the node should receive requests: every reason, if any, is only a warning. */
+  readonly ready: boolean;
+  readonly reasons: readonly (NodeHealth['reasons'][number] | LongLeaseWarning)[];
+}
+
+/** The result of `DatabaseNode.metrics`. */
+export interface DatabaseMetrics extends RaftMetrics {
+  /** How long a transaction of this node has held the write lease, in milliseconds; 0 if none holds it. */
+  readonly writeLeaseHeldMs: number;
+}
 
 const READ_OPTIONS: OptionRules<ReadOptions> = {
   signal: SIGNAL,
@@ -67,15 +81,15 @@ export class DatabaseNode {
   }
 
   /** Reports whether the node is ready, and the reasons if it is not. */
-  async health(): Promise<NodeHealth> {
+  async health(): Promise<DatabaseHealth> {
     // Safe, here and below: the casts match the results of `nodeHandlers`.
-    return (await this.#call('health', [])) as NodeHealth;
+    return (await this.#call('health', [])) as DatabaseHealth;
   }
 
   /** Returns the node's current Raft metrics. */
-  async metrics(): Promise<RaftMetrics> {
+  async metrics(): Promise<DatabaseMetrics> {
     const metrics = (await this.#call('metrics', [])) as { readonly stopped: SerializedError | null };
-    return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) } as RaftMetrics;
+    return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) } as DatabaseMetrics;
   }
 
   /** Adds a non-voting member. See `ConsensusNode.addLearner`. */
@@ -117,6 +131,12 @@ export class DatabaseNode {
   async propose(entry: Uint8Array): Promise<ApplyOutcome> {
     const sent = new Uint8Array(entry);
     return (await this.#call('propose', [sent], { transfer: [sent.buffer] })) as ApplyOutcome;
+  }
+
+  /** Internal: starts or stops renewing the write lease. */
+  renewLease(renewal: Uint8Array | null, limitMs: number): void {
+    // The call fails only if the node has stopped, which the transaction reports.
+    this.#call('renewLease', [renewal, limitMs]).catch(() => undefined);
   }
 
   /** Internal: use `Database.close`. */

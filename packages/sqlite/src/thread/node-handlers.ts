@@ -7,6 +7,7 @@ import {
   type CallOptions,
   type ChangeMembershipOptions,
   type ConsensusNode,
+  consoleLogger,
   type NodeId,
   type ReadOptions,
   type RemoveMemberOptions,
@@ -17,6 +18,7 @@ import { releaseBuffer } from 'zlayer-consensus/internal';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
+import { LeaseRenewer } from './lease-renewer.ts';
 import type { RemoteFile } from './remote-file.ts';
 import { type Handlers, serializeError } from './thread-rpc.ts';
 
@@ -28,7 +30,9 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
     node.onCall((request: CopyRequest & Requester) => donor.handle(request));
+    const lease = new LeaseRenewer(node, options.id, options.logger ?? consoleLogger);
     const onStop = (): void => {
+      lease.stop();
       stateMachine.stop();
       donor.close();
       if (node.metrics().stopped?.code === 'FATAL') {
@@ -40,13 +44,13 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     } else {
       node.signal.addEventListener('abort', onStop);
     }
-    return nodeHandlers(node);
+    return nodeHandlers(node, lease);
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>): Handlers {
+function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: LeaseRenewer): Handlers {
   return {
     propose(_signal, entry: Uint8Array) {
       const applied = node.propose(entry);
@@ -54,6 +58,8 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>): Handlers {
       releaseBuffer(entry);
       return applied;
     },
+    renewLease: (_signal, renewal: Uint8Array | null, limitMs: number) =>
+      renewal === null || node.signal.aborted ? lease.stop() : lease.start(renewal, limitMs),
     // Lease reads are upgraded, because the lease could expire before the other thread reads the state.
     waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
       node.read(() => undefined, {
@@ -61,10 +67,17 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>): Handlers {
         signal,
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
-    health: () => node.health(),
+    health: () => {
+      const [{ ready, reasons }, { warning }] = [node.health(), lease];
+      return { ready, reasons: warning === null ? reasons : [...reasons, warning] };
+    },
     metrics: () => {
       const metrics = node.metrics();
-      return { ...metrics, stopped: metrics.stopped && serializeError(metrics.stopped) };
+      return {
+        ...metrics,
+        writeLeaseHeldMs: lease.heldMs,
+        stopped: metrics.stopped && serializeError(metrics.stopped),
+      };
     },
     addLearner: (signal, nodeId: NodeId, address: string, options: AddLearnerOptions) =>
       node.addLearner(nodeId, address, { ...options, signal }),
@@ -78,6 +91,9 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>): Handlers {
       node.transferLeadership(to, { ...options, signal }),
     acceptLogLoss: (signal, options: CallOptions) => node.acceptLogLoss({ ...options, signal }),
     acceptClockJump: (signal, options: CallOptions) => node.acceptClockJump({ ...options, signal }),
-    shutdown: () => node.shutdown(),
+    async shutdown() {
+      await lease.release();
+      await node.shutdown();
+    },
   };
 }

@@ -2,6 +2,7 @@
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
+import { type Outcomes, standIns } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile } from './remote-file.ts';
 import { type Handlers, ThreadRpc } from './thread-rpc.ts';
@@ -10,11 +11,17 @@ if (parentPort === null) {
   throw new TypeError('this module must be run as a worker thread');
 }
 
+let outcomes: Outcomes = {};
 const handlers: { [name: string]: Handlers[string] } = {
   /** Starts the node and registers its remaining handlers. */
-  async start(signal, options: NodeOptions, hasLogger: boolean): Promise<void> {
+  async start(signal, plain: NodeOptions, first: Outcomes, hasLogger: boolean): Promise<void> {
+    outcomes = first;
+    const options = { ...plain, ...standIns(() => outcomes) };
     const onFatal = (): void => void calls.call('onNodeFatal', []);
     Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }, onFatal));
+  },
+  refresh(_signal, latest: Outcomes): void {
+    outcomes = latest;
   },
   nextChunk: () => file.nextChunk(),
 };

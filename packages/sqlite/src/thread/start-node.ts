@@ -1,23 +1,24 @@
-/**
- * Starts the Raft node of a database in a worker thread. If the options contain functions, which cannot be sent to a
- * worker, the node runs on the application thread.
- */
+/** Starts the Raft node of a database, normally in a worker thread. */
 
 import { Worker } from 'node:worker_threads';
 import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { DatabaseNode } from './database-node.ts';
+import { callFunctions, refreshFunctions } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile, stateHandlers } from './remote-file.ts';
 import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
 
+/** The thread that runs the log, the network and elections. */
+export type NodeThread = 'worker' | 'application';
+
 export async function startDatabaseNode(
   { stopOnSignals: stopsOnSignals = false, ...options }: NodeOptions,
   state: SqliteStateMachine,
+  thread: NodeThread,
 ): Promise<DatabaseNode> {
-  const hasFunctions = options.listen !== undefined || typeof options.authToken === 'function';
-  const call = await (hasFunctions ? startHere : startInThread)(options, state);
+  const call = await (thread === 'worker' ? startInThread : startHere)(options, state);
   const node: DatabaseNode = new DatabaseNode(async (name, ...rest) => {
     if (name === 'shutdown') {
       removeSignalHandlers?.();
@@ -43,15 +44,7 @@ function callHere(handlers: Handlers): Call {
 }
 
 async function startInThread({ logger, signal, ...options }: NodeOptions, state: SqliteStateMachine): Promise<Call> {
-  const isSource = import.meta.url.endsWith('.ts');
-  const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
-  const worker = new Worker(module, {
-    // Otherwise the worker would close its file descriptors on exit, which can release this process's locks.
-    trackUnmanagedFds: false,
-    // The worker allocates few objects but many buffers. With the default size, only full collections would free those
-    // buffers in time.
-    resourceLimits: { maxYoungGenerationSizeMb: 6 },
-  });
+  const worker = newWorker();
   // The worker keeps the process alive while this is positive: 1 for the running node, plus 1 per call in flight.
   let holdCount = 1;
   const release = (): void => {
@@ -66,19 +59,28 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
     ...stateHandlers(state, (...args) => calls.call(...args)),
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
     onNodeFatal: () => {
+      stopRefreshing();
       setFailureExitCode();
       // This resolves once the stores are closed. The worker stays up to report why the node stopped.
       calls.call('shutdown', []).then(release, release);
     },
   });
+  // The call fails only if the worker has exited, which is reported below.
+  const stopRefreshing = refreshFunctions(
+    options,
+    (latest) => void calls.call('refresh', [latest]).catch(() => undefined),
+  );
   worker.on('error', (error) => calls.end(new FatalError(options.id, 'its thread failed', error)));
   worker.on('exit', () => {
+    stopRefreshing();
     calls.end(new StoppedError(options.id));
     // No more entries will be applied.
     state.close().catch((error: unknown) => logError('its database could not be closed', error));
   });
   try {
-    await calls.call('start', [options, logger !== undefined], { signal });
+    const outcomes = callFunctions(options);
+    const plain = Object.fromEntries(Object.entries(options).filter(([name]) => !(name in outcomes)));
+    await calls.call('start', [plain, outcomes, logger !== undefined], { signal });
   } catch (error) {
     await worker.terminate();
     throw error;
@@ -100,6 +102,18 @@ async function startInThread({ logger, signal, ...options }: NodeOptions, state:
       release();
     }
   };
+}
+
+function newWorker(): Worker {
+  const isSource = import.meta.url.endsWith('.ts');
+  const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
+  return new Worker(module, {
+    // Otherwise the worker would close its file descriptors on exit, which can release this process's locks.
+    trackUnmanagedFds: false,
+    // The worker allocates few objects but many buffers. With the default size, only full collections would free those
+    // buffers in time.
+    resourceLimits: { maxYoungGenerationSizeMb: 6 },
+  });
 }
 
 /** Sets the exit code as `startNode` does. Inside a worker, `startNode` sets only the worker's exit code. */

@@ -23,12 +23,17 @@ export interface Completion {
 
 const WORKERS = 4;
 const ACCOUNTS = 10;
-/** Time limit of async transactions. Other nodes wait this long if this process is killed during one. */
-const LIMIT_MS = 1000;
+/** Time limit of async transactions. The workload would time out if other nodes waited this long after a kill. */
+const LIMIT_MS = 3_600_000;
 const CONFIG = { electionTimeoutMinMs: 600, electionTimeoutMaxMs: 1200, heartbeatIntervalMs: 100 };
 
 process.on('disconnect', () => process.exit());
 let isStopping = false;
+/** Set by SIGUSR2, which asks the process to die in the middle of its next async transaction. */
+let diesInTransaction = false;
+process.on('SIGUSR2', () => {
+  diesInTransaction = true;
+});
 const orders = on(process, 'message');
 process.once('message', () => {
   isStopping = true;
@@ -77,6 +82,9 @@ function transferWithStatement(transaction: Transaction, id: string): number {
 async function transferSlowly(transaction: Transaction, id: string): Promise<number> {
   await setImmediate();
   const number = transfer(transaction, id);
+  if (diesInTransaction) {
+    process.kill(process.pid, 'SIGKILL');
+  }
   await setImmediate();
   return number;
 }

@@ -134,7 +134,7 @@ describe('a node that crashed with a pending batch', () => {
     const replica = Replica.open(file);
     replica.apply(replica.execute([insert('confirmed')], NOTHING).entry);
     const pages = [{ number: 60, bytes: new Uint8Array(file.pageBytes).fill(1) }];
-    replica.executeWithPages(({ batchId }) => ({ batchId, pages, pageCount: 70 }), NOTHING, 0);
+    replica.executeWithPages(({ batchId }) => ({ batchId, pages, pageCount: 70 }), NOTHING);
     assert.equal(file.pageCount, 70);
     const left = newPath(t);
     for (const suffix of ['', '-wal']) {

@@ -20,6 +20,7 @@ export class SharedLogNode {
   /** If true, every batch is split as if it were too large. */
   hasParts = false;
   #applied = 0;
+  #renewal: Uint8Array | null = null;
   #file: ReplicaFile;
   #queue: TransactionQueue;
 
@@ -52,10 +53,13 @@ export class SharedLogNode {
     return this.#queue.startOpen(limitMs);
   }
 
-  /** Appends a batch that requests a hold time and is never followed up. The node can only be closed afterwards. */
-  takeTokenAndCrash(holdMs: number): void {
-    const { entry: batch } = Replica.open(this.#file).execute([], new Uint8Array(4), { holdMs });
-    this.#log.push(encodeEnvelope({ sender: '0'.repeat(16), wantsToken: false, batch }));
+  /** Appends a renewal of the lease, as the consensus thread would. Returns false if none is being renewed. */
+  renew(): boolean {
+    return this.#renewal !== null && this.#log.push(this.#renewal) > 0;
+  }
+
+  get logLength(): number {
+    return this.#log.length;
   }
 
   /** Number of entries that this node has not applied. */
@@ -71,6 +75,12 @@ export class SharedLogNode {
   /** Swaps the last two entries of the log. */
   swapNewest(): void {
     this.#log.push(...this.#log.splice(-2).reverse());
+  }
+
+  /** Removes the last entry from the log, and returns a function that appends it again. */
+  withholdNewest(): () => void {
+    const entries = this.#log.splice(-1);
+    return () => void this.#log.push(...entries);
   }
 
   /** Applies the next entry, if there is one. With `mayWait`, its batch may stay buffered. */
@@ -103,7 +113,10 @@ export class SharedLogNode {
       const batches = this.hasParts && sent.batch.byteLength > 0 ? replica.split(sent.batch) : [sent.batch];
       this.#log.push(...batches.map((batch) => encodeEnvelope({ ...sent, batch })));
     };
-    const log = { append, appliedState };
+    const setRenewal = (renewal: Uint8Array | null = null): void => {
+      this.#renewal = renewal;
+    };
+    const log = { append, appliedState, startRenewing: setRenewal, stopRenewing: setRenewal };
     return [file, new TransactionQueue(replica, log, { tokenTimeoutMs: this.#tokenTimeoutMs })];
   }
 }

@@ -7,6 +7,7 @@ import { Random } from '../../../../test/support/random.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
+import { nothing } from '../../src/replica/waiting-transaction.ts';
 import { openReplica } from '../support/replica.ts';
 import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
@@ -180,24 +181,7 @@ describe('transactions on several nodes', () => {
     }
   });
 
-  test('resume after the hold time if the token holder has crashed', async (t) => {
-    const [dead, other] = await openNodes(t, 2);
-    assert.ok(other !== undefined);
-    dead.takeTokenAndCrash(20);
-    other.applyNext();
-    assert.equal(
-      await applyUntil(
-        [other],
-        other.run((writer) => deposit(writer, 1, 10)),
-      ),
-      10,
-    );
-    for (const { file } of [dead, other]) {
-      file.close();
-    }
-  });
-
-  test('get a longer hold time if they run for longer than the token timeout', async (t) => {
+  test('take the lease if they run for longer than the token timeout', async (t) => {
     const [fast, slow] = await openNodes(t, 2, 0.001);
     assert.ok(slow !== undefined);
     const result = slow.run((writer) => deposit(writer, 1, 1000));
@@ -207,7 +191,7 @@ describe('transactions on several nodes', () => {
     fast.swapNewest();
     assert.deepEqual([slow.applyNext(), slow.applyNext()], ['undone', 'rejected']);
     await setImmediate();
-    // The third entry has no transactions: it only requests the hold time.
+    // The third entry has no transactions: it only takes the lease.
     assert.deepEqual([fast.applyNext(), fast.applyNext(), fast.applyNext()], ['confirmed', 'rejected', 'applied']);
     others.push(fast.run((writer) => deposit(writer, 1, 1)));
     assert.equal(await applyUntil([fast, slow], result), 1001);
@@ -219,7 +203,12 @@ describe('transactions on several nodes', () => {
 
   test('are rejected with BUSY when the queue is full', async (t) => {
     const { file } = openReplica(t);
-    const log = { append: () => undefined, appliedState: () => new Uint8Array(4) };
+    const log = {
+      append: nothing,
+      startRenewing: nothing,
+      stopRenewing: nothing,
+      appliedState: () => new Uint8Array(4),
+    };
     const queue = new TransactionQueue(Replica.open(file), log, { waitingMax: 1 });
     queue.start(() => 1);
     assert.throws(() => queue.start(() => 2), { code: 'BUSY' });

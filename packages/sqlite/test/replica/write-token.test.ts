@@ -7,9 +7,9 @@ import { type BatchOutcome, WriteToken } from '../../src/replica/write-token.ts'
 class Two {
   readonly nodes: readonly [WriteToken, WriteToken] = [new WriteToken(60_000), new WriteToken(60_000)];
 
-  observe(node: 0 | 1, wantsToken: boolean, outcome: BatchOutcome, extendedMs: number = 0): void {
+  observe(node: 0 | 1, wantsToken: boolean, outcome: BatchOutcome, holdsLease: boolean = false): void {
     for (const token of this.nodes) {
-      token.observe({ sender: this.nodes[node].ownId, wantsToken }, outcome, extendedMs);
+      token.observe({ sender: this.nodes[node].ownId, wantsToken, holdsLease }, outcome);
     }
   }
 
@@ -36,43 +36,41 @@ describe('the write token', () => {
     assert.deepEqual(two.mayWrite, [true, true]);
   });
 
-  test('is held for the requested time, or until the next batch of its holder', () => {
+  test('stays with the holder of the lease until its next batch', () => {
     const two = new Two();
     two.observe(0, true, 'none');
-    two.observe(1, true, 'accepted', 1_000_000);
-    assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[false, true], true]);
-    // A request that was sent before the hold began does not end it.
+    two.observe(1, true, 'accepted', true);
+    // A request that was sent before the lease began does not end it.
     two.observe(1, true, 'none');
-    assert.ok(two.nodes[0].waitMs() > 60_000);
+    assert.deepEqual([two.mayWrite, two.nodes[1].hasLease], [[false, true], true]);
     two.observe(1, false, 'accepted');
-    assert.deepEqual([two.mayWrite, two.nodes[1].isExtended], [[true, false], false]);
+    // Nor does a late renewal bring it back.
+    two.nodes[0].renew(two.nodes[1].ownId);
+    assert.deepEqual([two.mayWrite, two.nodes[1].hasLease], [[true, false], false]);
   });
 
-  test('caps the hold time at the transaction limit and ignores non-numbers', () => {
-    const two = new Two();
-    two.observe(1, true, 'accepted', 2 ** 40);
-    assert.ok(two.nodes[0].waitMs() <= 3_600_500);
-    // SQLite does not enforce the column's type.
-    two.observe(1, false, 'accepted', '1e9' as unknown as number);
-    assert.deepEqual(two.mayWrite, [true, true]);
+  test('is learned from a renewal by a node that has just started', () => {
+    const token = new WriteToken(0);
+    token.renew('holder');
+    assert.notEqual(token.waitMs(), 0);
   });
 
   test('skips a crashed holder even while other nodes keep writing', () => {
     const token = new WriteToken(5);
-    token.observe({ sender: 'dead', wantsToken: true }, 'none');
-    token.observe({ sender: token.ownId, wantsToken: true }, 'none');
+    token.observe({ sender: 'dead', wantsToken: true, holdsLease: false }, 'none');
+    token.observe({ sender: token.ownId, wantsToken: true, holdsLease: false }, 'none');
     let count = 0;
     for (; !token.isHeld && count < 1_000_000; count += 1) {
-      token.observe({ sender: 'other', wantsToken: true }, 'accepted');
+      token.observe({ sender: 'other', wantsToken: true, holdsLease: false }, 'accepted');
       token.waitMs();
     }
     assert.ok(token.isHeld);
   });
 
   test('is requested in an envelope, which decodes to an empty announcement if truncated', () => {
-    const sent = { sender: '0123456789abcdef', wantsToken: true, hasNoHold: true, batch: Buffer.from('batch') };
+    const sent = { sender: '0123456789abcdef', wantsToken: true, holdsLease: true, batch: Buffer.from('batch') };
     assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
-    const nothing = { sender: '000000', wantsToken: false, hasNoHold: false, batch: new Uint8Array(0) };
+    const nothing = { sender: '000000', wantsToken: false, holdsLease: false, batch: new Uint8Array(0) };
     assert.deepEqual(decodeEnvelope(new Uint8Array(3)), nothing);
   });
 });

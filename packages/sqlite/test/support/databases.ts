@@ -6,7 +6,8 @@ import type { TestContext } from 'node:test';
 import type { Logger } from 'zlayer-consensus';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
-import { type DatabaseOptions, openDatabase } from '../../src/open-database.ts';
+import { type DatabaseOptions, openDatabase, openDatabaseOn } from '../../src/open-database.ts';
+import type { NodeThread } from '../../src/thread/start-node.ts';
 
 /** Long enough for a busy machine. */
 export const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
@@ -18,20 +19,20 @@ export const SILENT: Logger = {
   error: () => undefined,
 };
 
-/** A function among the options makes the node run on the test's thread, which saves the time to start a worker. */
-export const IN_THIS_THREAD: Partial<DatabaseOptions> = { authToken: () => 'known-to-all-nodes-of-the-test' };
+export interface TestOptions extends Partial<DatabaseOptions> {
+  readonly thread?: NodeThread;
+}
+
+/** Runs the node on the test's thread, which saves the time to start a worker. */
+export const IN_THIS_THREAD: TestOptions = { thread: 'application' };
 
 /** Opens node 1, 2, ... of one cluster. */
 export interface OpenNode {
-  (id: number, options?: Partial<DatabaseOptions>): Promise<Database>;
+  (id: number, options?: TestOptions): Promise<Database>;
   readonly directoryOf: (id: number) => string;
 }
 
-export async function newCluster(
-  t: TestContext,
-  nodeCount: number,
-  common: Partial<DatabaseOptions> = {},
-): Promise<OpenNode> {
+export async function newCluster(t: TestContext, nodeCount: number, common: TestOptions = {}): Promise<OpenNode> {
   const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
   const databases: Database[] = [];
   t.after(async () => {
@@ -40,9 +41,10 @@ export async function newCluster(
   });
   const peers = await freeAddresses(nodeCount);
   const directoryOf = (id: number): string => join(root, `${id}`);
-  const open = async (id: number, options: Partial<DatabaseOptions> = {}): Promise<Database> => {
+  const open = async (id: number, options: TestOptions = {}): Promise<Database> => {
     const own = { id, address: peers[id - 1] ?? '', peers, directory: directoryOf(id) };
-    const database = await openDatabase({ ...own, config: CONFIG, logger: SILENT, ...common, ...options });
+    const { thread, ...all } = { ...own, config: CONFIG, logger: SILENT, ...common, ...options };
+    const database = await (thread === undefined ? openDatabase(all) : openDatabaseOn(thread, all));
     databases.push(database);
     return database;
   };
@@ -50,7 +52,7 @@ export async function newCluster(
 }
 
 /** A cluster of one, with a table `item (id, text)`. */
-export async function openAlone(t: TestContext, options: Partial<DatabaseOptions> = {}): Promise<Database> {
+export async function openAlone(t: TestContext, options: TestOptions = {}): Promise<Database> {
   const open = await newCluster(t, 1, IN_THIS_THREAD);
   return await open(1, { migrations: { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' }, ...options });
 }

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
@@ -54,6 +55,29 @@ describe('the node of a database', () => {
     await after;
   });
 
+  test('renews the write lease while its application blocks, and loses it when the process dies', async (t) => {
+    const peers = await freeAddresses(3);
+    const open = await newCluster(t, 3, IN_THIS_THREAD);
+    const migrations = { '001': 'CREATE TABLE item (text)' };
+    const own = { id: 1, address: peers[0], peers, directory: dirname(newPath(t)), config: CONFIG, migrations };
+    const holder = fork(new URL('holding-process.ts', import.meta.url), [JSON.stringify(own)], { silent: true });
+    t.after(() => holder.kill('SIGKILL'));
+    const isOpen = once(holder, 'message');
+    const [other] = await Promise.all([2, 3].map((id) => open(id, { address: peers[id - 1] ?? '', peers })));
+    assert.ok(other !== undefined);
+    await isOpen;
+    holder.send('begin');
+    await once(holder, 'message');
+    const options = { timeoutMs: 120_000 };
+    // Nothing else writes, so these entries are renewals.
+    const atLeast = (await other.read(() => other.position, options)) + 4;
+    await other.read(() => null, { ...options, consistency: { atLeast } });
+    holder.kill('SIGKILL');
+    await once(holder, 'exit');
+    await other.run(INSERT, options);
+    assert.deepEqual(other.execute(sql`SELECT text FROM item`).rows, [['a']]);
+  });
+
   test("reports health, and rejects membership changes with the library's errors", async (t) => {
     const open = await newCluster(t, 1);
     const { node } = await open(1);
@@ -88,7 +112,35 @@ describe('the node of a database', () => {
     assert.ok(syncInBackground.mock.callCount() > 0);
   });
 
-  test('runs on the application thread if its options contain functions', async (t) => {
+  test('runs in a worker although its tokens are functions, and follows their changes', async (t) => {
+    const [operationsAddress] = await freeAddresses(1);
+    let token: string | null = 'the-first-token-of-this-test';
+    const authToken = (): string => token ?? assert.fail('the token file is missing');
+    const validate = t.mock.method(InPlaceState.prototype, 'validate');
+    const open = await newCluster(t, 1);
+    const database = await open(1, { authToken, readToken: () => 'the-read-token-of-this-test', operationsAddress });
+    await database.run(sql`CREATE TABLE item (text)`);
+    assert.equal(validate.mock.callCount(), 0);
+    const isAccepted = async (given: string): Promise<boolean> => {
+      const response = await fetch(`http://${operationsAddress}/raft/metrics`, {
+        headers: { authorization: `Bearer ${given}` },
+      });
+      await response.arrayBuffer();
+      return response.ok;
+    };
+    assert.deepEqual([await isAccepted(token), await isAccepted('the-read-token-of-this-test')], [true, true]);
+    token = 'the-second-token-of-this-test';
+    while (!(await isAccepted(token))) {
+      await setTimeout(50, undefined, { signal: t.signal });
+    }
+    assert.equal(await isAccepted('the-first-token-of-this-test'), false);
+    token = null;
+    while (await isAccepted('the-second-token-of-this-test')) {
+      await setTimeout(50, undefined, { signal: t.signal });
+    }
+  });
+
+  test('runs on the application thread if asked to', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
     await database.run(INSERT);
     assert.equal(await database.read((view) => view.all(sql`SELECT * FROM item`).length), 1);

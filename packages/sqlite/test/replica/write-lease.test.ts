@@ -1,0 +1,173 @@
+import assert from 'node:assert/strict';
+import { describe, type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
+import { RENEWAL_INTERVAL_MS, REQUEST_INTERVAL_MS, REQUESTS_MAX } from '../../src/replica/write-token.ts';
+import { sql } from '../../src/sql/sql.ts';
+import { LeaseRenewer } from '../../src/thread/lease-renewer.ts';
+import { SILENT } from '../support/databases.ts';
+import { applyAll, openNodes, type SharedLogNode } from './shared-log.ts';
+
+const INSERT = sql`INSERT INTO account (balance) VALUES (1)`;
+const HOUR_MS = 3_600_000;
+
+/** Replaces the clock and timers. The returned function advances both. */
+function mockTime(t: TestContext): (milliseconds: number) => void {
+  let nowMs = 0;
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  t.mock.method(performance, 'now', () => nowMs);
+  return (milliseconds) => {
+    nowMs += milliseconds;
+    t.mock.timers.tick(milliseconds);
+  };
+}
+
+async function openTwo(t: TestContext) {
+  const advance = mockTime(t);
+  const nodes = await openNodes(t, 2, 100);
+  const [holder, other] = nodes;
+  assert.ok(other !== undefined);
+  t.after(() => nodes.map(({ file }) => file.close()));
+  /** Lets one request interval pass, in which only the given nodes apply entries. */
+  const step = async (running: readonly SharedLogNode[]): Promise<void> => {
+    advance(REQUEST_INTERVAL_MS);
+    await applyAll(running);
+  };
+  await step(nodes);
+  const begin = async () => {
+    const open = holder.startOpen(HOUR_MS).done;
+    await applyAll(nodes);
+    return await open;
+  };
+  return { nodes, holder, other, advance, step, begin };
+}
+
+const countOf = ({ file }: SharedLogNode): unknown =>
+  file.reader.prepare('SELECT count(*) AS n FROM account').get()?.['n'];
+
+describe('the write lease', () => {
+  test('expires within two seconds of the last renewal, whatever the time limit, and its holder fails', async (t) => {
+    const { nodes, other, step, begin } = await openTwo(t);
+    const open = await begin();
+    other.send(INSERT);
+    await applyAll([other]);
+    for (let count = 1; count < REQUESTS_MAX; count += 1) {
+      assert.equal(countOf(other), 0);
+      await step([other]);
+    }
+    assert.equal(countOf(other), 1);
+    assert.ok(REQUESTS_MAX * REQUEST_INTERVAL_MS <= 2000);
+    const committed = assert.rejects(open.commit().done, { code: 'TIMEOUT', message: /lease expired/ });
+    await applyAll(nodes);
+    await committed;
+  });
+
+  test('lasts while it is renewed, and while nothing is committed', async (t) => {
+    const { nodes, holder, other, step, begin } = await openTwo(t);
+    const open = await begin();
+    const waiting = other.send(INSERT).done;
+    for (let count = 0; count < 3 * REQUESTS_MAX; count += 1) {
+      assert.ok(holder.renew());
+      await step([other]);
+    }
+    for (let count = 0; count < 3 * REQUESTS_MAX; count += 1) {
+      await step([]);
+    }
+    await applyAll(nodes);
+    const committed = open.commit().done;
+    await applyAll(nodes);
+    await Promise.all([committed, waiting]);
+    assert.equal(holder.renew(), false);
+  });
+
+  for (const isRenewed of [true, false]) {
+    test(`lets a slow transaction ${isRenewed ? 'finish' : 'fail'} in its second run`, async (t) => {
+      const { nodes, holder, other, advance, step } = await openTwo(t);
+      let runCount = 0;
+      const slow = holder.run(() => {
+        runCount += 1;
+        advance(200);
+      });
+      const outcome = slow.then(
+        () => 'done',
+        ({ code }) => code,
+      );
+      other.send(INSERT);
+      await setImmediate();
+      holder.swapNewest();
+      while (runCount < 2) {
+        holder.applyNext();
+        await setImmediate();
+      }
+      // The second run is still going on, so its entry is not in the log yet.
+      const append = holder.withholdNewest();
+      await applyAll([other]);
+      other.send(INSERT);
+      for (let count = 0; count < 2 * REQUESTS_MAX; count += 1) {
+        assert.ok(!isRenewed || holder.renew());
+        await step([other]);
+      }
+      append();
+      await applyAll(nodes);
+      assert.deepEqual([await outcome, runCount], [isRenewed ? 'done' : 'TIMEOUT', 2]);
+    });
+  }
+
+  test('is kept across consecutive transactions, which then cost one entry each', async (t) => {
+    const { nodes, holder } = await openTwo(t);
+    const before = holder.logLength;
+    const all = Array.from({ length: 40 }, async () => (await holder.startOpen(HOUR_MS).done).commit().done);
+    await applyAll(nodes);
+    await Promise.all(all);
+    assert.equal(holder.logLength - before, 41);
+  });
+
+  for (const end of ['commit', 'rollBack'] as const) {
+    test(`passes to a waiting node at the next ${end}, although more transactions are queued`, async (t) => {
+      const { nodes, holder, other, begin } = await openTwo(t);
+      const first = await begin();
+      const second = holder.startOpen(HOUR_MS).done;
+      other.send(INSERT);
+      await setImmediate();
+      await applyAll(nodes);
+      first[end]();
+      await applyAll(nodes);
+      assert.equal(countOf(holder), 1);
+      (await second).rollBack();
+    });
+  }
+});
+
+describe('the renewer of the lease', () => {
+  const renewal = encodeEnvelope({ sender: '0'.repeat(16), wantsToken: true, holdsLease: true, batch: Buffer.of() });
+
+  test('renews without awaiting results until the time limit, and reports a long hold once', (t) => {
+    const advance = mockTime(t);
+    const [propose, warn] = [t.mock.fn(() => new Promise<never>(() => undefined)), t.mock.fn()];
+    const renewer = new LeaseRenewer({ propose }, 1, { ...SILENT, warn });
+    renewer.start(renewal, 3000);
+    const states = Array.from({ length: 16 }, () => {
+      advance(RENEWAL_INTERVAL_MS);
+      return [renewer.heldMs, renewer.warning?.code];
+    });
+    assert.deepEqual(
+      [states[6], states[7], states[11]],
+      [
+        [1750, undefined],
+        [2000, 'LONG_WRITE_LEASE'],
+        [0, undefined],
+      ],
+    );
+    assert.deepEqual([propose.mock.callCount(), warn.mock.callCount()], [11, 1]);
+  });
+
+  test('releases a lease that is held at shutdown, and only then', async (t) => {
+    const propose = t.mock.fn(async (entry: Uint8Array) => entry);
+    const renewer = new LeaseRenewer({ propose }, 1, SILENT);
+    await renewer.release();
+    renewer.start(renewal, 3000);
+    await renewer.release();
+    const sent = propose.mock.calls.map((call) => decodeEnvelope(call.arguments[0]));
+    assert.deepEqual(sent, [{ ...decodeEnvelope(renewal), wantsToken: false, holdsLease: false }]);
+  });
+});
