@@ -9,6 +9,7 @@
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
+export { Histogram } from './base/histogram.ts';
 export type { RetryPolicy } from './base/retry.ts';
 export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
 export type { OptionRules } from './base/validation.ts';
@@ -56,3 +57,5 @@ export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';
 export { fileId, retryTransient, systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';
 export { backgroundTimers, systemClock, systemRandom, systemTimers } from './system/system-ports.ts';
+export { measurementsOf } from './telemetry/measured.ts';
+export { histogramLines, labelText } from './telemetry/prometheus-text.ts';

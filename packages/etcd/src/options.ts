@@ -55,6 +55,11 @@ export interface EtcdOptions extends LockOptions {
   readonly retainedRevisions?: number;
   /** Compacts revisions that are older than this many milliseconds. Default: no automatic compaction. */
   readonly retentionMs?: number;
+  /**
+   * The size in use, in bytes, above which a member raises the NOSPACE alarm. It is measured once per second. Default 0,
+   * which means no quota.
+   */
+  readonly quotaBackendBytes?: number;
   /** The maximum size of a gRPC request in bytes. Default 1.5 MiB. The log rejects requests above 8 MiB. */
   readonly maxRequestBytes?: number;
   /** The maximum number of comparisons or operations in a transaction. Default 128. */

@@ -3,12 +3,21 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
-import { type Coordination, coordinate, diskStateMachine, OPERATIONS_MAX } from 'zlayer-coordination';
+import {
+  type Coordination,
+  type CoordinationStateMachine,
+  coordinate,
+  diskStateMachine,
+  memoryStateMachine,
+  OPERATIONS_MAX,
+} from 'zlayer-coordination';
 import { httpEndpoints } from './http/endpoints.ts';
+import { Database } from './member/database-space.ts';
 import { hasAppliedJoin, Member } from './member/member.ts';
 import { completeMemberChanges } from './member/member-changes.ts';
 import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
+import { samplePeriodically } from './member/sample-periodically.ts';
 import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
@@ -46,9 +55,8 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const logger = loggerOf(options);
   // Like etcd, restrict the directory to its owner, since it may hold secrets. The node reports a failure to create it.
   await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
-  const stateDirectory = join(nodeOptions.directory, 'state');
-  const { lockTimeoutMs, allowUnlocked } = options;
-  const state = diskStateMachine({ directory: stateDirectory, lockTimeoutMs, allowUnlocked });
+  const database = new Database(join(nodeOptions.directory, 'state'), options.quotaBackendBytes || null);
+  const state = stateMachineOf(database, options);
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
     checkPeerUrl(node, options);
@@ -60,7 +68,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     throw error;
   }
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
-  const member = new Member({ keys, state, stateDirectory, times, logger });
+  const member = new Member({ keys, state, database, times, logger });
   startBackgroundTasks(member, options);
   const api = grpcServer(member, options);
   const open: ClientPort[] = [];
@@ -77,7 +85,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
     for (const port of ports) {
       try {
-        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server)));
+        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server, api)));
       } catch (error) {
         await shutdown();
         const rule = `must be a local address that is not in use (${String(error)})`;
@@ -97,9 +105,18 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   return { clientAddresses, keys, shutdown };
 }
 
+function stateMachineOf({ directory, writeDurations }: Database, options: EtcdOptions): CoordinationStateMachine {
+  const { lockTimeoutMs, allowUnlocked } = options;
+  const onWrite = (durationMs: number): void => writeDurations.add(durationMs);
+  return directory === null
+    ? memoryStateMachine()
+    : diskStateMachine({ directory, lockTimeoutMs, allowUnlocked, onWrite });
+}
+
 function startBackgroundTasks(member: Member, { retentionMs, retainedRevisions }: EtcdOptions): void {
   const { signal } = member.node;
   signal.addEventListener('abort', completeMemberChanges(member));
+  signal.addEventListener('abort', samplePeriodically(member));
   if (retentionMs !== undefined) {
     signal.addEventListener('abort', compactPeriodically(member, retentionMs));
   }
@@ -135,7 +152,7 @@ function grpcServer(
   server.add('etcdserverpb.Watch', watchService(member));
   server.add('etcdserverpb.Lease', leaseService(member));
   server.add('etcdserverpb.Cluster', clusterService(member));
-  server.add('etcdserverpb.Maintenance', maintenanceService(member, log));
+  server.add('etcdserverpb.Maintenance', maintenanceService(member));
   server.add('v3lockpb.Lock', lockService(member));
   server.add('v3electionpb.Election', electionService(member));
   server.add('grpc.health.v1.Health', healthService(member));

@@ -203,12 +203,6 @@ describe('a member', () => {
     assert.match(await get(''), /^503 /);
   });
 
-  test('logs that defragmentation has no effect', async (t) => {
-    const { mock } = t.mock.method(process.stderr, 'write', () => true);
-    await client.call('Maintenance.Defragment', {});
-    assert.match(mock.calls.map((call) => call.arguments[0]).join(), /defragmentation has no effect/);
-  });
-
   test('compacts revisions older than the retention period', async () => {
     const old = { key: Buffer.from('aged'), revision: await etcd.keys.put('aged', '1') };
     await etcd.keys.put('aged', '2');

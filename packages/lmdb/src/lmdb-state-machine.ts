@@ -130,7 +130,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       this.validate = options.validate;
     }
     if (options.snapshotOnDemand === true) {
-      this.syncInPlace = async () => await this.#checkUsable('sync').store.sync();
+      this.syncInPlace = () => this.flush();
     }
   }
 
@@ -214,6 +214,15 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return this.#checkOpen('records').store.records();
   }
 
+  /**
+   * Writes the applied state to disk now. That is not needed for durability, which the log provides.
+   * @returns The size of the pages that hold rows, in bytes. The file also contains free pages.
+   * @throws StorageError (`STORAGE`) if the state cannot be written, or is closed or replaced first
+   */
+  async flush(): Promise<number> {
+    return await this.#checkUsable('flush').store.sync();
+  }
+
   /** Waits until the applied state is on disk, and returns a consistent view of it. */
   async snapshot(): Promise<StateSnapshot> {
     return await this.#checkUsable('snapshot').store.view();
@@ -280,7 +289,10 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   async #openStore(directory: StateDirectory): Promise<StateStore> {
     const environment = await directory.openState();
     try {
-      return new StateStore(environment, () => this.#applyWaiting());
+      return new StateStore(environment, (durationMs) => {
+        this.#applyWaiting();
+        this.#options.onWrite?.(durationMs);
+      });
     } catch (error) {
       await environment.close();
       throw error;
@@ -507,6 +519,8 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
    * needs a snapshot first: see this package's README. It should be the same on all nodes. Default `false`.
    */
   readonly snapshotOnDemand?: boolean;
+  /** Called after each LMDB transaction with its duration in milliseconds, for metrics. It must not throw. */
+  readonly onWrite?: ((durationMs: number) => void) | undefined;
 }
 
 const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
@@ -517,6 +531,7 @@ const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, u
   versions: true,
   fatalApplyErrors: BOOLEAN,
   snapshotOnDemand: BOOLEAN,
+  onWrite: SYNC_FUNCTION,
 };
 
 interface ApplyDeps<Request, Response> {

@@ -1,6 +1,7 @@
 /** A write-back cache over an LMDB environment: the state on disk, plus the changes that are not written yet. */
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
+import { systemClock } from 'zlayer-consensus/internal';
 import type { AppliedState, StateRecord } from 'zlayer-consensus/ports';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
@@ -37,7 +38,7 @@ const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  */
 export class StateStore implements StateRows {
   readonly environment: StateEnvironment;
-  readonly #onWriteEnd: () => void;
+  readonly #onWriteEnd: (durationMs: number) => void;
   readonly #views = new Set<StateView>();
   readonly #removed = new RemovedRuns();
   readonly #unused = Promise.withResolvers<void>();
@@ -50,8 +51,8 @@ export class StateStore implements StateRows {
   #failure: ConsensusError | null = null;
   #isRetired = false;
 
-  /** @param onWriteEnd Called after every write, whether it succeeded or failed. */
-  constructor(environment: StateEnvironment, onWriteEnd: () => void) {
+  /** @param onWriteEnd Called after every write, whether it succeeded or failed, with the time that it took. */
+  constructor(environment: StateEnvironment, onWriteEnd: (durationMs: number) => void) {
     this.environment = environment;
     this.#onWriteEnd = onWriteEnd;
     this.#applied = environment.applied();
@@ -192,6 +193,7 @@ export class StateStore implements StateRows {
   }
 
   async #finishWrite(write: Promise<void>, applied: AppliedState): Promise<void> {
+    const startedMs = systemClock.nowMs();
     try {
       await write;
       this.#written = applied;
@@ -199,11 +201,12 @@ export class StateStore implements StateRows {
     } catch (error) {
       this.#failure = ConsensusError.is(error) ? error : new StorageError('the state could not be written', error);
     }
+    const durationMs = systemClock.nowMs() - startedMs;
     this.#write = null;
     if (this.#failure === null) {
       this.#writeIfFull();
     }
-    this.#onWriteEnd();
+    this.#onWriteEnd(durationMs);
   }
 
   #closeIfUnused(): void {

@@ -57,3 +57,10 @@ function measuredOf<T>(spec: MeasuredSpec, values: ReadonlyMap<string, T>): read
     return of === undefined ? [] : [[of, value] as const];
   });
 }
+
+/** Returns the counters and histograms that a node has accumulated, by the names that its observer receives. */
+export function measurementsOf(node: {
+  readonly raft: Raft<unknown, unknown>;
+}): Pick<NodeSample['registry'], 'counts' | 'durations'> {
+  return node.raft.runtime.context.observer;
+}

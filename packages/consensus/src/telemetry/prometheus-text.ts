@@ -30,7 +30,7 @@ export function prometheusText(sample: NodeSample): string {
   return `${lines.join('\n')}\n`;
 }
 
-function histogramLines(name: string, labels: Attributes, { counts, sumMs }: Histogram): string[] {
+export function histogramLines(name: string, labels: Attributes, { counts, sumMs }: Histogram): string[] {
   let count = 0;
   const buckets = counts.map((inBucket, bucket) => {
     count += inBucket;
@@ -41,7 +41,7 @@ function histogramLines(name: string, labels: Attributes, { counts, sumMs }: His
   return [...buckets, `${name}_sum${labelText(labels)} ${sumMs / 1000}`, `${name}_count${labelText(labels)} ${count}`];
 }
 
-function labelText(labels: Attributes): string {
+export function labelText(labels: Attributes): string {
   const escaped = (value: string): string =>
     value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n');
   return `{${Object.entries(labels).map(([label, value]) => `${label}="${escaped(value)}"`)}}`;

@@ -71,6 +71,9 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
       return runTransaction(state, request);
     case 'compact':
       return runCompact(state, request);
+    case 'sweep':
+      state.sweepMore();
+      return { type: 'done', revision: state.revision };
     case 'grant':
       return runGrant(state, request);
     case 'renew':

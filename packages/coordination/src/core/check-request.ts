@@ -48,6 +48,8 @@ export function checkRequest(
     case 'compact':
       check(isCount(request.revision), "'revision' must be a non-negative integer");
       break;
+    case 'sweep':
+      break;
     case 'grant':
       check(isLease(request.lease) && request.lease !== 0n, NO_LEASE);
       check(isCount(request.ttlMs) && request.ttlMs > 0, "'ttlMs' must be a positive integer");

@@ -101,6 +101,11 @@ export interface CompactRequest {
   readonly revision: number;
 }
 
+/** Deletes a bounded part of the compacted history. Every other request also deletes a little of it. */
+export interface SweepRequest {
+  readonly type: 'sweep';
+}
+
 /** Creates a lease. */
 export interface GrantRequest {
   readonly type: 'grant';
@@ -147,7 +152,14 @@ export interface SettingRequest extends Setting {
 }
 
 /** Any request except a batch. */
-export type SingleRequest = Operation | CompactRequest | GrantRequest | RenewRequest | RevokeRequest | SettingRequest;
+export type SingleRequest =
+  | Operation
+  | CompactRequest
+  | SweepRequest
+  | GrantRequest
+  | RenewRequest
+  | RevokeRequest
+  | SettingRequest;
 
 /**
  * Several requests in one log entry. Each request is applied as if it had been proposed alone: it gets its own revision
@@ -210,7 +222,7 @@ export interface RenewResponse {
   readonly renewed: readonly bigint[];
 }
 
-/** The response to a compaction, a grant, a revocation or a setting. */
+/** The response to a compaction, a sweep, a grant, a revocation or a setting. */
 export interface DoneResponse {
   readonly type: 'done';
   readonly revision: number;

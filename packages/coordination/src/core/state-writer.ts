@@ -10,6 +10,9 @@ import type { Table, Tables } from './tables.ts';
  */
 const SWEPT_PER_REQUEST = 4;
 
+/** A `SweepRequest` stops after the revision with which it has swept this many changes. */
+const CHANGES_PER_SWEEP = 1000;
+
 /** Every version with a multiple of this number is indexed in `past`, which bounds the cost of a historical read. */
 const INDEXED_VERSIONS = 8;
 
@@ -106,6 +109,12 @@ export class StateWriter extends StateReader {
     this.counters = [newest, revision, sweptRevision, period];
   }
 
+  sweepMore(): void {
+    for (let changes = 0; changes < CHANGES_PER_SWEEP && this.hasUnsweptHistory; ) {
+      changes += this.#sweep(1);
+    }
+  }
+
   /** Advances to at least `revision` and compacts all earlier revisions. */
   bumpRevision(revision: number): void {
     const [newest, , sweptRevision, period] = this.counters;
@@ -116,7 +125,8 @@ export class StateWriter extends StateReader {
   /** Ends the current request. The next change starts a new revision. */
   endRevision(): void {
     this.#changeCount = 0;
-    this.#sweep();
+    // A request sweeps more revisions than it adds, so the sweep always catches up.
+    this.#sweep(SWEPT_PER_REQUEST);
   }
 
   /** Stores the counters. Must be called after the last request. */
@@ -150,21 +160,24 @@ export class StateWriter extends StateReader {
     return subRevision;
   }
 
-  /** Deletes compacted history. A request sweeps more revisions than it adds, so the sweep always catches up. */
-  #sweep(): void {
+  /** Deletes up to this many compacted revisions. Returns the number of their changes. */
+  #sweep(revisionsMax: number): number {
     const [revision, compactRevision, sweptRevision, period] = this.counters;
     if (sweptRevision === compactRevision) {
-      return;
+      return 0;
     }
     let swept = sweptRevision;
-    for (let count = 0; count < SWEPT_PER_REQUEST && swept < compactRevision; count += 1) {
+    let changeCount = 0;
+    for (let count = 0; count < revisionsMax && swept < compactRevision; count += 1) {
       const changes = this.changesBy(swept);
       for (const [subRevision, change] of changes.entries()) {
         this.#sweepChange(change, [swept, subRevision]);
       }
+      changeCount += changes.length;
       swept = changes.length > 0 ? swept + 1 : Math.min(this.#nextChangedRevision(swept), compactRevision);
     }
     this.counters = [revision, compactRevision, swept, period];
+    return changeCount;
   }
 
   /** Skips the gap that a recovery leaves in the revisions, which is too wide to step through. */

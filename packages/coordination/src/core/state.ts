@@ -72,6 +72,10 @@ export class StateReader {
     return this.counters[1];
   }
 
+  get hasUnsweptHistory(): boolean {
+    return this.counters[2] < this.compactRevision;
+  }
+
   /** @throws CoordinationError `FUTURE_REVISION` or `COMPACTED` */
   checkRevision(revision: number): void {
     if (revision > this.revision) {

@@ -47,6 +47,7 @@ export interface TablesMachine extends StateMachine<Request, Response> {
   readonly snapshotFormats: readonly string[];
   readonly verify: NonNullable<StateMachine<Request, Response>['verify']>;
   readonly checksumOf: NonNullable<StateMachine<Request, Response>['checksumOf']>;
+  flush?(): Promise<number>;
   /** The tables are valid only until `read` returns. */
   readTables<T>(read: (tables: ReadTables) => T): T;
 }
@@ -141,6 +142,19 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   /** Returns the keys that are attached to a lease, in key order. */
   leasedKeys(lease: bigint): readonly Uint8Array[] {
     return this.#read((state) => state.leasedKeys(lease).map(keyBytes));
+  }
+
+  /** True if compacted history is still stored on this node. See `SweepRequest`. */
+  get hasUnsweptHistory(): boolean {
+    return this.#read((state) => state.hasUnsweptHistory);
+  }
+
+  /**
+   * Writes the applied state to disk now. That is not needed for durability, which the log provides.
+   * @returns The size of the stored data in bytes, without free pages; 0 for a state in memory.
+   */
+  async flush(): Promise<number> {
+    return (await this.#machine.flush?.()) ?? 0;
   }
 
   /** Returns a setting from the local state. Its value must not be modified. */

@@ -9,11 +9,13 @@ import { type Apply, CoordinationStateMachine, type TablesMachine } from './coor
 export interface DiskStateOptions extends LockOptions {
   /** A directory on a local disk that only this state machine uses. It is created if necessary. */
   readonly directory: string;
+  /** Called after each write to disk with its duration in milliseconds, for metrics. It must not throw. */
+  readonly onWrite?: ((durationMs: number) => void) | undefined;
 }
 
 class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesMachine {
-  constructor({ directory, lockTimeoutMs, allowUnlocked }: DiskStateOptions, apply: Apply) {
-    super({ directory, lockTimeoutMs, allowUnlocked, apply });
+  constructor({ directory, lockTimeoutMs, allowUnlocked, onWrite }: DiskStateOptions, apply: Apply) {
+    super({ directory, lockTimeoutMs, allowUnlocked, onWrite, apply });
   }
 
   readTables<T>(read: (tables: ReadTables) => T): T {

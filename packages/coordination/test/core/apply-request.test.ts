@@ -305,3 +305,17 @@ test('replaces a setting only at its current version, and creates no revision', 
   assert.deepEqual([set(0, 'late').type, set(1, 'second').type], ['rejected', 'done']);
   assert.deepEqual(new StateReader(tables).setting('a'), { version: 2, value: 'second' });
 });
+
+test('deletes compacted history in bounded steps on request', () => {
+  const tables = new MemoryTables();
+  for (let i = 0; i < 1500; i += 1) {
+    applyRequest(tables, put('a', `${i}`));
+  }
+  applyRequest(tables, { type: 'compact', revision: 1501 });
+  const sweep = () => {
+    applyRequest(tables, { type: 'sweep' });
+    return new StateReader(tables).hasUnsweptHistory;
+  };
+  assert.deepEqual([sweep(), sweep()], [true, false]);
+  assert.equal([...tables.table('changes').range()].length, 2);
+});

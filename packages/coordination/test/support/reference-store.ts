@@ -124,6 +124,8 @@ export class ReferenceStore {
           }
         }
         break;
+      case 'sweep':
+        break;
       case 'setting':
         throw new TypeError('settings are not part of the model');
       case 'transaction':

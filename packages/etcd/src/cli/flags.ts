@@ -24,6 +24,11 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
   ['heartbeat-interval', (value, name) => ({ heartbeatIntervalMs: numberOf(value, name) })],
   ['election-timeout', (value, name) => ({ electionTimeoutMs: numberOf(value, name) })],
   ['max-request-bytes', (value, name) => ({ maxRequestBytes: numberOf(value, name, 'bytes') })],
+  // As in etcd, a negative quota disables it.
+  [
+    'quota-backend-bytes',
+    (value, name) => ({ quotaBackendBytes: numberOf(value.replace(/^-\d+$/, '0'), name, 'bytes') }),
+  ],
   ['max-txn-ops', (value, name) => ({ maxTxnOps: numberOf(value, name, 'operations') })],
   ['auto-compaction-mode', () => ({})],
   ['auto-compaction-retention', (value, name, all) => retentionOf(value, name, all.get('auto-compaction-mode'))],
@@ -39,7 +44,7 @@ const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
 /** Common etcd flags that are accepted and ignored, because the behavior is absent or not configurable here. */
 const IGNORED_SETTINGS: ReadonlySet<string> = new Set([
   ...['logger', 'log-level', 'log-outputs', 'log-format', 'metrics', 'snapshot-count', 'feature-gates'],
-  ...['quota-backend-bytes', 'max-wals', 'max-snapshots', 'backend-batch-interval', 'backend-batch-limit'],
+  ...['max-wals', 'max-snapshots', 'backend-batch-interval', 'backend-batch-limit'],
 ]);
 /** Boolean flags that are accepted and ignored. With peer TLS, peers always need a client certificate. */
 const IGNORED_SWITCHES: ReadonlySet<string> = new Set([

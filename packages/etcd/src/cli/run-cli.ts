@@ -31,6 +31,7 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
   --auto-compaction-retention TIME    how long to retain old revisions. Default: no automatic compaction
   --auto-compaction-mode revision     interpret the retention as a number of revisions
   --max-request-bytes N               Default: 1572864; requests above 8 MiB are always rejected
+  --quota-backend-bytes N             raise the NOSPACE alarm above this size in use. Default: no quota
   --max-txn-ops N                     Default: 128
   --watch-progress-notify-interval TIME   Default: 10m
 

@@ -52,17 +52,18 @@ export function findRoute(server: GrpcServer, path: string): Method | undefined 
 }
 
 export async function handleJson(
-  { description, handler, requestBytesMax }: Method,
+  { description, handler, requestBytesMax, metrics }: Method,
   request: HttpRequest,
   response: HttpResponse,
 ): Promise<void> {
+  const call = new JsonCall(response, description);
+  metrics.add(call, response);
   try {
     const messages = messagesIn(await bodyOf(request, requestBytesMax), description).map((text) => {
       const bytes = jsonToBinary(description.request, text);
       checkRequestSize(bytes.byteLength, requestBytesMax);
       return description.request.decode(bytes);
     });
-    const call = new JsonCall(response, description);
     const listener = handler(call);
     response.once('close', () => listener.onCancel());
     for (const message of messages) {
@@ -71,9 +72,7 @@ export async function handleJson(
     listener.onEnd();
   } catch (error) {
     const message = error instanceof Error ? error.message : String(error);
-    new JsonCall(response, description).fail(
-      error instanceof StatusError ? error : new StatusError(status.INVALID_ARGUMENT, message),
-    );
+    call.fail(error instanceof StatusError ? error : new StatusError(status.INVALID_ARGUMENT, message));
   }
 }
 
@@ -112,6 +111,8 @@ const HTTP_CODES = new Map<number, number>([
 /** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
 class JsonCall implements Call {
   readonly headers = {};
+  /** The status with which the call has ended, unless the client cancelled it. */
+  code: number = status.CANCELED;
   readonly #response: HttpResponse;
   readonly #body: Writable;
   readonly #method: MethodDescription;
@@ -138,13 +139,15 @@ class JsonCall implements Call {
   }
 
   end(): void {
+    this.code = this.hasEnded ? this.code : status.OK;
     this.#response.end();
   }
 
   fail(error: unknown): void {
     const { code, details } = statusOf(error);
+    this.code = this.hasEnded ? this.code : code;
     this.#write(HTTP_CODES.get(code) ?? 500, { error: details, message: details, code });
-    this.end();
+    this.#response.end();
   }
 
   #write(httpCode: number, body: object): void {

@@ -26,8 +26,11 @@ const CHECKS: ReadonlyMap<string, Check> = new Map([
   ['/readyz/non_learner', nonLearner],
 ]);
 
-/** Returns the body of `/health`. With `?serializable=true`, it checks only this member. */
+/** Returns the body of `/health`. With `?serializable=true`, it needs no quorum. */
 export async function health(member: Member, query: URLSearchParams): Promise<{ health: string; reason: string }> {
+  if (member.setting('alarms').length > 0 && !query.getAll('exclude').includes('NOSPACE')) {
+    return { health: 'false', reason: 'ALARM NOSPACE' };
+  }
   const failure = await (query.get('serializable') === 'true' ? serializableRead : linearizableRead)(member);
   return { health: `${failure === null}`, reason: failure ?? '' };
 }

@@ -1,7 +1,5 @@
 /** The local member, as the gRPC services use it: reads, writes and response headers. */
 
-import { readdir, stat } from 'node:fs/promises';
-import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
 import {
@@ -17,6 +15,7 @@ import {
 import { rejection, statusOfWrite } from '../rpc/status.ts';
 import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
+import { type Database, DatabaseSpace } from './database-space.ts';
 import { clusterIdOf } from './member-id.ts';
 import { type ListedMember, listedIdOf, type MemberRecord, membersOf } from './member-list.ts';
 
@@ -28,6 +27,8 @@ type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['typ
 /** The lists that this package replicates outside the key space, by name. */
 interface Settings {
   readonly members: readonly MemberRecord[];
+  /** The IDs of the members for which the NOSPACE alarm is raised. */
+  readonly alarms: readonly bigint[];
 }
 
 export interface MemberTimeouts {
@@ -42,8 +43,7 @@ export interface MemberTimeouts {
 export interface MemberDeps {
   readonly keys: Coordination;
   readonly state: CoordinationStateMachine;
-  /** The directory of the state machine's files. */
-  readonly stateDirectory: string;
+  readonly database: Database;
   readonly times: MemberTimeouts;
   readonly logger: Logger;
 }
@@ -52,20 +52,23 @@ export class Member {
   readonly state: CoordinationStateMachine;
   readonly keys: Coordination;
   readonly node: ConsensusNode<Request, Response>;
-  readonly stateDirectory: string;
+  readonly space: DatabaseSpace;
+  /** By node ID, the number of samples in which this member was the leader and could not reach that node. */
+  readonly sendFailures: Map<number, number> = new Map();
   readonly times: MemberTimeouts;
   readonly logger: Logger;
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
   #id: bigint | null = null;
+  #failedWrites = 0;
   /** The header fields that all responses of one event-loop tick share. */
   #sharedHeader: Omit<ResponseHeader, 'revision'> | null = null;
 
-  constructor({ keys, state, stateDirectory, times, logger }: MemberDeps) {
+  constructor({ keys, state, database, times, logger }: MemberDeps) {
     this.keys = keys;
     this.state = state;
     this.node = keys.node;
-    this.stateDirectory = stateDirectory;
+    this.space = new DatabaseSpace(this, database);
     this.times = times;
     this.logger = logger;
     const session = this.node.session();
@@ -84,6 +87,9 @@ export class Member {
     if (signal !== undefined) {
       // Wait for a leader before the write joins a batch, which is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
+    }
+    if (this.space.mayReject(request)) {
+      await this.space.check();
     }
     const response = await this.#propose(request, signal);
     if (response.type === 'rejected') {
@@ -138,6 +144,11 @@ export class Member {
     return id;
   }
 
+  /** The number of writes that failed without a response from the store, for example by a timeout. */
+  get failedWrites(): number {
+    return this.#failedWrites;
+  }
+
   get isLearner(): boolean {
     return this.node.learnerIds().includes(this.node.nodeId);
   }
@@ -149,6 +160,7 @@ export class Member {
   async whenLeaderKnown(signal: AbortSignal): Promise<void> {
     if (this.node.leaderId() === null) {
       await this.node.ensureLinearizable({ timeoutMs: this.times.requestMs, signal }).catch((error: unknown) => {
+        this.#failedWrites += 1;
         throw statusOfWrite(error);
       });
     }
@@ -173,6 +185,7 @@ export class Member {
 
   #propose(request: SingleRequest, signal?: AbortSignal): Promise<SingleResponse> {
     return this.#changes.propose(request, signal).catch((error: unknown) => {
+      this.#failedWrites += 1;
       throw statusOfWrite(error);
     });
   }
@@ -198,15 +211,4 @@ class Box<T> {
   constructor(value: T) {
     this.value = value;
   }
-}
-
-/** Returns the total size of the files under a directory. */
-export async function fileBytesIn(directory: string): Promise<number> {
-  const entries = await readdir(directory, { recursive: true, withFileTypes: true });
-  const sizes = entries.map(async (entry) => {
-    // A file that was removed since the listing counts as empty.
-    const { size } = await stat(join(entry.parentPath, entry.name)).catch(() => ({ size: 0 }));
-    return entry.isFile() ? size : 0;
-  });
-  return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
 }

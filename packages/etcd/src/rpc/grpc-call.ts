@@ -2,6 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 import { gunzipSync } from 'node:zlib';
 import type { MethodDescription } from '../wire/schema.ts';
+import type { CallMetrics } from './call-metrics.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
 import { StatusError, status, statusOf } from './status.ts';
 
@@ -39,11 +40,16 @@ export interface Call {
 
 export class GrpcCall implements Call {
   readonly headers: IncomingHttpHeaders;
+  readonly metrics: CallMetrics;
+  /** The status with which the call has ended, unless the client cancelled it. */
+  code: number = status.CANCELED;
   readonly #stream: ServerStream;
   readonly #method: MethodDescription;
   #hasBegun = false;
 
-  constructor(stream: ServerStream, headers: IncomingHttpHeaders, method: MethodDescription) {
+  constructor(stream: ServerStream, headers: IncomingHttpHeaders, method: MethodDescription, metrics: CallMetrics) {
+    metrics.add(this, stream);
+    this.metrics = metrics;
     this.#stream = stream;
     this.headers = headers;
     this.#method = method;
@@ -63,6 +69,7 @@ export class GrpcCall implements Call {
     bytes[0] = 0;
     bytes.writeUInt32BE(encoded.byteLength, 1);
     bytes.set(encoded, PREFIX_BYTES);
+    this.metrics.sentBytes += encoded.byteLength;
     this.#stream.sendData(bytes);
   }
 
@@ -71,10 +78,12 @@ export class GrpcCall implements Call {
   }
 
   end(): void {
+    this.code = this.hasEnded ? this.code : status.OK;
     this.#stream.end({ 'grpc-status': '0' });
   }
 
   fail(error: unknown): void {
+    this.code = this.hasEnded ? this.code : statusOf(error).code;
     endCall(this.#stream, error, this.#hasBegun);
   }
 }
@@ -149,6 +158,7 @@ export class MessageReader implements StreamListener {
     if (isComplete) {
       const body = bytes.subarray(PREFIX_BYTES, end);
       const encoded = bytes[0] === 0 ? body : this.#decompress(body);
+      this.#call.metrics.receivedBytes += encoded.byteLength;
       // Copy the messages of a stream. They may be retained for a long time and must not pin a shared buffer.
       const { request, isRequestStream } = this.#method;
       this.#listener.onMessage(request.decode(isRequestStream ? Buffer.from(encoded) : encoded));

@@ -2,6 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 import { after, every } from '../system/timers.ts';
 import { type MethodDescription, methodsOf } from '../wire/schema.ts';
+import { CallMetrics } from './call-metrics.ts';
 import { type Call, type CallListener, endCall, GrpcCall, MessageReader } from './grpc-call.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
 import { StatusError, status } from './status.ts';
@@ -22,6 +23,7 @@ export interface Method {
   readonly description: MethodDescription;
   readonly handler: Handler;
   readonly requestBytesMax: number;
+  readonly metrics: CallMetrics;
 }
 
 export class GrpcServer {
@@ -41,8 +43,17 @@ export class GrpcServer {
       if (description === undefined) {
         throw new TypeError(`unknown method ${name}.${method}`);
       }
-      this.#methods.set(description.path, { description, handler, requestBytesMax: this.#requestBytesMax });
+      this.#methods.set(description.path, {
+        description,
+        handler,
+        requestBytesMax: this.#requestBytesMax,
+        metrics: new CallMetrics(),
+      });
     }
+  }
+
+  get methods(): readonly Method[] {
+    return [...this.#methods.values()];
   }
 
   /** Looks up a method by its path, such as `/etcdserverpb.KV/Range`. */
@@ -68,7 +79,7 @@ export class GrpcServer {
       return NO_LISTENER;
     }
     this.shortCalls.add(method.description, stream);
-    const call = new GrpcCall(stream, headers, method.description);
+    const call = new GrpcCall(stream, headers, method.description, method.metrics);
     const reader = new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
     if (timeoutMs <= TIMER_MS_MAX) {
       // Clients cancel a call at its deadline, but a proxy or a client that has lost its connection may not.

@@ -45,9 +45,16 @@ export function kvService(member: Member, operationsMax: number): Service {
         : member.change(request, signal));
       return transactionMessage(response, member.header(response.revision));
     }),
-    // `physical` is ignored: compacted history is always deleted incrementally, by later requests.
     Compact: unary(async (message: CompactionMessage) => {
       const response = await member.change(compactRequest(message));
+      const reclaimed = member.space.reclaim();
+      if (message.physical) {
+        await reclaimed;
+      } else {
+        reclaimed.catch((error: unknown) => {
+          member.logger.warn({ error }, `failed to delete compacted history; later writes will: ${String(error)}`);
+        });
+      }
       return { header: member.header(response.revision) };
     }),
   };

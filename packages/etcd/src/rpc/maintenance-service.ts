@@ -4,7 +4,6 @@ import { createHash } from 'node:crypto';
 import { revisionOf } from '../kv/convert.ts';
 import { hashKeys } from '../kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
-import { fileBytesIn } from '../member/member.ts';
 import { findMember, listedIdOf } from '../member/member-list.ts';
 import { etcdDatabase } from '../snapshot/etcd-database.ts';
 import { nextTurn } from '../system/timers.ts';
@@ -13,9 +12,16 @@ import type { Service } from './grpc-server.ts';
 import { stream, unary } from './methods.ts';
 import { StatusError, status } from './status.ts';
 
-const ACTIVATE = 1;
+interface AlarmMessage {
+  readonly action: number;
+  readonly memberID: bigint;
+  readonly alarm: number;
+}
 
-export function maintenanceService(member: Member, log: (line: string) => void): Service {
+const [ACTIVATE, DEACTIVATE] = [1, 2];
+const [NONE, NOSPACE] = [0, 1];
+
+export function maintenanceService(member: Member): Service {
   const hash = async (atRevision: number) => {
     const { newest, oldest } = member.state.revisions;
     const revision = atRevision === 0 ? newest : atRevision;
@@ -23,16 +29,13 @@ export function maintenanceService(member: Member, log: (line: string) => void):
     return { hash: await hashKeys(member.state, revision), hashRevision: revision, compactRevision };
   };
   return {
-    // There are no alarms: writes are rejected while the disks are full and resume automatically.
-    Alarm: unary(({ action }: { readonly action: number }) => {
-      if (action === ACTIVATE) {
-        throw new StatusError(status.UNIMPLEMENTED, 'alarms are not supported; writes continue');
-      }
-      return { header: member.header(), alarms: [] };
+    Alarm: unary(async (message: AlarmMessage) => {
+      const ids = await changeAlarms(member, message);
+      return { header: member.header(), alarms: ids.map((memberID) => ({ memberID, alarm: NOSPACE })) };
     }),
-    // Log and succeed: the response has no message field, and an error would fail existing maintenance jobs.
-    Defragment: unary(() => {
-      log('defragmentation has no effect: free pages are reused, and the files never shrink');
+    // The files never shrink, but the pages of compacted history become free and are reused.
+    Defragment: unary(async () => {
+      await member.space.reclaim();
       return { header: member.header() };
     }),
     Hash: unary(async () => ({ header: member.header(), ...(await hash(0)) })),
@@ -54,22 +57,37 @@ export function maintenanceService(member: Member, log: (line: string) => void):
     }),
     Status: unary(async () => {
       const { currentLeader, committed, currentTerm, lastApplied } = member.metrics();
-      const dbSize = await fileBytesIn(member.stateDirectory);
+      const dbSize = await member.space.database.fileBytes();
+      const alarms = member.setting('alarms').map((id) => `memberID:${id} alarm:NOSPACE `);
       return {
         header: member.header(),
         version: API_VERSION,
         storageVersion: API_VERSION,
         dbSize,
-        dbSizeInUse: dbSize,
+        dbSizeInUse: member.space.usedBytes,
+        dbSizeQuota: member.space.database.quotaBytes ?? 0,
         leader: currentLeader === null ? 0 : listedIdOf(member.members(), currentLeader),
         raftIndex: committed.index,
         raftTerm: currentTerm,
         raftAppliedIndex: lastApplied.index,
-        errors: currentLeader === null ? ['etcdserver: no leader'] : [],
+        errors: currentLeader === null ? ['etcdserver: no leader', ...alarms] : alarms,
         isLearner: member.isLearner,
       };
     }),
   };
+}
+
+/** Returns the IDs of the members whose alarm was listed, raised or disarmed. */
+async function changeAlarms(member: Member, { action, memberID, alarm }: AlarmMessage): Promise<readonly bigint[]> {
+  if (action === ACTIVATE && alarm > NOSPACE) {
+    throw new StatusError(status.UNIMPLEMENTED, 'only the NOSPACE alarm is supported');
+  }
+  if (action === ACTIVATE || action === DEACTIVATE) {
+    const wasRaised = alarm === NOSPACE && (await member.space.setAlarm(memberID, action === ACTIVATE));
+    return wasRaised || (alarm === NOSPACE && action === ACTIVATE) ? [memberID] : [];
+  }
+  const ids = await member.read('linearizable', () => member.setting('alarms'));
+  return alarm === NONE || alarm === NOSPACE ? ids : [];
 }
 
 /** Streams a database that etcd can restore, followed by its SHA-256, which `etcdctl` appends to the file. */

@@ -2,8 +2,10 @@
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
 
-/** The gRPC status codes that this server uses. */
+/** The gRPC status codes that this server uses, named as in Go. */
 export const status = {
+  OK: 0,
+  CANCELED: 1,
   UNKNOWN: 2,
   INVALID_ARGUMENT: 3,
   DEADLINE_EXCEEDED: 4,

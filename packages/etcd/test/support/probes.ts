@@ -131,11 +131,18 @@ async function probeMaintenance(client: ApiClient): Promise<Outcomes> {
   const { dbSize: after = 0n } = await call('Status');
   const alarm = { memberID: header?.memberId, alarm: 1 };
   const raised = codeOf(await call('Alarm', { action: 1, ...alarm }));
+  const underAlarm = async (method: string, request: object) => codeOf(await client.call(method, request));
+  const alarmed = {
+    'NOSPACE alarm: Put': await underAlarm('KV.Put', { key }),
+    'NOSPACE alarm: LeaseGrant': await underAlarm('Lease.LeaseGrant', { TTL: 60 }),
+    'NOSPACE alarm: DeleteRange': await underAlarm('KV.DeleteRange', { key: Buffer.from('absent') }),
+  };
   await call('Alarm', { action: 2, ...alarm });
   return {
     'HashKV after a compaction': (await call('HashKV')).hash === hash ? 'unchanged' : 'changed',
     Defragment: `${defragmented}, ${after < before ? 'smaller' : 'not smaller'}`,
-    'activating an alarm': raised,
+    'activating the NOSPACE alarm': raised,
+    ...alarmed,
     UserList: codeOf(await client.callUnknown('Auth/UserList')),
     'Downgrade without a version': codeOf(await client.callUnknown('Maintenance/Downgrade')),
     'ID of an initial member depends only on its name': header?.memberId === BigInt(memberIdOf('n0')) ? 'yes' : 'no',

@@ -1,0 +1,144 @@
+/**
+ * The size of the database, its quota and the NOSPACE alarm.
+ *
+ * As in etcd, a member that exceeds its quota raises the alarm, and all members then reject requests that add data until
+ * an operator disarms it. The quota applies to the size in use, because the files never shrink.
+ */
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Histogram } from 'zlayer-consensus/internal';
+import type { CoordinationStateMachine, SingleRequest } from 'zlayer-coordination';
+import { NO_SPACE, StatusError, status } from '../rpc/status.ts';
+import { afterThisTick } from '../system/timers.ts';
+
+/** The part of `Member` that is used here. `alarms` lists the IDs of the members for which NOSPACE is raised. */
+interface SpaceMember {
+  readonly id: bigint;
+  readonly state: CoordinationStateMachine;
+  setting(name: 'alarms'): readonly bigint[];
+  changeSetting(name: 'alarms', compute: () => readonly bigint[]): Promise<void>;
+  read<T>(consistency: 'linearizable', query: () => T): Promise<T>;
+  change(request: { readonly type: 'sweep' }): Promise<unknown>;
+}
+
+/** The state machine's files. */
+export class Database {
+  /** `null` if the state is in memory. */
+  readonly directory: string | null;
+  /** `null` for no quota. */
+  readonly quotaBytes: number | null;
+  readonly writeDurations: Histogram = new Histogram();
+
+  constructor(directory: string | null, quotaBytes: number | null) {
+    this.directory = directory;
+    this.quotaBytes = quotaBytes;
+  }
+
+  /** Returns the total size of the files, including free pages. */
+  async fileBytes(): Promise<number> {
+    const entries =
+      this.directory === null ? [] : await readdir(this.directory, { recursive: true, withFileTypes: true });
+    const sizes = entries.map(async (entry) => {
+      // A file that was removed since the listing counts as empty.
+      const { size } = await stat(join(entry.parentPath, entry.name)).catch(() => ({ size: 0 }));
+      return entry.isFile() ? size : 0;
+    });
+    return (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
+  }
+}
+
+export class DatabaseSpace {
+  readonly database: Database;
+  readonly #member: SpaceMember;
+  #usedBytes = 0;
+  #sweeping: Promise<void> | null = null;
+  /** True if no alarm was found in this event-loop tick, which saves a read for each further write. */
+  #isKnownClear = false;
+
+  constructor(member: SpaceMember, database: Database) {
+    this.#member = member;
+    this.database = database;
+  }
+
+  /** The size in use at the last `measure`. */
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  /** Writes buffered changes to disk, where their size is known. */
+  async measure(): Promise<void> {
+    this.#usedBytes = await this.#member.state.flush();
+  }
+
+  /** True if `check` has to be called before this request is proposed. */
+  mayReject(request: SingleRequest): boolean {
+    return addsData(request) && (this.#isOverQuota || this.#isAlarmRaised());
+  }
+
+  /**
+   * Looks again at the size and the alarms, since space may just have been freed or the alarm disarmed.
+   * @throws StatusError if the alarm is raised, or has to be
+   */
+  async check(): Promise<void> {
+    const member = this.#member;
+    if (this.#isOverQuota) {
+      await this.measure();
+    }
+    if (this.#isOverQuota) {
+      await this.setAlarm(member.id, true);
+    } else if (await member.read('linearizable', () => member.setting('alarms').length === 0)) {
+      return;
+    }
+    throw new StatusError(status.RESOURCE_EXHAUSTED, NO_SPACE);
+  }
+
+  /** Raises or disarms the alarm for a member. Resolves with whether it was raised before. */
+  async setAlarm(id: bigint, isRaised: boolean): Promise<boolean> {
+    let wasRaised = false;
+    await this.#member.changeSetting('alarms', () => {
+      const ids = this.#member.setting('alarms');
+      wasRaised = ids.includes(id);
+      if (wasRaised === isRaised) {
+        return ids;
+      }
+      return isRaised ? [...ids, id] : ids.filter((other) => other !== id);
+    });
+    return wasRaised;
+  }
+
+  /** Resolves when the compacted history is deleted on this member. The other members apply the same entries. */
+  async reclaim(): Promise<void> {
+    while (this.#member.state.hasUnsweptHistory) {
+      this.#sweeping ??= this.#sweep();
+      await this.#sweeping;
+    }
+    await this.measure();
+  }
+
+  async #sweep(): Promise<void> {
+    await this.#member.change({ type: 'sweep' }).finally(() => {
+      this.#sweeping = null;
+    });
+  }
+
+  get #isOverQuota(): boolean {
+    return this.#usedBytes > (this.database.quotaBytes ?? Number.POSITIVE_INFINITY);
+  }
+
+  #isAlarmRaised(): boolean {
+    if (!this.#isKnownClear && this.#member.setting('alarms').length === 0) {
+      this.#isKnownClear = true;
+      afterThisTick(() => {
+        this.#isKnownClear = false;
+      });
+    }
+    return !this.#isKnownClear;
+  }
+}
+
+/** As in etcd, a transaction counts if either of its branches has a put. */
+function addsData(request: SingleRequest): boolean {
+  return request.type === 'transaction'
+    ? request.success.some(addsData) || request.failure.some(addsData)
+    : request.type === 'put' || request.type === 'grant';
+}
