@@ -469,8 +469,13 @@ export class ObjectIds {
   }
 }
 
-/** A `Map` holds at most 2^24 keys, and rehashes all of them when it grows, which takes 20 ms at this size. */
-const PART_KEYS_MAX = 2 ** 20;
+/**
+ * A `Map` holds at most 2^24 keys, and rehashes all of them when it grows: 25 ms to reach 2^18 object keys, and 110 ms
+ * to reach 2^20. Every part slows down lookups, so only the first few are small.
+ */
+const SMALL_PARTS = 8;
+const SMALL_PART_KEYS = 2 ** 18;
+const LARGE_PART_KEYS = 2 ** 20;
 
 /** A map with object keys that is split into several `Map`s, to avoid their size limit and long rehashing pauses. */
 export class ObjectMap<Value extends number | object> {
@@ -493,7 +498,7 @@ export class ObjectMap<Value extends number | object> {
 
   /** Adds a key, which must not be present yet. */
   add(key: object, value: Value): void {
-    if (this.#last.size >= PART_KEYS_MAX) {
+    if (this.#last.size >= (this.#full.length < SMALL_PARTS ? SMALL_PART_KEYS : LARGE_PART_KEYS)) {
       this.#full.push(this.#last);
       this.#last = new Map();
     }
