@@ -23,8 +23,9 @@ export interface ConsensusConfig {
    */
   readonly snapshotLogsSinceLast: number;
   /**
-   * Also builds a snapshot when the log has grown by this many bytes, or by the size of the last snapshot if that is
-   * larger; 0 disables the rule. It also caps the part of the log that is retained before a snapshot. Default 64 MiB.
+   * Also builds a snapshot when the log has grown by this many bytes, or by one to four times the size of the last
+   * snapshot if that is more; 0 disables the rule. It also caps the part of the log that is retained before a snapshot.
+   * Default 64 MiB.
    */
   readonly snapshotLogBytesSinceLast: number;
   /** The number of entries before a snapshot that are retained for slightly lagging followers. Default 1000. */

@@ -12,8 +12,10 @@ export interface SnapshotPolicy {
   readonly logsSinceLast: number;
   /** The threshold of the size trigger in bytes; 0 disables it. */
   readonly logBytesSinceLast: number;
-  /** A log in memory costs more to retain than a snapshot costs to build, so the rate limit does not apply to it. */
+  /** A log in memory costs more to retain than a snapshot costs to build, so it is compacted sooner. */
   readonly isLogDurable: boolean;
+  /** True if the state is synced in place, which costs the same whatever its size. Default false. */
+  readonly isSyncedInPlace?: boolean;
 }
 
 export interface SnapshotStats {
@@ -48,6 +50,9 @@ export interface LogSinceSnapshot {
 /** A snapshot up to this size is cheap enough to build after every interval. */
 const SMALL_SNAPSHOT_BYTES: number = 1024 * 1024;
 
+/** A log on disk may grow to this multiple of the snapshot's size; see `worthwhileLogBytes`. */
+const LOG_TO_SNAPSHOT_RATIO = 4;
+
 /** A large state gets a snapshot at least once in this many intervals, however small the requests are. */
 const INTERVALS_MAX = 1024;
 
@@ -63,15 +68,28 @@ const RETAINED_ENTRIES_MAX = 10_240_000;
 
 export function shouldSnapshot(policy: SnapshotPolicy, stats: SnapshotStats): boolean {
   const { snapshotBytes, logBytes, interval, sinceOnDemand } = stats;
-  // Writing a snapshot that is larger than the log it replaces would cost more than it saves.
-  const thresholdBytes = Math.max(policy.logBytesSinceLast, snapshotBytes);
+  const worthwhileBytes = worthwhileLogBytes(policy, snapshotBytes);
+  const thresholdBytes = Math.max(policy.logBytesSinceLast, worthwhileBytes);
   if (sinceOnDemand !== null && isStillNeeded(sinceOnDemand, thresholdBytes)) {
     return false;
   }
   if (policy.logBytesSinceLast > 0 && logBytes >= thresholdBytes) {
     return true;
   }
-  return interval !== null && isWorthWriting(interval, snapshotBytes) && !isRateLimited(policy, interval);
+  if (interval === null || isRateLimited(policy, interval)) {
+    return false;
+  }
+  return snapshotBytes <= SMALL_SNAPSHOT_BYTES || interval.number % strideOf(interval, worthwhileBytes) === 0;
+}
+
+/**
+ * The size of the log that justifies a snapshot. A snapshot is encoded, written and read back, so one for every log of
+ * its own size takes about as much time as the writes themselves. A longer log costs disk space and time at a restart,
+ * so the ratio falls to 1 for a state that is large compared with `logBytesSinceLast`.
+ */
+function worthwhileLogBytes(policy: SnapshotPolicy, snapshotBytes: number): number {
+  const ratio = policy.isLogDurable && policy.isSyncedInPlace !== true ? LOG_TO_SNAPSHOT_RATIO : 1;
+  return Math.max(snapshotBytes, ratio * Math.min(snapshotBytes, policy.logBytesSinceLast));
 }
 
 /**
@@ -84,19 +102,15 @@ function isStillNeeded({ entries, bytes, bytesDuringBuild }: LogSinceSnapshot, t
 }
 
 /**
- * A large state is written only when the log has grown to about the same size. The number of intervals between two
- * snapshots is rounded up to a power of two, so that nodes with slightly different size estimates still choose common
- * indexes.
+ * The number of intervals between two snapshots of a large state. It is rounded up to a power of two, so that nodes
+ * with slightly different size estimates still choose common indexes.
  */
-function isWorthWriting(interval: EndedInterval, snapshotBytes: number): boolean {
-  if (snapshotBytes <= SMALL_SNAPSHOT_BYTES) {
-    return true;
-  }
+function strideOf(interval: EndedInterval, logBytes: number): number {
   let stride = 1;
-  while (stride * interval.bytes < snapshotBytes && stride < INTERVALS_MAX) {
+  while (stride * interval.bytes < logBytes && stride < INTERVALS_MAX) {
     stride *= 2;
   }
-  return interval.number % stride === 0;
+  return stride;
 }
 
 /**

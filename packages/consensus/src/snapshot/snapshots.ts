@@ -118,6 +118,7 @@ export class Snapshots {
           logsSinceLast: config.snapshotLogsSinceLast,
           logBytesSinceLast: config.snapshotLogBytesSinceLast,
           isLogDurable: logStore.isDurable,
+          isSyncedInPlace: sync !== undefined,
         },
         backoffMinMs: config.electionTimeoutMaxMs,
         // The core knows only the sizes of entries that were appended after it started.

@@ -21,16 +21,24 @@ function afterOnDemand(bytes: number, bytesDuringBuild = 0, entries = 1): Partia
 
 const SAME_SECOND = { timeMs: 5999, previousTimeMs: 5000 };
 
+const SAME_SIZE = { logBytes: 100 * MIB, snapshotBytes: 100 * MIB };
+
 const CASES: readonly (readonly [boolean, string, Partial<SnapshotStats>, Partial<SnapshotPolicy>?])[] = [
   [false, 'the log is below the size threshold', { logBytes: 64 * MIB - 1 }],
   [true, 'the log reaches the size threshold', { logBytes: 64 * MIB }],
-  [false, 'the log is smaller than the last snapshot', { logBytes: 99 * MIB, snapshotBytes: 100 * MIB }],
-  [true, 'the log is as large as the last snapshot', { logBytes: 100 * MIB, snapshotBytes: 100 * MIB }],
+  [false, 'the log is below four times the snapshot', { logBytes: 128 * MIB - 1, snapshotBytes: 32 * MIB }],
+  [true, 'the log is four times the snapshot', { logBytes: 128 * MIB, snapshotBytes: 32 * MIB }],
+  [false, 'the log is below four times the threshold', { logBytes: 256 * MIB - 1, snapshotBytes: 100 * MIB }],
+  [true, 'the log is four times the threshold', { logBytes: 256 * MIB, snapshotBytes: 100 * MIB }],
+  [false, 'the log is smaller than a huge snapshot', { logBytes: 999 * MIB, snapshotBytes: 1000 * MIB }],
+  [true, 'the log is as large as a huge snapshot', { logBytes: 1000 * MIB, snapshotBytes: 1000 * MIB }],
+  [true, 'a log in memory is as large as the snapshot', SAME_SIZE, { isLogDurable: false }],
+  [true, 'the log is as large as a state that is synced in place', SAME_SIZE, { isSyncedInPlace: true }],
   [false, 'the size trigger is disabled', { logBytes: 100 * MIB }, { logBytesSinceLast: 0 }],
   [true, 'an interval ends', ended({})],
   [true, 'the state is small and the interval is tiny', ended({ bytes: 1 }, MIB)],
-  [false, 'the state is 3 intervals large, in interval 3', ended({ number: 3 }, 3 * MIB)],
-  [true, 'the state is 3 intervals large, in interval 4', ended({ number: 4 }, 3 * MIB)],
+  [false, 'the state is 3 intervals large, in interval 8', ended({ number: 8 }, 3 * MIB)],
+  [true, 'the state is 3 intervals large, in interval 16', ended({ number: 16 }, 3 * MIB)],
   [false, 'entry sizes are unknown, in interval 512', ended({ number: 512, bytes: 0 }, 3 * MIB)],
   [true, 'entry sizes are unknown, in interval 1024', ended({ number: 1024, bytes: 0 }, 3 * MIB)],
   [false, 'a second interval ends in the same second', ended(SAME_SECOND)],

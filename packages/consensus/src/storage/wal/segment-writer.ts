@@ -217,9 +217,9 @@ const AWAITED_STEP_BYTES: number = 4 * 1024 * 1024;
 /**
  * The maximum number of files kept for reuse. A purge frees several segments at once, and all of them are needed again
  * before the next purge. With fewer, new files would be zero-filled constantly, and the disk would write everything
- * twice.
+ * twice. With the default configuration, a purge frees up to 256 MiB unless the state is larger than that.
  */
-export const PREALLOCATED_SEGMENTS_MAX = 3;
+export const PREALLOCATED_SEGMENTS_MAX = 9;
 
 interface PreallocatedSegmentsDeps {
   readonly fileSystem: FileSystem;

@@ -124,15 +124,15 @@ describe('FileLogStore', () => {
   test('removes purged segments that were left by a crash, except those it recycles', async () => {
     const fixture = new LogFixture();
     await fixture.open();
-    for (let index = 1; index <= 120; index += 1) {
+    for (let index = 1; index <= 360; index += 1) {
       await fixture.store.append([sampleEntry(1, index, 200)]);
     }
     const before = fixture.segments.length;
     // The process is killed before the background removal has finished.
-    await fixture.store.purge(logId(1, 120));
+    await fixture.store.purge(logId(1, 360));
     await fixture.killAndOpen();
     const after = fixture.segments.length;
-    assert.ok(before > 6 && after <= 1 + PREALLOCATED_SEGMENTS_MAX, `${before} segments, then ${after}`);
+    assert.ok(before > 2 * PREALLOCATED_SEGMENTS_MAX && after <= 1 + PREALLOCATED_SEGMENTS_MAX, `${before} segments, then ${after}`);
   });
 
   test('reads only the headers of older segments on open', async () => {
