@@ -14,7 +14,7 @@
  */
 
 import { type LogIndex, SnapshotError } from 'zlayer-consensus';
-import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32 } from 'zlayer-consensus/internal';
+import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32, splitFrames } from 'zlayer-consensus/internal';
 import type { Row } from './sorted-changes.ts';
 import { ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';
@@ -29,6 +29,7 @@ const HEADER = 1;
 const ROWS = 2;
 const END = 3;
 
+const CRC_BYTES = 4;
 const FRAME_HEADER_BYTES = 8;
 const ROW_HEADER_BYTES = 8;
 /** The largest valid frame: one that is nearly full, plus the largest possible row. */
@@ -94,49 +95,19 @@ export function rowBytesOf(frame: Uint8Array): Uint8Array {
  * @throws SnapshotError if the data is corrupt or truncated
  */
 export async function* decodeFrames(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<SnapshotFrame, void> {
-  const bytes = new ByteQueue();
-  let header: FrameHeader | null = null;
-  for await (const chunk of chunks) {
-    bytes.push(chunk);
-    for (;;) {
-      if (header === null) {
-        if (bytes.length < FRAME_HEADER_BYTES) {
-          break;
-        }
-        header = decodeFrameHeader(bytes.take(FRAME_HEADER_BYTES));
-      }
-      if (bytes.length < header.contentBytes) {
-        break;
-      }
-      yield decodeContent(header, bytes.take(header.contentBytes));
-      header = null;
-    }
-  }
-  if (header !== null || bytes.length > 0) {
-    throw corruptSnapshot('it is truncated');
+  const rules = { uncountedBytes: CRC_BYTES, lengthMax: CONTENT_BYTES_MAX, makeError: corruptSnapshot };
+  for await (const bytes of splitFrames(chunks, rules)) {
+    yield decodeFrame(bytes);
   }
 }
 
-interface FrameHeader {
-  readonly contentBytes: number;
-  readonly crc: number;
-}
-
-function decodeFrameHeader(bytes: Uint8Array): FrameHeader {
+function decodeFrame(bytes: Uint8Array): SnapshotFrame {
   const reader = new ByteReader(bytes, corruptSnapshot);
-  const contentBytes = reader.u32();
-  if (contentBytes > CONTENT_BYTES_MAX) {
-    throw corruptSnapshot(`invalid frame length ${contentBytes}`);
-  }
-  return { contentBytes, crc: reader.u32() };
-}
-
-function decodeContent({ crc }: FrameHeader, bytes: Uint8Array): SnapshotFrame {
-  const found = crcOf([bytes]);
+  const crc = reader.u32();
+  const found = crcOf([bytes.subarray(CRC_BYTES)]);
   if (found !== crc) {
     throw corruptSnapshot(`frame checksum is ${hex(found)} instead of ${hex(crc)}`);
   }
-  const reader = new ByteReader(bytes, corruptSnapshot);
   const frame = readFrame(reader);
   reader.end();
   return frame;
@@ -165,36 +136,4 @@ function readRows(reader: ByteReader): readonly Row[] {
     rows.push([Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1'), reader.bytes()]);
   }
   return rows;
-}
-
-/** A FIFO queue of bytes. */
-class ByteQueue {
-  readonly #chunks: Uint8Array[] = [];
-  #length = 0;
-
-  get length(): number {
-    return this.#length;
-  }
-
-  push(chunk: Uint8Array): void {
-    this.#chunks.push(chunk);
-    this.#length += chunk.byteLength;
-  }
-
-  /** Removes and returns the first `length` bytes, which must be queued. Copies only if they span several chunks. */
-  take(length: number): Uint8Array {
-    this.#length -= length;
-    const taken: Uint8Array[] = [];
-    for (let missing = length; missing > 0; ) {
-      const chunk = this.#chunks.shift() ?? new Uint8Array(0);
-      const part = chunk.subarray(0, missing);
-      if (part.byteLength < chunk.byteLength) {
-        this.#chunks.unshift(chunk.subarray(part.byteLength));
-      }
-      missing -= part.byteLength;
-      taken.push(part);
-    }
-    const [only] = taken;
-    return taken.length === 1 && only !== undefined ? only : new Uint8Array(Buffer.concat(taken));
-  }
 }

@@ -20,6 +20,7 @@
 import { SnapshotError } from '../../base/errors.ts';
 import type { Slices } from '../../base/slices.ts';
 import { crcOf } from '../../codec/crc.ts';
+import { ByteQueue, FRAME_LENGTH_BYTES, splitFrames } from '../../codec/frame-stream.ts';
 import {
   CONTAINER_TYPES,
   type ContainerType,
@@ -380,7 +381,6 @@ const CHUNK_BYTES = 64 * 1024;
 /** Decoding yields to the event loop after this many bytes, or earlier if the time slice has run out. */
 const YIELD_EVERY_BYTES = 64 * 1024;
 
-const LENGTH_BYTES = 4;
 const FRAME_BYTES_MAX = 2 ** 32 - 1;
 
 /** Adds a length prefix to each frame, and splits the result into chunks regardless of frame boundaries. */
@@ -402,7 +402,7 @@ export class FrameEncoder {
     if (frame.byteLength > FRAME_BYTES_MAX) {
       throw new RangeError(`a part of the state takes ${frame.byteLength} bytes, more than ${FRAME_BYTES_MAX}`);
     }
-    const length = new Uint8Array(LENGTH_BYTES);
+    const length = new Uint8Array(FRAME_LENGTH_BYTES);
     new DataView(length.buffer).setUint32(0, frame.byteLength, true);
     this.#crc = crcOf([frame], this.#crc);
     this.#bytes.push(length);
@@ -429,25 +429,21 @@ export async function* decodeSnapshot(
   slices: Slices,
   options?: StateReaderOptions,
 ): AsyncGenerator<unknown, void> {
-  const frames = new FrameDecoder();
   const reader = new StateReader(options);
-  let nextYieldBytes = YIELD_EVERY_BYTES;
-  for await (const chunk of chunks) {
-    frames.push(chunk);
-    for (let frame = frames.take(); frame !== null; frame = frames.take()) {
-      for (const value of decodeFrame(reader, frame)) {
-        yield value;
-        if (slices.isOver) {
-          await slices.yield();
-        }
-      }
-      if (frames.takenBytes >= nextYieldBytes) {
-        nextYieldBytes = frames.takenBytes + YIELD_EVERY_BYTES;
+  let bytesSinceYield = 0;
+  for await (const frame of framesOf(chunks)) {
+    for (const value of decodeFrame(reader, frame)) {
+      yield value;
+      if (slices.isOver) {
         await slices.yield();
       }
     }
+    bytesSinceYield += frame.byteLength;
+    if (bytesSinceYield >= YIELD_EVERY_BYTES) {
+      bytesSinceYield = 0;
+      await slices.yield();
+    }
   }
-  frames.checkEnded();
   if (reader.hasOpen) {
     throw new SnapshotError('the snapshot is corrupt: a container is incomplete');
   }
@@ -455,13 +451,9 @@ export async function* decodeSnapshot(
 
 /** Recomputes `FrameEncoder.crc` from the chunks of a snapshot. */
 export async function crcOfFrames(chunks: AsyncIterable<Uint8Array>): Promise<number> {
-  const frames = new FrameDecoder();
   let crc = 0;
-  for await (const chunk of chunks) {
-    frames.push(chunk);
-    for (let frame = frames.take(); frame !== null; frame = frames.take()) {
-      crc = crcOf([frame], crc);
-    }
+  for await (const frame of framesOf(chunks)) {
+    crc = crcOf([frame], crc);
   }
   return crc;
 }
@@ -482,99 +474,21 @@ function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown
   }
 }
 
-class FrameDecoder {
-  readonly #bytes = new ByteQueue();
-  /** The length of the frame that is being received, or `null` between frames. */
-  #frameBytes: number | null = null;
-  #isEnded = false;
-  #takenBytes = 0;
-
-  /** The total size of the frames returned so far. */
-  get takenBytes(): number {
-    return this.#takenBytes;
-  }
-
-  push(chunk: Uint8Array): void {
-    this.#bytes.push(chunk);
-  }
-
-  /** Returns the next frame, or `null` if it is incomplete or the snapshot has ended. */
-  take(): Uint8Array | null {
-    if (this.#frameBytes === null && !this.#isEnded && this.#bytes.lengthBytes >= LENGTH_BYTES) {
-      const length = this.#bytes.take(LENGTH_BYTES);
-      this.#frameBytes = new DataView(length.buffer, length.byteOffset).getUint32(0, true);
-      this.#isEnded = this.#frameBytes === 0;
+/** Yields the frames before the empty one that ends the snapshot. */
+async function* framesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  let isEnded = false;
+  const makeError = (): SnapshotError =>
+    new SnapshotError(isEnded ? 'the snapshot has bytes after its end' : 'the snapshot is truncated');
+  for await (const frame of splitFrames(chunks, { uncountedBytes: 0, lengthMax: FRAME_BYTES_MAX, makeError })) {
+    if (isEnded) {
+      throw makeError();
     }
-    if (this.#frameBytes === null || this.#isEnded || this.#bytes.lengthBytes < this.#frameBytes) {
-      return null;
-    }
-    const frame = this.#bytes.take(this.#frameBytes);
-    this.#takenBytes += this.#frameBytes;
-    this.#frameBytes = null;
-    return frame;
-  }
-
-  checkEnded(): void {
-    if (!this.#isEnded) {
-      throw new SnapshotError('the snapshot is truncated');
-    }
-    if (this.#bytes.lengthBytes > 0) {
-      throw new SnapshotError('the snapshot has bytes after its end');
+    isEnded = frame.byteLength === 0;
+    if (!isEnded) {
+      yield frame;
     }
   }
-}
-
-/** A FIFO queue of bytes. It keeps the pushed buffers without copying them, so they must not be modified. */
-class ByteQueue {
-  #buffers: Uint8Array[] = [];
-  /** The number of bytes already taken from the first buffer. */
-  #offset = 0;
-  #lengthBytes = 0;
-
-  get lengthBytes(): number {
-    return this.#lengthBytes;
-  }
-
-  push(buffer: Uint8Array): void {
-    if (buffer.byteLength > 0) {
-      this.#buffers.push(buffer);
-      this.#lengthBytes += buffer.byteLength;
-    }
-  }
-
-  /** Removes and returns the first `length` bytes: a view if the first buffer has more than that, otherwise a copy. */
-  take(length: number): Uint8Array {
-    if (length > this.#lengthBytes) {
-      throw new RangeError(`cannot take ${length} bytes: only ${this.#lengthBytes} are queued`);
-    }
-    const [first] = this.#buffers;
-    this.#lengthBytes -= length;
-    if (first !== undefined && first.byteLength - this.#offset > length) {
-      const start = this.#offset;
-      this.#offset += length;
-      return first.subarray(start, this.#offset);
-    }
-    return this.#takeCopy(length);
-  }
-
-  #takeCopy(length: number): Uint8Array {
-    const copy = new Uint8Array(length);
-    let filled = 0;
-    let used = 0;
-    for (const buffer of this.#buffers) {
-      if (filled === length) {
-        break;
-      }
-      const part = buffer.subarray(this.#offset, this.#offset + length - filled);
-      copy.set(part, filled);
-      filled += part.byteLength;
-      this.#offset += part.byteLength;
-      if (this.#offset === buffer.byteLength) {
-        used += 1;
-        this.#offset = 0;
-      }
-    }
-    this.#buffers = this.#buffers.slice(used);
-    return copy;
+  if (!isEnded) {
+    throw makeError();
   }
 }
