@@ -43,7 +43,7 @@ export {
   UnreachableError,
 } from './base/errors.ts';
 export type { Session, SessionCallOptions, SessionOptions } from './client/session.ts';
-export type { BootstrapIfNeededOptions } from './cluster/auto-bootstrap.ts';
+export type { BootstrapOptions } from './cluster/auto-bootstrap.ts';
 export type { AutopilotOptions } from './cluster/autopilot.ts';
 export { startAutopilot } from './cluster/autopilot.ts';
 export type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from './cluster/members.ts';
@@ -53,7 +53,7 @@ export { DEFAULT_CONFIG, resolveConfig } from './config.ts';
 export type { LogId, LogIndex, NodeId, Term } from './core/ids.ts';
 export type { BasicNode, JsonValue, Membership, StoredMembership } from './core/membership/membership.ts';
 export type { StartProgress } from './engine/start-progress.ts';
-export type { BootstrapOptions, QueryFunction } from './node/consensus-node.ts';
+export type { QueryFunction } from './node/consensus-node.ts';
 export { ConsensusNode } from './node/consensus-node.ts';
 export { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
 export type { ChangeMembershipOptions } from './node/raft-calls.ts';

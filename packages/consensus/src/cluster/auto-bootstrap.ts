@@ -121,23 +121,23 @@ function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string):
   return Object.freeze({ addr, instanceId, metadata: bootstrapInfo?.metadata ?? null });
 }
 
-/** The options of `ConsensusNode.bootstrapIfNeeded`. */
-export interface BootstrapIfNeededOptions {
+/** The options of `ConsensusNode.bootstrapIfNeeded` and, without `peers`, of `ConsensusNode.bootstrap`. */
+export interface BootstrapOptions {
   /**
    * The addresses of all initial voters, including this node, in any order. All of them must use the same list. Once
    * the cluster exists, the list does not affect the membership, but the node uses it to find members whose address has
    * changed, so keep it up to date. A list with only this node's address creates a single-node cluster.
    */
   readonly peers: readonly string[];
-  /** The application's own data about this node, stored in the membership. Default `null`. */
+  /** Application data about this node, stored in the membership: JSON of at most 64 KiB. Default `null`. */
   readonly metadata?: JsonValue | undefined;
   /** Aborts the wait; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
-  /** How long to wait, in ms. Default: no limit. */
+  /** How long to wait, in ms. Default: no limit for `bootstrapIfNeeded`, `proposeTimeoutMs` for `bootstrap`. */
   readonly timeoutMs?: number | undefined;
 }
 
-const OPTIONS: OptionRules<BootstrapIfNeededOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+const OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
 
 const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
@@ -146,7 +146,7 @@ const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cl
  * the node already has a membership.
  * @internal
  */
-export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapIfNeededOptions): Promise<boolean> {
+export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOptions): Promise<boolean> {
   const { address, clock, config } = runtime.context;
   const peers = checkPeers(options.peers, runtime.context);
   const deadline = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);

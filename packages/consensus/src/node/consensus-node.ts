@@ -11,7 +11,7 @@ import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/de
 import { NotLeaderError, ProtocolError, StoppedError } from '../base/errors.ts';
 import { checkFunction, checkNodeId, type OptionRules } from '../base/validation.ts';
 import type { Session, SessionOptions } from '../client/session.ts';
-import { type BootstrapIfNeededOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
+import { type BootstrapOptions, bootstrapIfNeeded } from '../cluster/auto-bootstrap.ts';
 import { bootstrap } from '../cluster/bootstrap.ts';
 import { prepareShutdown } from '../cluster/graceful-shutdown.ts';
 import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '../cluster/members.ts';
@@ -34,13 +34,7 @@ import type { Raft } from './raft.ts';
 import { asWritten, type ChangeMembershipOptions, type ClientWriteResponse } from './raft-calls.ts';
 import type { Wait } from './wait.ts';
 
-/** The options of `ConsensusNode.bootstrap`. */
-export interface BootstrapOptions extends CallOptions {
-  /** Application data about this node, stored in the membership: JSON of at most 64 KiB. Default `null`. */
-  readonly metadata?: JsonValue | undefined;
-}
-
-const BOOTSTRAP_OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, metadata: true };
+const BOOTSTRAP_OPTIONS: OptionRules<Omit<BootstrapOptions, 'peers'>> = { ...CALL_OPTIONS, metadata: true };
 
 /** Computes the response to a query from the state. It must be synchronous and must not modify the state. */
 export type QueryFunction<View, Query> = (view: DeepReadonly<View>, query: Query) => unknown;
@@ -379,7 +373,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * means that its data was lost
    * @throws TimeoutError (`TIMEOUT`); calling again continues the bootstrap
    */
-  async bootstrap(options: BootstrapOptions = NO_OPTIONS): Promise<void> {
+  async bootstrap(options: Omit<BootstrapOptions, 'peers'> = NO_OPTIONS): Promise<void> {
     const deadline = this.#deadline(options, BOOTSTRAP_OPTIONS);
     const info = { addr: this.address, metadata: options.metadata };
     checkNodeInfo(info);
@@ -405,7 +399,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * was lost
    * @throws TimeoutError (`TIMEOUT`) that names what the node was waiting for
    */
-  async bootstrapIfNeeded(options: BootstrapIfNeededOptions): Promise<boolean> {
+  async bootstrapIfNeeded(options: BootstrapOptions): Promise<boolean> {
     this.#assertOpen();
     return await bootstrapIfNeeded(this.#runtime, options ?? {});
   }
