@@ -259,6 +259,7 @@ async function bootstrapOrJoin(node: ConsensusNode<unknown, unknown>, options: C
   const client = new ConsensusClient({ endpoints: others, ...credentialsOf(options), tls, clusterName });
   node.signal.addEventListener('abort', () => void client.close(), { once: true });
   const joined = joinCluster(node.raft.runtime, client, { metadata, signal }).finally(() => client.close());
+  // The join fails only on abort or when the node stops, which `bootstrapIfNeeded` reports too.
   joined.catch(() => undefined);
   const bootstrapOptions = { peers: [...others, address], metadata, signal };
   try {

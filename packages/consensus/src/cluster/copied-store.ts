@@ -8,12 +8,14 @@
  */
 
 import { withTimeout } from '../base/deadline.ts';
+import { ConsensusError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { Switches } from '../engine/switches.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Network } from '../ports/network.ts';
+import type { Logger } from '../ports/telemetry.ts';
 import { callPeer } from '../rpc/methods.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
@@ -32,6 +34,7 @@ export interface CopiedStoreDeps {
   readonly network: Network;
   readonly identity: Identity;
   readonly group: Group;
+  readonly logger: Logger;
   readonly events: Events;
   readonly health: Health;
   readonly switches: Switches;
@@ -47,8 +50,7 @@ export class CopiedStore {
 
   constructor(deps: CopiedStoreDeps) {
     this.#deps = deps;
-    // Many nodes cannot reach their own advertised address, for example behind NAT, so a failed probe is normal.
-    this.#task = new BackgroundTask(deps.clock, () => undefined);
+    this.#task = new BackgroundTask(deps.clock, (error) => this.#logFailure(error));
     deps.events.listen(({ type }) => {
       if (type === 'role-changed') {
         this.#startProbe();
@@ -81,6 +83,16 @@ export class CopiedStore {
       `another process runs as node ${nodeId} with a copy of this store, ${where}: any election can lose acknowledged ` +
         'writes. Stop one of the two and delete its data; an additional node needs its own ID and an empty store',
     );
+  }
+
+  #logFailure(error: unknown): void {
+    const { nodeId, logger, stopSignal } = this.#deps;
+    if (!stopSignal.aborted) {
+      // Many nodes cannot reach their own advertised address, for example behind NAT, and a copy rejects the
+      // notification. Only an error that the network port does not define is unexpected.
+      const level = ConsensusError.is(error) ? 'debug' : 'warn';
+      logger[level]({ nodeId, error }, `the check for a second process that runs as node ${nodeId} ended with an error`);
+    }
   }
 
   #startProbe(): void {

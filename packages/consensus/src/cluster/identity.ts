@@ -71,6 +71,7 @@ export class Identity {
    * peer becomes durable only after the ID.
    */
   adopt(clusterId: string): void {
+    // `join` has already stopped the node if it fails.
     this.join(clusterId).catch(() => undefined);
   }
 }

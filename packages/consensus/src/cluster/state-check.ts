@@ -8,6 +8,7 @@
  * unknown which state is correct, so the leader only emits a `states-differ` event.
  */
 
+import { SnapshotError } from '../base/errors.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
@@ -126,7 +127,10 @@ export class StateCheck {
       this.#deps.sendState(from);
     } else {
       // The member repeats its report. If the snapshot cannot be read, the next comparison decides.
-      this.#verifyStoredSnapshot(divergedFrom).catch(() => undefined);
+      this.#verifyStoredSnapshot(divergedFrom).catch((cause: unknown) => {
+        const error = new SnapshotError("cannot read this node's snapshot to verify it before a repair", cause);
+        this.#deps.events.emit({ type: 'snapshot-failed', peer: from, error });
+      });
     }
     return null;
   }

@@ -360,6 +360,7 @@ function createMovedMembers(context: NodeContext, onMoved: () => void): MovedMem
 function createCopiedStore(context: NodeContext): CopiedStore {
   const { nodeId, config, clock, timers, network, identity, group, events, health, switches, stopSignal } = context;
   return new CopiedStore({
+    logger: context.logger,
     nodeId,
     config,
     clock,

@@ -302,9 +302,14 @@ export async function fillDirectory(
         await fileSystem.rename(join(staging, name), join(directory, name));
         await fileSystem.syncDirectory(directory);
       }
-    } finally {
+    } catch (error) {
+      // The caller needs the first error. No node starts on the remains, and the next restore removes them or fails.
       await clear().catch(() => undefined);
+      throw error;
     }
+    await fileSystem.remove(staging).catch((error: unknown) => {
+      throw new StorageError(`the restore is complete, but ${staging} cannot be removed: check the disk`, error);
+    });
   } catch (error) {
     // Only file system errors are wrapped. An abort reason must reach the caller unchanged.
     throw error instanceof Error && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;

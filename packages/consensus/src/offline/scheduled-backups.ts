@@ -265,6 +265,7 @@ export function startBackups(node: BackedUpNode, options: StartBackupsOptions): 
   checkOptions('startBackups', options, START_OPTIONS);
   const controller = new AbortController();
   const signal = AbortSignal.any([controller.signal, node.raft.shutdownSignal]);
+  // The schedule logs its failures, and ends only when it is aborted.
   runSchedule(node, options, signal).catch(() => undefined);
   return () => controller.abort(new Error('scheduled backups were stopped'));
 }

@@ -36,6 +36,18 @@ test('names the learner that blocks a request version, and activates the version
   await cluster.close();
 });
 
+test('logs an unexpected failure of the check for a copied store', async () => {
+  const cluster = await new FakeCluster({ ids: [1] }).form();
+  const { network, logger } = cluster.node(1).runtime.context;
+  const error = new TypeError('injected');
+  const warnings: object[] = [];
+  Object.assign(network, { handshake: () => Promise.reject(error) });
+  Object.assign(logger, { warn: (fields: object) => void warnings.push(fields) });
+  await cluster.time.until(() => warnings.length > 0);
+  assert.deepEqual(warnings, [{ nodeId: 1, error }]);
+  await cluster.close();
+});
+
 test('rejects the removal of a voter if another voter failed a moment ago', async () => {
   const cluster = await new FakeCluster().form();
   const node = publicNode(cluster, 1);

@@ -133,6 +133,17 @@ async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }
   return cluster;
 }
 
+test('a leader reports that it cannot read the snapshot that would verify its state', async () => {
+  const cluster = await divergedWithRestartedLeader({ ids: [1, 2, 3, 4, 5], hasSnapshot: false });
+  const { leader, time } = cluster;
+  const broken = new Error('injected');
+  leader.snapshotStore.gate.failNext('latest', broken);
+  await time.until(() => leader.eventsOf('snapshot-failed').length > 0);
+  const [event] = leader.eventsOf('snapshot-failed');
+  assert.deepEqual([event?.peer, event?.error.cause], [2, broken]);
+  await cluster.close();
+});
+
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
 

@@ -67,6 +67,21 @@ test('leaves a killed restore either complete, or unable to start and ready for 
   }
 });
 
+test('reports a staging directory that cannot be removed after a complete restore', async (t) => {
+  const { workspace } = await prepare(t);
+  const directory = workspace.at('restored');
+  let isBuilt = false;
+  const build = async (staging: string): Promise<void> => {
+    await Promise.all(['log', 'snapshots'].map((name) => mkdir(join(staging, name))));
+    isBuilt = true;
+  };
+  const remove = (path: string) => (isBuilt ? Promise.reject(new Error('injected')) : systemFileSystem.remove(path));
+  await assert.rejects(fillDirectory(directory, build, { ...systemFileSystem, remove }), {
+    code: 'STORAGE',
+    message: /the restore is complete, but .* cannot be removed/,
+  });
+});
+
 test('does not touch a directory that has unrelated snapshots or is in use', async (t) => {
   const { workspace, restore } = await prepare(t);
   await mkdir(workspace.at('other/snapshots'), { recursive: true });
