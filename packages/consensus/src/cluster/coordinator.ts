@@ -60,6 +60,8 @@ export class Coordinator {
   #lastCommitIndex: LogIndex = 0;
   /** Time for which a faster voter existed, minus half the time for which none did. */
   #slowMs = 0;
+  /** While all reports allow a new request version: the members that have reported again since that was first seen. */
+  #versionConfirmedBy: Set<NodeId> | null = null;
 
   constructor(deps: CoordinatorDeps) {
     const { config, clock, group, stopSignal, reporter } = deps;
@@ -98,6 +100,7 @@ export class Coordinator {
     if (view === null) {
       return { isDrainGranted: false, majority: null };
     }
+    this.#versionConfirmedBy?.add(from);
     this.#updateDiskAlarm(view);
     const majority = this.#deps.stateCheck.handleReport(from, report, view);
     const isDrainGranted = report.drain === 'requested' && canGrantDrain(view, from) && (await this.#grantDrain(from));
@@ -112,6 +115,7 @@ export class Coordinator {
     this.#updateDiskAlarm(view);
     if (view === null) {
       this.#slowMs = 0;
+      this.#versionConfirmedBy = null;
       health.withdraw('VERSION_BLOCKED');
       return;
     }
@@ -227,7 +231,14 @@ export class Coordinator {
     } else {
       health.withdraw('VERSION_BLOCKED');
     }
-    if (plan.type === 'activate' && !view.isChanging) {
+    if (plan.type !== 'activate' || view.isChanging) {
+      this.#versionConfirmedBy = null;
+      return;
+    }
+    // A report outlives its process, which may be restarting with an older release, so all members must report again.
+    this.#versionConfirmedBy ??= new Set([nodeId]);
+    if (view.members.every(({ id }) => this.#versionConfirmedBy?.has(id))) {
+      this.#versionConfirmedBy = null;
       const { version } = plan;
       this.#activation.run(async () => {
         await group.proposals.add(encodeActivation(version), { timeoutMs: config.proposeTimeoutMs }, (logId) => logId);

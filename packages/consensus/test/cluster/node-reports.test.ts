@@ -36,6 +36,34 @@ test('names the learner that blocks a request version, and activates the version
   await cluster.close();
 });
 
+test('does not activate a version on the report of a process that was replaced by an older release', async () => {
+  const cluster = await new FakeCluster({ ids: [1] }).form();
+  const { time } = cluster;
+  const restartWith = async (id: NodeId, max: number): Promise<void> => {
+    await cluster.node(id).shutdown();
+    Object.assign(cluster.node(id).stateMachine, { versions: { min: 1, max } });
+    await cluster.restart(id);
+  };
+  for (const id of [2, 3]) {
+    await cluster.add(id);
+    await drive(time, publicNode(cluster, 1).addLearner(id, `n${id}:1`));
+  }
+  await restartWith(1, 2);
+  await restartWith(2, 2);
+  await time.advance(1000);
+  // Node 2 stops for its rollback just before node 3, the last member on the old release, is removed.
+  await cluster.node(2).shutdown();
+  const node = publicNode(cluster, 1);
+  await drive(time, node.removeMember(3));
+  await time.advance(1000);
+  await restartWith(2, 1);
+  await time.advance(1000);
+  assert.deepEqual([node.requestVersion(), cluster.node(2).runtime.stopped], [1, null]);
+  await restartWith(2, 2);
+  await time.until(() => node.requestVersion() === 2);
+  await cluster.close();
+});
+
 test('logs an unexpected failure of the check for a copied store', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
   const { network, logger } = cluster.node(1).runtime.context;
