@@ -14,7 +14,7 @@ const LMDB_CORRUPTED = new Map<unknown, string>([
 const HINTS = new Map<unknown, string>([
   [1, 'permission denied (EPERM): grant the process write access'],
   [5, 'the disk failed, or a write was incomplete (EIO): replace the disk, or raise the file size limit'],
-  [12, 'there is not enough memory or address space (ENOMEM)'],
+  [12, 'there is not enough memory or address space (ENOMEM): raise the limits of the process, such as ulimit -v'],
   [13, 'permission denied (EACCES): grant the process write access'],
   [24, 'the process has too many files open (EMFILE): raise its limit'],
   [27, 'the file is too large (EFBIG): raise the file size limit'],
@@ -22,14 +22,14 @@ const HINTS = new Map<unknown, string>([
   [30, 'the file system is read-only (EROFS): mount it read-write'],
   [122, 'the disk quota is exceeded (EDQUOT): raise it, then try again'],
   [-30792, 'the database cannot grow (MDB_MAP_FULL): allow the process more address space'],
-  [-30790, 'too many processes read the database (MDB_READERS_FULL)'],
+  [-30790, 'too many processes read the database (MDB_READERS_FULL): stop the other processes that have it open'],
   ['EPERM', 'permission denied (EPERM): grant the process write access'],
   ['EACCES', 'permission denied (EACCES): grant the process write access'],
   ['ENOSPC', 'the disk is full (ENOSPC): free up disk space, then try again'],
   ['EROFS', 'the file system is read-only (EROFS): mount it read-write'],
   ['EDQUOT', 'the disk quota is exceeded (EDQUOT): raise it, then try again'],
   ['EMFILE', 'the process has too many files open (EMFILE): raise its limit'],
-  ['ENOTDIR', 'a component of the path is not a directory (ENOTDIR)'],
+  ['ENOTDIR', 'a component of the path is not a directory (ENOTDIR): correct the directory option'],
 ]);
 
 /** Wraps an LMDB or system error that occurred during `action` on `path`. A `ConsensusError` is returned unchanged. */

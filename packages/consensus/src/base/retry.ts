@@ -72,7 +72,8 @@ export function isLeaderChange(error: unknown): boolean {
 
 /**
  * True if a later attempt through the same node or client may succeed. This includes `INDETERMINATE`, so the operation
- * must be idempotent. It excludes `STOPPED` and `FATAL`, since a stopped node or client does not come back.
+ * must be idempotent. It excludes `STOPPED` and `FATAL`, since a stopped node or client does not come back. It includes
+ * `NO_CLUSTER`, since the cluster may still be forming.
  */
 export function isTransient(error: unknown): boolean {
   if (!ConsensusError.is(error) || error.code === 'STOPPED' || error.code === 'FATAL') {

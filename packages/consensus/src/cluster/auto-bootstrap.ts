@@ -97,7 +97,7 @@ function findLostStore(own: LocalNode, results: readonly ProbeResult[]): Bootstr
 function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): string | null {
   const who = `node ${peer.nodeId} at ${addr}`;
   if (peer.clusterName !== own.clusterName) {
-    return `${who} has cluster name '${peer.clusterName}', but this node has '${own.clusterName}': correct clusterName`;
+    return `${who} has cluster name '${peer.clusterName}', but this node has '${own.clusterName}': use the same clusterName on all nodes`;
   }
   if (peer.members.size > 0) {
     return peer.members.has(own.nodeId)
@@ -111,7 +111,7 @@ function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): strin
     return `${who} has not called bootstrapIfNeeded yet`;
   }
   if (peer.bootstrapInfo.peers.join() !== own.bootstrapInfo.peers.join()) {
-    return `${who} was given the peers ${peer.bootstrapInfo.peers.join(', ')}, this node ${own.bootstrapInfo.peers.join(', ')}: use the same list on all nodes`;
+    return `${who} was given the peers ${peer.bootstrapInfo.peers.join(', ')}, but this node was given ${own.bootstrapInfo.peers.join(', ')}: use the same list on all nodes`;
   }
   const { unreached } = peer.bootstrapInfo;
   return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
@@ -216,7 +216,7 @@ async function tryToForm(
   if (isInitialized(runtime)) {
     const { clusterId } = runtime.context.identity.local;
     return [
-      `cluster ${clusterId}, which has contacted this node; if that cluster no longer exists, start this node with an empty store`,
+      `cluster ${clusterId} has contacted this node, but has not sent its membership yet; if that cluster no longer exists, start this node with an empty store`,
     ];
   }
   if (decision.type === 'wait') {

@@ -91,7 +91,10 @@ export class CopiedStore {
       // Many nodes cannot reach their own advertised address, for example behind NAT, and a copy rejects the
       // notification. Only an error that the network port does not define is unexpected.
       const level = ConsensusError.is(error) ? 'debug' : 'warn';
-      logger[level]({ nodeId, error }, `the check for a second process that runs as node ${nodeId} ended with an error`);
+      logger[level](
+        { nodeId, error },
+        `the check for a second process that runs as node ${nodeId} ended with an error`,
+      );
     }
   }
 

@@ -33,7 +33,7 @@ export async function verifyCandidate(
     throw new PeerRefusedError('node', message);
   }
   if (identity.clusterName !== own.clusterName) {
-    const message = `node ${nodeId} at ${address} has cluster name '${identity.clusterName}', but this node has '${own.clusterName}': correct clusterName`;
+    const message = `node ${nodeId} at ${address} has cluster name '${identity.clusterName}', but this node has '${own.clusterName}': use the same clusterName on all nodes`;
     throw new PeerRefusedError('cluster', message);
   }
   if (identity.clusterId !== null && identity.clusterId !== own.clusterId) {

@@ -54,17 +54,18 @@ export function checkState(state: CoreState, before: Watermark): void {
     throw new InvariantViolation('I3', `commit index went from ${before.commitIndex} to ${commitIndex}`);
   }
   if (appliedIndex < before.appliedIndex) {
-    throw new InvariantViolation('I4', `applied went back to ${appliedIndex}`);
+    throw new InvariantViolation('I4', `applied index went from ${before.appliedIndex} to ${appliedIndex}`);
   }
   if (purged.index < before.purgedIndex) {
     throw new InvariantViolation('I5', `purged went from ${before.purgedIndex} to ${purged.index}`);
   }
   if (purged.index > applied || snapshot.index > applied || applied > commitIndex) {
     const positions = `purged ${purged.index}, snapshot ${snapshot.index}, applied ${applied}, commit ${commitIndex}`;
-    throw new InvariantViolation('I5', positions);
+    throw new InvariantViolation('I5', `expected purged and snapshot <= applied <= commit, but found ${positions}`);
   }
   if (commitIndex > lastIndex || durableIndex > lastIndex) {
-    throw new InvariantViolation('I6', `commit ${commitIndex}, durable ${durableIndex}, last ${lastIndex}`);
+    const positions = `commit ${commitIndex}, durable ${durableIndex}, last ${lastIndex}`;
+    throw new InvariantViolation('I6', `expected commit and durable <= last, but found ${positions}`);
   }
   if (lastTerm > hardState.term) {
     throw new InvariantViolation('I7', `last term ${lastTerm} > ${hardState.term}`);
@@ -82,8 +83,8 @@ function checkLeader({ role, nodeId, leaderId, hardState, log }: CoreState): voi
   }
   const { term, blankIndex } = role.leader;
   if (leaderId !== nodeId || term !== hardState.term) {
-    const others = `in term ${hardState.term}, following ${String(leaderId)}`;
-    throw new InvariantViolation('I8', `leader of term ${term} ${others}`);
+    const others = `the current term is ${hardState.term} and its leader is ${String(leaderId)}`;
+    throw new InvariantViolation('I8', `node ${nodeId} leads term ${term}, but ${others}`);
   }
   if (log.lastIndex < blankIndex || log.lastTerm !== term) {
     throw new InvariantViolation('I9', `the leader's log ends at ${log.lastIndex}, its blank entry is ${blankIndex}`);

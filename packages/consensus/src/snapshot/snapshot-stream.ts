@@ -70,7 +70,9 @@ async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Pro
   }
   const last = inFlight.at(-1);
   if (last === undefined || offsetBytes !== header.snapshot.sizeBytes) {
-    throw new SnapshotError(`snapshot ${header.offer.meta.id} ends after ${offsetBytes} bytes`);
+    throw new SnapshotError(
+      `snapshot ${header.offer.meta.id} ends after ${offsetBytes} of ${header.snapshot.sizeBytes} bytes`,
+    );
   }
   return await last.response;
 }

@@ -98,7 +98,10 @@ describe('bootstrapIfNeeded', () => {
 
   test('waits, and reports why, while the peer lists differ', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2, 3] });
-    const waiting = waitsFor(cluster.node(1), /node 3 at n3:1 was given the peers n1:1, n2:1, n3:1, n4:1, this node/);
+    const waiting = waitsFor(
+      cluster.node(1),
+      /node 3 at n3:1 was given the peers n1:1, n2:1, n3:1, n4:1, but this node/,
+    );
     const others = [begin(cluster, 1), begin(cluster, 2)];
     const wrong = errorOf(begin(cluster, 3, [...PEERS, addressOf(4)]));
     await waiting;

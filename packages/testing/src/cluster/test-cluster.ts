@@ -274,7 +274,8 @@ export class TestCluster<State, Request, Response> {
         return `${id} is not running`;
       }
       const { state, currentLeader } = node.metrics();
-      return `${id} is ${state} and ${currentLeader === null ? 'has no leader' : `follows ${currentLeader}`}`;
+      const leader = currentLeader === null ? 'has no leader' : `follows ${currentLeader}`;
+      return state === 'leader' ? `${id} is leader` : `${id} is ${state} and ${leader}`;
     });
     throw new Error(`${problem} within ${WAIT_TIMEOUT_MS / 1000} s of virtual time; nodes: ${nodes.join(', ')}`);
   }

@@ -132,7 +132,10 @@ describe('FileLogStore', () => {
     await fixture.store.purge(logId(1, 360));
     await fixture.killAndOpen();
     const after = fixture.segments.length;
-    assert.ok(before > 2 * PREALLOCATED_SEGMENTS_MAX && after <= 1 + PREALLOCATED_SEGMENTS_MAX, `${before} segments, then ${after}`);
+    assert.ok(
+      before > 2 * PREALLOCATED_SEGMENTS_MAX && after <= 1 + PREALLOCATED_SEGMENTS_MAX,
+      `${before} segments, then ${after}`,
+    );
   });
 
   test('reads only the headers of older segments on open', async () => {
