@@ -18,7 +18,7 @@ import type { AddLearnerOptions, AddMemberOptions, RemoveMemberOptions } from '.
 import { checkNodeInfo } from '../cluster/node-info.ts';
 import { canStop } from '../cluster/policies.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
-import { type JsonValue, learnerIds } from '../core/membership/membership.ts';
+import { learnerIds } from '../core/membership/membership.ts';
 import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';

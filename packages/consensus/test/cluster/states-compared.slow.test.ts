@@ -138,9 +138,9 @@ test('a leader reports that it cannot read the snapshot that would verify its st
   const { leader, time } = cluster;
   const broken = new Error('injected');
   leader.snapshotStore.gate.failNext('latest', broken);
-  await time.until(() => leader.eventsOf('snapshot-failed').length > 0);
-  const [event] = leader.eventsOf('snapshot-failed');
-  assert.deepEqual([event?.peer, event?.error.cause], [2, broken]);
+  const reported = () => leader.eventsOf('snapshot-failed').find(({ error }) => error.cause === broken);
+  await time.until(() => reported() !== undefined);
+  assert.equal(reported()?.peer, 2);
   await cluster.close();
 });
 

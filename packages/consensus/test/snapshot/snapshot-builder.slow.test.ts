@@ -150,8 +150,8 @@ test('reports builds as failing until one succeeds or the retries stop', async (
   assert.deepEqual([kit.builder.isFailing, builtIndexes(kit)], [false, [5]]);
 });
 
-test('builds a snapshot when the log reaches both the size threshold and the size of the last snapshot', async () => {
-  const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200, lastBytes: 300 });
+test('builds a snapshot when a log in memory reaches both the size threshold and the size of the last snapshot', async () => {
+  const kit = await makeKit({ logsSinceLast: 1000, logBytesSinceLast: 200, lastBytes: 300, isLogDurable: false });
   const applyUpTo = async (last: number): Promise<void> => {
     for (let index = kit.machine.applied().lastApplied.index + 1; index <= last; index += 1) {
       kit.apply(index);
