@@ -7,6 +7,11 @@ export interface EtcdOptions extends LockOptions {
   readonly name?: string;
   /** The data directory, which is created if necessary. Default: `<name>.etcd` in the working directory. */
   readonly dataDir?: string;
+  /**
+   * Runs a single member that keeps nothing on disk, for tests. Both of its ports are then free ports on 127.0.0.1 by
+   * default, and it logs only errors. Default `false`.
+   */
+  readonly inMemory?: boolean;
   /** The URLs on which to serve clients. Default `http://localhost:2379`. Port 0 picks a free port. */
   readonly listenClientUrls?: readonly string[];
   /** The client URLs to publish in the member list. Default: `listenClientUrls`. */
@@ -24,7 +29,8 @@ export interface EtcdOptions extends LockOptions {
   readonly advertisePeerUrl?: string;
   /**
    * The URLs on which to serve peers. One of them must use the port of the peer URL. Ignored if the peer URL is a
-   * loopback address. Default: the peer URL, or all interfaces if it contains a host name.
+   * loopback address. For a single member, port 0 picks a free port on 127.0.0.1. Default: the peer URL, or all
+   * interfaces if it contains a host name.
    */
   readonly listenPeerUrls?: readonly string[];
   /**
@@ -41,6 +47,10 @@ export interface EtcdOptions extends LockOptions {
   readonly peerCertFile?: string | undefined;
   readonly peerKeyFile?: string | undefined;
   readonly peerTrustedCaFile?: string | undefined;
+  /** Without `certFile`, serves https clients with a self-signed certificate, `fixtures/client/cert.pem` in `dataDir`. */
+  readonly autoTls?: boolean;
+  /** Without `peerCertFile`, encrypts https peer connections with generated certificates, which prove no identity. */
+  readonly peerAutoTls?: boolean;
   /** Accepts clients and peers from other machines without certificates. Default `false`. */
   readonly allowUnauthenticated?: boolean;
   /** The interval between the leader's heartbeats, in milliseconds. Default 100. */

@@ -8,15 +8,16 @@ import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { type CommonNodeOptions, ConfigError } from 'zlayer-consensus';
 import type { MemberTimeouts } from './member/member.ts';
 import { memberIdOf } from './member/member-id.ts';
-import { metadataOf } from './member/member-list.ts';
+import { type MemberMetadata, metadataOf } from './member/member-list.ts';
 import type { EtcdOptions } from './options.ts';
 import type { ClientPortOptions } from './rpc/client-port.ts';
 
 const LISTEN_CLIENT_URLS = ['http://localhost:2379'];
 const PROGRESS_INTERVAL_MS = 600_000;
 const PROGRESS_INTERVAL_MS_MIN = 100;
-const CLUSTER_TOKEN = 'etcd-cluster';
+export const CLUSTER_TOKEN = 'etcd-cluster';
 const PEER_URL = 'http://localhost:2380';
+const FREE_PORT_URL = 'http://127.0.0.1:0';
 
 /**
  * The request timeout, excluding elections. It also bounds the queue delay: etcd clients tolerate slow responses better
@@ -30,7 +31,8 @@ const SNAPSHOT_ENTRIES = 100_000;
 type Endpoint = Pick<ClientPortOptions, 'host' | 'port'>;
 
 export interface ResolvedOptions {
-  readonly node: CommonNodeOptions & { readonly directory: string };
+  readonly node: CommonNodeOptions;
+  readonly metadata: MemberMetadata;
   /** True at the first start of a member that joins an existing cluster. */
   readonly isJoining: boolean;
   /** If empty, the node opens its own listener. */
@@ -40,9 +42,15 @@ export interface ResolvedOptions {
   readonly times: MemberTimeouts;
 }
 
+export function dataDirOf({ name = 'default', dataDir = `${name}.etcd` }: EtcdOptions): string {
+  return dataDir;
+}
+
 /** Applies etcd's defaults. @throws ConfigError */
-export function resolveOptions(options: EtcdOptions): ResolvedOptions {
-  const { name = 'default', dataDir = `${name}.etcd`, listenClientUrls = LISTEN_CLIENT_URLS } = options;
+export function resolveOptions(given: EtcdOptions): ResolvedOptions {
+  const options = withFreePorts(given);
+  const { name = 'default', listenClientUrls = LISTEN_CLIENT_URLS } = options;
+  const directory = directoryOf(options);
   const { advertiseClientUrls = listenClientUrls, listenMetricsUrls = [] } = options;
   const { heartbeatIntervalMs = 100, electionTimeoutMs = 1000 } = options;
   if (heartbeatIntervalMs >= electionTimeoutMs) {
@@ -52,26 +60,22 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       `must be several times heartbeatIntervalMs, ${heartbeatIntervalMs}`,
     );
   }
-  // Starting with an empty store next to etcd's files would look like data loss.
-  if (existsSync(join(dataDir, 'member', 'snap'))) {
-    const hint = 'use another directory, and copy the keys from a running etcd with etcdctl make-mirror';
-    throw invalidOption('dataDir', dataDir, `contains etcd's own data files, which cannot be read; ${hint}`);
-  }
   const { own, all } = peerUrlsOf(name, options);
-  const isJoining = options.initialClusterState === 'existing' && !existsSync(join(dataDir, 'log'));
+  const isJoining = options.initialClusterState === 'existing' && !existsSync(join(dataDirOf(options), 'log'));
   if (isJoining && all.length === 1) {
     throw invalidOption('initialClusterState', 'existing', 'requires the members of that cluster in initialCluster');
   }
+  const metadata = { name, clientUrls: advertiseClientUrls, peerScheme: own.protocol.slice(0, -1) };
   return {
     node: {
       id: memberIdOf(name),
       address: own.host,
       peers: all.map(({ host }) => host),
-      directory: dataDir,
+      directory,
       lockTimeoutMs: options.lockTimeoutMs,
       allowUnlocked: options.allowUnlocked,
       join: options.initialClusterState === 'existing',
-      metadata: metadataOf({ name, clientUrls: advertiseClientUrls, peerScheme: own.protocol.slice(0, -1) }),
+      metadata: metadataOf(metadata),
       ...peerCredentials(all, options),
       config: {
         clusterName: options.initialClusterToken ?? CLUSTER_TOKEN,
@@ -88,11 +92,46 @@ export function resolveOptions(options: EtcdOptions): ResolvedOptions {
       leaseMsMin: 1000 * Math.ceil((1.5 * electionTimeoutMs) / 1000),
       progressMs: progressMsOf(options),
     },
+    metadata,
     isJoining,
     peerPorts: peerPortsOf(own, options),
     clientPorts: listenClientUrls.map((url) => clientPort(url, options)),
     metricsPorts: listenMetricsUrls.map((url) => portOf('listenMetricsUrls', url, options)),
   };
+}
+
+/** Applies the defaults of `inMemory`, and turns a peer listener on port 0, which envtest requests, into the peer URL. */
+function withFreePorts(options: EtcdOptions): EtcdOptions {
+  const { inMemory = false, listenPeerUrls = [], advertisePeerUrl = [], initialCluster = {}, ...rest } = options;
+  const peerUrls = [Object.values(initialCluster), advertisePeerUrl].flat();
+  const defaults = inMemory ? { listenClientUrls: [FREE_PORT_URL] } : {};
+  const hasFreePort = [...listenPeerUrls, ...peerUrls].some((url) => /:0\/?$/.test(url));
+  if ((hasFreePort || inMemory) && Object.keys(initialCluster).length > 1) {
+    const rule = 'must have only this member if its peer port is 0 or its data is in memory';
+    throw invalidOption('initialCluster', Object.keys(initialCluster).join(), rule);
+  }
+  if (!hasFreePort && !(inMemory && peerUrls.length === 0)) {
+    return { ...defaults, ...options };
+  }
+  const scheme = options.peerCertFile === undefined ? 'http:' : 'https:';
+  return { ...defaults, ...rest, inMemory, advertisePeerUrl: FREE_PORT_URL.replace('http:', scheme) };
+}
+
+/** Returns `undefined` for a member in memory. */
+function directoryOf(options: EtcdOptions): string | undefined {
+  if (options.inMemory === true) {
+    if (options.dataDir !== undefined || options.quotaBackendBytes) {
+      throw invalidOption('inMemory', true, 'cannot be combined with dataDir or quotaBackendBytes');
+    }
+    return undefined;
+  }
+  const dataDir = dataDirOf(options);
+  // Starting with an empty store next to etcd's files would look like data loss.
+  if (existsSync(join(dataDir, 'member', 'snap'))) {
+    const hint = 'use another directory, and copy the keys from a running etcd with etcdctl make-mirror';
+    throw invalidOption('dataDir', dataDir, `contains etcd's own data files, which cannot be read; ${hint}`);
+  }
+  return dataDir;
 }
 
 function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; readonly all: readonly URL[] } {
@@ -119,6 +158,9 @@ function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly E
   if (urls.length > 0 && !urls.some(({ port }) => port === own.port)) {
     const rule = `must include the port of this member's peer URL, ${own.port}`;
     throw invalidOption('listenPeerUrls', listenPeerUrls.join(), rule);
+  }
+  if (own.port === '0') {
+    return [endpointOf(own)];
   }
   return isLoopback(own.hostname) ? [] : urls.map(endpointOf);
 }
@@ -187,7 +229,7 @@ function endpointOf({ protocol, hostname, port }: URL): Endpoint {
   return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
 }
 
-function isLoopback(hostname: string): boolean {
+export function isLoopback(hostname: string): boolean {
   return hostname === 'localhost' || hostname === '[::1]' || (isIPv4(hostname) && hostname.startsWith('127.'));
 }
 

@@ -11,10 +11,12 @@ import {
   memoryStateMachine,
   OPERATIONS_MAX,
 } from 'zlayer-coordination';
+import { withAutoTls } from './auto-tls.ts';
 import { httpEndpoints } from './http/endpoints.ts';
 import { Database } from './member/database-space.ts';
 import { hasAppliedJoin, Member } from './member/member.ts';
 import { completeMemberChanges } from './member/member-changes.ts';
+import { type MemberMetadata, metadataOf } from './member/member-list.ts';
 import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
 import { samplePeriodically } from './member/sample-periodically.ts';
@@ -34,7 +36,7 @@ import { watchService } from './rpc/watch-service.ts';
 const REQUEST_BYTES_MAX = 1.5 * 1024 * 1024;
 
 /** A running member. Returned by `startEtcd`. */
-export interface Etcd {
+export interface Etcd extends AsyncDisposable {
   /** The client addresses as `host:port`, with the ports that were actually bound. */
   readonly clientAddresses: readonly string[];
   /** Direct access to the keys from this process, without gRPC. */
@@ -48,14 +50,18 @@ export interface Etcd {
  * @returns The member, once it accepts reads and writes. At the first start, that requires all members of
  * `initialCluster` to be running.
  * @throws ConfigError, and the other errors of `startNode`
+ *
+ * @example
+ * ```ts
+ * await using etcd = await startEtcd({ inMemory: true });
+ * const client = new Etcd3({ hosts: [...etcd.clientAddresses] });
+ * ```
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
-  const resolved = resolveOptions(options);
+  const resolved = resolveOptions(await withAutoTls(options));
   const { node: nodeOptions, clientPorts, metricsPorts, times } = resolved;
   const logger = loggerOf(options);
-  // Like etcd, restrict the directory to its owner, since it may hold secrets. The node reports a failure to create it.
-  await mkdir(nodeOptions.directory, { recursive: true, mode: 0o700 }).catch(() => undefined);
-  const database = new Database(join(nodeOptions.directory, 'state'), options.quotaBackendBytes || null);
+  const database = await createDatabase(nodeOptions.directory, options);
   const state = stateMachineOf(database, options);
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
@@ -96,13 +102,22 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   await listen('listenClientUrls', clientPorts, api);
   const clientAddresses = open.map(({ address }) => address);
   await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
-  await publish(member, nodeOptions.metadata).catch((error: unknown) => {
+  await publish(member, withBoundPorts(resolved.metadata, clientAddresses)).catch((error: unknown) => {
     logger.warn(
       {},
       `failed to publish the client URLs; the member list keeps the old ones until the next start: ${String(error)}`,
     );
   });
-  return { clientAddresses, keys, shutdown };
+  return { clientAddresses, keys, shutdown, [Symbol.asyncDispose]: shutdown };
+}
+
+async function createDatabase(dataDir: string | undefined, { quotaBackendBytes }: EtcdOptions): Promise<Database> {
+  if (dataDir === undefined) {
+    return new Database(null, null);
+  }
+  // Like etcd, restrict the directory to its owner, since it may hold secrets. The node reports a failure to create it.
+  await mkdir(dataDir, { recursive: true, mode: 0o700 }).catch(() => undefined);
+  return new Database(join(dataDir, 'state'), quotaBackendBytes || null);
 }
 
 function stateMachineOf({ directory, writeDurations }: Database, options: EtcdOptions): CoordinationStateMachine {
@@ -125,8 +140,16 @@ function startBackgroundTasks(member: Member, { retentionMs, retainedRevisions }
   }
 }
 
+/** Replaces port 0 in the default client URLs. Clients that follow the member list connect to these URLs. */
+function withBoundPorts(metadata: MemberMetadata, clientAddresses: readonly string[]): JsonValue {
+  const clientUrls = metadata.clientUrls.map((url, index) =>
+    url.replace(/:0\/?$/, `:${clientAddresses[index]?.split(':').at(-1) ?? 0}`),
+  );
+  return metadataOf({ ...metadata, clientUrls });
+}
+
 /** Publishes this member's name and client URLs if the membership has different ones, or none, as after a restore. */
-async function publish({ node }: Member, metadata: JsonValue | undefined): Promise<void> {
+async function publish({ node }: Member, metadata: JsonValue): Promise<void> {
   const known = node.metrics().committedMembership.membership.nodes.get(node.nodeId);
   if (known !== undefined && !isDeepStrictEqual(known.metadata, metadata)) {
     // For an existing member, this only updates the metadata. A voter remains a voter.
@@ -136,7 +159,9 @@ async function publish({ node }: Member, metadata: JsonValue | undefined): Promi
 
 function loggerOf(options: EtcdOptions): Logger {
   const write = (fields: object, message: string): void => log(formatForOperator(message, fields, options));
-  return { debug: () => undefined, info: write, warn: write, error: write };
+  const ignore = (): void => undefined;
+  const notice = options.inMemory === true ? ignore : write;
+  return { debug: ignore, info: notice, warn: notice, error: write };
 }
 
 function log(line: string): void {

@@ -38,6 +38,9 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
 const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['client-cert-auth', (clientCertAuth) => ({ clientCertAuth })],
   ['allow-unauthenticated', (allowUnauthenticated) => ({ allowUnauthenticated })],
+  ['auto-tls', (autoTls) => ({ autoTls })],
+  ['peer-auto-tls', (peerAutoTls) => ({ peerAutoTls })],
+  ['in-memory', (inMemory) => ({ inMemory })],
   ['allow-unlocked', (allowUnlocked) => ({ allowUnlocked })],
 ]);
 
@@ -49,7 +52,7 @@ const IGNORED_SETTINGS: ReadonlySet<string> = new Set([
 /** Boolean flags that are accepted and ignored. With peer TLS, peers always need a client certificate. */
 const IGNORED_SWITCHES: ReadonlySet<string> = new Set([
   ...['pre-vote', 'strict-reconfig-check', 'enable-v2', 'enable-grpc-gateway', 'initial-election-tick-advance'],
-  ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check'],
+  ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check', 'unsafe-no-fsync'],
 ]);
 
 /**

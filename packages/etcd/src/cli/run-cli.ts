@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
+import { withAutoTls } from '../auto-tls.ts';
 import { isRemoved } from '../member/is-removed.ts';
 import { formatForOperator } from '../member/operator-messages.ts';
 import type { EtcdOptions } from '../options.ts';
@@ -17,6 +18,7 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
   --demo                              run three local members, with data in demo.etcd; other flags are ignored
   --name NAME                         unique member name. Default: default
   --data-dir DIRECTORY                Default: NAME.etcd
+  --in-memory                         run a single member that keeps nothing on disk, on free ports by default
   --lock-timeout TIME                 how long to wait if another process uses the directory. Default: 0s
   --allow-unlocked                    start even if the file system cannot lock the directory
   --listen-client-urls URL,URL        Default: http://localhost:2379
@@ -38,6 +40,7 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
 Connections from other machines require TLS certificates:
   --cert-file, --key-file, --trusted-ca-file                 for clients
   --peer-cert-file, --peer-key-file, --peer-trusted-ca-file  for peers
+  --auto-tls, --peer-auto-tls         generate certificates, which encrypt but do not authenticate
   --allow-unauthenticated             accept clients and peers from other machines without certificates
 
 Each flag can also be set as an environment variable, such as ETCD_DATA_DIR for --data-dir.`;
@@ -73,7 +76,8 @@ export async function runCli(
 }
 
 /** Like etcd, a member exits when it fails or is removed. Otherwise its clients would keep watches that never fire. */
-async function serve(options: EtcdOptions): Promise<void> {
+async function serve(given: EtcdOptions): Promise<void> {
+  const options = await withAutoTls(given);
   const nodeOptions = resolveOptions(options).node;
   const etcd = await startEtcd(options);
   const { node } = etcd.keys;

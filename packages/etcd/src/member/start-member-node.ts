@@ -2,7 +2,7 @@
  * Starts a member's Raft node. It can listen for peers on other addresses than it advertises, for example behind NAT.
  */
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
@@ -16,23 +16,35 @@ export async function startMemberNode(
   deps: { readonly stateMachine: CoordinationStateMachine; readonly logger: Logger },
 ): Promise<ConsensusNode<Request, Response>> {
   const over = new AbortController();
-  const listen: CommonNodeOptions['listen'] = async (service) => {
-    for (const { host, port } of peerPorts) {
-      const server =
-        options.tls === undefined
-          ? createServer(service)
-          : createSecureServer({ ...options.tls, requestCert: true, rejectUnauthorized: true }, service);
-      service.attach(server);
-      // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
-      server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
-      await once(server, 'listening').catch((error: unknown) => {
-        const rule = `must be a local address that is not in use (${String(error)})`;
-        throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);
-      });
-    }
+  const open = async ({ host, port }: ResolvedOptions['peerPorts'][number]): Promise<Server> => {
+    const server =
+      options.tls === undefined
+        ? createServer()
+        : createSecureServer({ ...options.tls, requestCert: true, rejectUnauthorized: true });
+    // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
+    server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
+    await once(server, 'listening').catch((error: unknown) => {
+      const rule = `must be a local address that is not in use (${String(error)})`;
+      throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);
+    });
+    return server;
   };
   try {
-    const node = await startNode({ ...options, ...deps, ...(peerPorts.length > 0 && { listen }) });
+    // The node needs its address, so a free port is bound first. Other ports wait until the directory is locked.
+    const free = peerPorts[0]?.port === 0 ? await open(peerPorts[0]) : null;
+    const bound = free?.address();
+    const address = typeof bound === 'object' && bound !== null ? `${bound.address}:${bound.port}` : null;
+    const listen: CommonNodeOptions['listen'] = async (service) => {
+      for (const endpoint of peerPorts) {
+        service.attach((free ?? (await open(endpoint))).on('request', service));
+      }
+    };
+    const node = await startNode({
+      ...options,
+      ...deps,
+      ...(peerPorts.length > 0 && { listen }),
+      ...(address !== null && { address, peers: [address] }),
+    });
     node.signal.addEventListener('abort', () => over.abort());
     return node;
   } catch (error) {
