@@ -2,6 +2,7 @@ export type { AsyncTransaction, AsyncTransactionOptions } from './database/async
 export type { Database, TransactionOptions } from './database/database.ts';
 export type { Migrations } from './database/migrations.ts';
 export { readMigrations } from './database/migrations.ts';
+export type { OnceOptions } from './database/once.ts';
 export type { Changes, Transaction } from './database/transaction.ts';
 export type { Prepared, PrepareOptions, Row, View } from './database/view.ts';
 export type { ReplicaFileErrorCode } from './errors.ts';

@@ -1,12 +1,13 @@
 /** Starts a Raft node whose state machine is a SQLite database. */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG } from 'zlayer-consensus';
+import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
-import { type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
-import { importDatabase } from './import/import-database.ts';
+import { haveAllRun, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
+import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
+import { after } from './system/pause.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
 import { type NodeThread, startDatabaseNode } from './thread/start-node.ts';
 
@@ -43,7 +44,8 @@ export interface DatabaseOptions extends CommonNodeOptions {
  * ```
  *
  * @param options the options of `startNode`, plus `from`, `migrations` and `rememberedMax`
- * @returns the database, once it accepts reads and writes
+ * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
+ * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
@@ -67,23 +69,59 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   const node = await startDatabaseNode(nodeOptions, state, thread);
   state.connect(node);
   try {
-    await confirmFile(node, state, signal);
     const restored = join(directory, RESTORED_NAME);
-    const source = existsSync(restored) ? restored : from;
-    if (source !== undefined) {
-      await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger });
+    const isComplete = (): boolean =>
+      state.condition === 'valid' &&
+      !existsSync(restored) &&
+      hasTables(state.view) &&
+      haveAllRun(state.view, migrations);
+    const timeoutMs = 2 * resolveConfig(config).electionTimeoutMaxMs;
+    if (await waitForLeader(node, isComplete, { timeoutMs, signal })) {
+      await confirmFile(node, state, signal);
+      const source = existsSync(restored) ? restored : from;
+      if (source !== undefined) {
+        await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger });
+      }
+      if (source === restored) {
+        checkRestored(restored, state.view);
+        rmSync(restored);
+      }
+      await migrate(node, state, { migrations, signal });
+    } else {
+      logger.warn({ nodeId: options.id }, `node ${options.id} has no leader, and serves only stale reads until it has`);
     }
-    if (source === restored) {
-      checkRestored(restored, state.view);
-      rmSync(restored);
-    }
-    await migrate(node, state, { migrations, signal });
   } catch (error) {
     await node.shutdown();
     throw error;
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
   return new Database(node, state, { timeoutMs, rememberedMax });
+}
+
+/**
+ * Resolves with true once this node has caught up with a leader, or with false if there is no leader after a
+ * multiple of `timeoutMs` and `canDoWithout` returns true.
+ */
+async function waitForLeader(
+  node: DatabaseNode,
+  canDoWithout: () => boolean,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal | undefined },
+): Promise<boolean> {
+  const givenUp = new AbortController();
+  const either = AbortSignal.any([givenUp.signal, ...(signal ? [signal] : [])]);
+  const caughtUp = node.read(() => true, { signal: either, timeoutMs: START_TIMEOUT_MS });
+  for (;;) {
+    const { promise: timedOut, resolve } = Promise.withResolvers<boolean>();
+    const cancelTimer = after(timeoutMs, () => resolve(false));
+    if (await Promise.race([caughtUp, timedOut]).finally(cancelTimer)) {
+      return true;
+    }
+    const { reasons } = await node.health();
+    if (reasons.some(({ code }) => code === 'NO_LEADER' || code === 'LEADER_UNREACHABLE') && canDoWithout()) {
+      givenUp.abort();
+      return false;
+    }
+  }
 }
 
 /**

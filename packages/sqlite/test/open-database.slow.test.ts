@@ -5,7 +5,7 @@ import type { CallOptions } from 'zlayer-consensus';
 import type { Database } from '../src/database/database.ts';
 import type { Transaction } from '../src/database/transaction.ts';
 import { sql } from '../src/sql/sql.ts';
-import { newCluster } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
 
 const CREATE = { '001-items': 'CREATE TABLE item (text TEXT); CREATE INDEX by_text ON item (text)' };
 
@@ -69,6 +69,23 @@ describe('openDatabase', () => {
     await open(2);
     await last;
     assert.deepEqual(readTexts(first), ['a', 'e']);
+  });
+
+  test('opens without a majority and serves stale reads, unless a migration is pending', async (t) => {
+    const open = await newCluster(t, 2, { ...IN_THIS_THREAD, migrations: CREATE });
+    const databases = await Promise.all([1, 2].map((id) => open(id)));
+    await databases[0]?.run(sql`INSERT INTO item VALUES ('a')`);
+    await Promise.all(databases.map((database) => database.close()));
+    const config = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 };
+    const migrations = { ...CREATE, '002': 'DELETE FROM item' };
+    const signal = AbortSignal.timeout(1000);
+    await assert.rejects(open(1, { config, migrations, signal }), (error) => error === signal.reason);
+    const alone = await open(1, { config });
+    assert.deepEqual(readTexts(alone), ['a']);
+    await assert.rejects(
+      alone.read(() => null, { timeoutMs: 50 }),
+      ({ code }) => code === 'TIMEOUT' || code === 'NOT_LEADER',
+    );
   });
 
   test('applies each migration once and atomically, including those that a later release adds', async (t) => {

@@ -1,5 +1,5 @@
-/** A transaction that spans several event-loop ticks. All other writes in the cluster wait until it ends. */
-import type { CallOptions } from 'zlayer-consensus';
+/** A transaction that spans several event-loop ticks. Unless it is read-only, all other writes wait until it ends. */
+import type { CallOptions, ReadConsistency } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
@@ -19,6 +19,13 @@ export interface AsyncTransactionOptions extends CallOptions {
    * recreated. Default: true.
    */
   readonly enforcesForeignKeys?: boolean | undefined;
+  /**
+   * If true, the transaction reads one state of the database and cannot write. It needs no log entry, and no write waits
+   * for it. Default: false.
+   */
+  readonly readOnly?: boolean | undefined;
+  /** How recent the state of a read-only transaction must be, as in `Database.read`. Default: 'linearizable'. */
+  readonly consistency?: ReadConsistency | undefined;
 }
 
 /**

@@ -3,12 +3,15 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/internal';
 import { writeBackup } from '../file/database-file.ts';
+import { checkTime } from '../replica/waiting-transaction.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
+import { START_TIMEOUT_MS } from './migrations.ts';
+import { hasRunOnce, type OnceOptions, runOnceInCluster } from './once.ts';
 import { type Changes, runOnce, runOnceAsync, runTransaction, type Transaction } from './transaction.ts';
 import { type Row, View } from './view.ts';
 
@@ -34,8 +37,11 @@ const BEGIN_OPTIONS: OptionRules<AsyncTransactionOptions> = {
   ...CALL_OPTIONS,
   limitMs: true,
   enforcesForeignKeys: BOOLEAN,
+  readOnly: BOOLEAN,
+  consistency: true,
 };
 const ASYNC_OPTIONS = { ...BEGIN_OPTIONS, ...TRANSACTION_OPTIONS };
+const ONCE_OPTIONS: OptionRules<OnceOptions> = { takeoverMs: true, signal: SIGNAL };
 const WATCH_OPTIONS: OptionRules<WatchOptions> = { from: COUNT, signal: SIGNAL };
 
 /**
@@ -110,7 +116,7 @@ export class Database extends View {
    * Like `transaction`, but for an async function. No other transaction in the cluster runs until its promise settles,
    * so keep it short, and never await another write inside it.
    * @param run called at most once
-   * @param options the options of `transaction`, plus `limitMs` and `enforcesForeignKeys`
+   * @param options the options of `transaction`, plus `limitMs`, `enforcesForeignKeys`, `readOnly` and `consistency`
    * @returns the result of `run`, once the transaction is durable on a majority
    * @throws TimeoutError (`TIMEOUT`) if `limitMs` is exceeded; the same errors as `transaction`
    */
@@ -128,7 +134,7 @@ export class Database extends View {
 
   /**
    * Begins a transaction that the caller must end with `commit` or `rollBack`. Until it ends or `limitMs` expires, it
-   * blocks all writes in the cluster.
+   * blocks all writes in the cluster, unless it is read-only.
    * @param options the options of `transactionAsync`, except `id`
    * @returns the open transaction
    * @throws `BUSY`, `TIMEOUT`, `STOPPED`, or the signal's reason
@@ -137,8 +143,38 @@ export class Database extends View {
     checkOptions('begin', options, BEGIN_OPTIONS);
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
-    const open = await this.#state.openTransaction(limitMs, all);
+    const { readOnly, consistency = 'linearizable' } = options;
+    const open = readOnly
+      ? await this.read(() => this.#state.openReadOnly(limitMs), { consistency, signal, timeoutMs })
+      : await this.#state.openTransaction(limitMs, all);
     return new AsyncTransaction(open, this, all);
+  }
+
+  /**
+   * Runs `run` once in the cluster, for example to let a library create its tables. Calls with the same name on any node
+   * wait until it has succeeded, and then see its writes. `run` is not a transaction: if it throws, or its node dies, its
+   * writes remain and the next call runs it again.
+   * @param name identifies the work; use a new name to run it again, for example after upgrading the library
+   * @param run may be async, and may write through this database and any ORM
+   * @param options when another node takes over, and abort signal
+   * @returns true if this call ran the function
+   * @throws the error of `run`; the same errors as `transaction`
+   * @throws IndeterminateError (`INDETERMINATE`) if another node took over while `run` was still running
+   */
+  async once(name: string, run: () => unknown, options: OnceOptions = {}): Promise<boolean> {
+    checkOptions('once', options, ONCE_OPTIONS);
+    checkTime('takeoverMs', options.takeoverMs ?? 1);
+    if (typeof name !== 'string' || typeof run !== 'function') {
+      throw new TypeError('once requires a name and a function');
+    }
+    if (hasRunOnce(this, name)) {
+      return false;
+    }
+    return await runOnceInCluster(
+      (change, signal) => this.transaction(change, { signal, timeoutMs: START_TIMEOUT_MS }),
+      { name, run },
+      options,
+    );
   }
 
   /**

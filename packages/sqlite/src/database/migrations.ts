@@ -73,6 +73,11 @@ export function stripForeignKeyPragmas(text: string): string {
   return text.replace(FOREIGN_KEYS, '');
 }
 
+/** True if every migration has been applied in `view`. */
+export function haveAllRun(view: View, migrations: Migrations): boolean {
+  return Object.entries(migrations).every(([name, text]) => hasRun(view, name, text));
+}
+
 function hasRun(view: View, name: string, text: string): boolean {
   if (view.get(HAS_TABLE) === undefined) {
     return false;

@@ -17,6 +17,7 @@
 import * as nodeFs from 'node:fs';
 import { endianness } from 'node:os';
 import type { DatabaseSync } from 'node:sqlite';
+import { BusyError } from 'zlayer-consensus';
 import { CHANGED, LOCKED, ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 import type { Connection } from '../sql/connection.ts';
 import { BufferArena } from './buffer-arena.ts';
@@ -48,7 +49,24 @@ export interface Written<T> {
   readonly batch: Batch | null;
 }
 
+/** A connection of its own that reads one state. */
+export interface Reader {
+  readonly database: DatabaseSync;
+  readonly close: () => void;
+}
+
+interface Source {
+  readonly path: string;
+  readonly newReader: () => ReadTransaction;
+}
+
+/** Each reader has its own file descriptors and page cache. */
+export const READERS_MAX = 128;
+
 export class ReplicaFile {
+  readonly #newReader: () => ReadTransaction;
+  /** For each open `Reader`, the function that makes its owner close it. */
+  readonly #readerEndings = new Set<() => void>();
   readonly #files: OpenFiles;
   readonly #lock: WriteLock;
   readonly #reader: ReadTransaction;
@@ -64,7 +82,8 @@ export class ReplicaFile {
   #schemaBefore: { readonly version: unknown } | null = null;
   #failure: ReplicaFileError | null = null;
 
-  private constructor(path: string, lock: WriteLock, reader: ReadTransaction, files: OpenFiles) {
+  private constructor({ path, newReader }: Source, lock: WriteLock, reader: ReadTransaction, files: OpenFiles) {
+    this.#newReader = newReader;
     this.#snapshots = new FileSnapshots(path);
     this.#lock = lock;
     this.#reader = reader;
@@ -93,14 +112,15 @@ export class ReplicaFile {
       throw new RangeError(`${path} is empty: create it with createDatabaseFile`);
     }
     const lock = new WriteLock(path, busyTimeoutMs);
+    const newReader = (): ReadTransaction => new ReadTransaction(path, busyTimeoutMs);
     let reader: ReadTransaction | null = null;
     let files: OpenFiles | null = null;
     try {
       lock.enableWal();
-      reader = new ReadTransaction(path, busyTimeoutMs);
+      reader = newReader();
       lock.take();
       files = new OpenFiles(path, fileSystem);
-      return new ReplicaFile(path, lock, reader, files);
+      return new ReplicaFile({ path, newReader }, lock, reader, files);
     } catch (error) {
       reader?.database.close();
       lock.database.close();
@@ -308,10 +328,36 @@ export class ReplicaFile {
   }
 
   /**
+   * Opens a connection that keeps seeing the current state. No batch may be pending, because it would see that too.
+   * @param end is called before the file is closed, and must close the reader
+   * @throws BusyError if `READERS_MAX` readers are open
+   */
+  openReader(end: () => void): Reader {
+    this.assertUsable();
+    if (this.#pending !== null) {
+      throw new RangeError('a batch is pending: confirm or undo it first');
+    }
+    if (this.#readerEndings.size >= READERS_MAX) {
+      throw new BusyError('transactions', `overloaded: ${READERS_MAX} read-only transactions are open; retry later`);
+    }
+    const { database, connection } = this.#newReader();
+    this.#readerEndings.add(end);
+    const close = (): void => {
+      this.#readerEndings.delete(end);
+      connection.release();
+      database.close();
+    };
+    return { database, close };
+  }
+
+  /**
    * Reverts any open transaction or pending batch, and closes the file. SQLite checkpoints if this was the last
    * connection.
    */
   close(): void {
+    for (const end of this.#readerEndings) {
+      end();
+    }
     if (this.isUsable) {
       this.rollBack();
       this.undo();

@@ -7,6 +7,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import type { Logger } from 'zlayer-consensus';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
+import type { View } from '../database/view.ts';
 import { PAGE_BYTES } from '../file/database-file.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
@@ -36,6 +37,11 @@ const TIMEOUT_MS = 24 * 3600 * 1000;
 
 const TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name NOT LIKE 'zlayer^_%' ESCAPE '^'`;
 
+/** True if the database has tables of the application. */
+export function hasTables(view: View): boolean {
+  return view.get(TABLE) !== undefined;
+}
+
 /** Another node has written since the previous chunk. */
 class InterruptedError extends Error {}
 
@@ -52,7 +58,7 @@ export async function importDatabase(
   // Remove any copy left by a crash during an import that another node has since completed.
   removeCopy(copy);
   let hasWarned = false;
-  while (await node.read((view) => view.get(TABLE) === undefined, options)) {
+  while (await node.read((view) => !hasTables(view), options)) {
     if (existsSync(source)) {
       await send(ImportedFile.copy(source, copy), (add) => state.addPages(add, options));
     } else {

@@ -8,6 +8,7 @@
  */
 import type { DrizzleConfig } from 'drizzle-orm';
 import type { MigrationConfig } from 'drizzle-orm/migrator';
+import type { SQLiteTransactionConfig } from 'drizzle-orm/sqlite-core';
 import {
   type AsyncBatchRemoteCallback,
   type AsyncRemoteCallback,
@@ -20,14 +21,24 @@ import type { Database } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, type SqlValue } from '../sql/sql.ts';
-import { type Executor, type OrmOptions, Session, type SessionTransaction } from './session.ts';
+import { type Executor, MIGRATION_LIMIT_MS, type OrmOptions, Session, type SessionTransaction } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
 type Method = Parameters<AsyncRemoteCallback>[2];
 
-/** Time limit for running all pending migrations. */
-const MIGRATION_MS = 600_000;
+/** The configuration of a transaction. As in Drizzle's PostgreSQL drivers, it can be declared read-only. */
+export interface TransactionConfig extends SQLiteTransactionConfig {
+  readonly accessMode?: 'read only' | 'read write';
+}
+
+/** Drizzle's database, whose transactions accept `TransactionConfig`. */
+export interface ReplicatedDrizzle<Schema extends Record<string, unknown>> extends SqliteRemoteDatabase<Schema> {
+  transaction<T>(
+    run: (tx: Parameters<Parameters<SqliteRemoteDatabase<Schema>['transaction']>[0]>[0]) => Promise<T>,
+    config?: TransactionConfig,
+  ): Promise<T>;
+}
 
 /** The fields of a Drizzle database that a transaction is built from. Its types hide the first two. */
 interface DrizzleInternals {
@@ -46,7 +57,7 @@ interface DrizzleInternals {
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
   database: Database,
   config: DrizzleConfig<Schema> & OrmOptions = {},
-): SqliteRemoteDatabase<Schema> {
+): ReplicatedDrizzle<Schema> {
   type Db = SqliteRemoteDatabase<Schema>;
   type Tx = Parameters<Parameters<Db['transaction']>[0]>[0];
   const open = (executor: Executor): Db =>
@@ -71,13 +82,17 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
     }
   };
   const shared = new Session(database, config);
-  const db = open(shared);
-  db.transaction = async (run) => await complete(await shared.begin(), run);
+  const db: ReplicatedDrizzle<Schema> = open(shared);
+  db.transaction = async (run, { accessMode } = {}) =>
+    await complete(await shared.begin({ readOnly: accessMode === 'read only' }), run);
   return db;
 }
 
-/** Runs Drizzle's migrator in one transaction, with a limit of 10 minutes. All nodes may call it concurrently. */
-export async function migrate(database: Database, config: MigrationConfig): Promise<void> {
+/** Runs Drizzle's migrator in one transaction, limited by `migrationLimitMs`. All nodes may call it concurrently. */
+export async function migrate(
+  database: Database,
+  { migrationLimitMs = MIGRATION_LIMIT_MS, ...config }: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
+): Promise<void> {
   await database.transactionAsync(
     async (transaction) => {
       const db = connect(async (text, values, method) =>
@@ -90,7 +105,7 @@ export async function migrate(database: Database, config: MigrationConfig): Prom
       };
       await migrateWith(db, run, config);
     },
-    { limitMs: MIGRATION_MS, timeoutMs: MIGRATION_MS, enforcesForeignKeys: false },
+    { limitMs: migrationLimitMs, timeoutMs: migrationLimitMs, enforcesForeignKeys: false },
   );
 }
 

@@ -12,8 +12,18 @@ import { checkOrmOptions, ExclusiveSession, type OrmOptions, type SessionTransac
 
 export type { OrmOptions } from './session.ts';
 
-/** Knex has no types for its dialects. */
-const Dialect: typeof Knex.Client = createRequire(import.meta.url)('knex/lib/dialects/better-sqlite3');
+interface KnexTransaction {
+  readonly readOnly?: boolean;
+  begin(connection: unknown): unknown;
+  query(connection: unknown, text: string): unknown;
+}
+
+// Knex has no types for its dialects.
+const require = createRequire(import.meta.url);
+const Dialect: typeof Knex.Client = require('knex/lib/dialects/better-sqlite3');
+const DialectTransaction: new (
+  ...parts: unknown[]
+) => KnexTransaction = require('knex/lib/dialects/sqlite3/execution/sqlite-transaction');
 
 /** The fields of Knex's query object that this client uses. */
 interface KnexQuery {
@@ -25,11 +35,34 @@ interface KnexQuery {
   context?: { readonly lastID: number | bigint; readonly changes: number | bigint };
 }
 
-const TRANSACTION_CONTROL: ReadonlyMap<string, 'begin' | 'commit' | 'rollBack'> = new Map([
-  ['BEGIN;', 'begin'],
-  ['COMMIT;', 'commit'],
-  ['ROLLBACK', 'rollBack'],
+const BEGIN_READ_ONLY = 'BEGIN READ ONLY;';
+
+const TRANSACTION_CONTROL = new Map<string, (session: ExclusiveSession) => unknown>([
+  ['BEGIN;', (session) => session.begin()],
+  [BEGIN_READ_ONLY, (session) => session.begin({ readOnly: true })],
+  ['COMMIT;', (session) => session.commit()],
+  ['ROLLBACK', (session) => session.rollBack()],
 ]);
+
+/** Knex's SQLite dialect ignores `readOnly`, with a warning. */
+class ReplicatedTransaction extends DialectTransaction {
+  override begin(connection: unknown): unknown {
+    return this.readOnly ? this.query(connection, BEGIN_READ_ONLY) : super.begin(connection);
+  }
+}
+
+/**
+ * Whether a client's configuration is that of a migrator. Knex has no hook for migrations, but its migrator copies the
+ * application's configuration, and sets `postProcessResponse` to null in the copy before its first query.
+ */
+const isMigratorByConfig = new WeakMap<object, boolean>();
+
+function isMigrator(config: Knex.Config): boolean {
+  if (!isMigratorByConfig.has(config) && config.postProcessResponse === null) {
+    isMigratorByConfig.set(config, true);
+  }
+  return isMigratorByConfig.get(config) === true;
+}
 
 const NESTED_CONTROL = /^(?:SAVEPOINT|RELEASE|ROLLBACK TO)\b/;
 
@@ -39,12 +72,22 @@ const nestedByClient = new WeakMap<object, SessionTransaction>();
 /**
  * Returns a Knex configuration. Spread it into your own to add settings such as `migrations`.
  * @param database an open database, which the caller remains responsible for closing
- * @param options read consistency and transaction time limit
+ * @param options read consistency and time limits
  * @throws TypeError for an unknown option
  */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
   checkOrmOptions('knexConfig', options);
   class ReplicatedClient extends Dialect {
+    constructor(config: Knex.Config) {
+      super(config);
+      isMigratorByConfig.set(this.config, false);
+    }
+
+    override transaction(...parts: unknown[]): Knex.Transaction {
+      // Safe: Knex's own method returns the same class under this type.
+      return new ReplicatedTransaction(this, ...parts) as unknown as Knex.Transaction;
+    }
+
     _driver(): null {
       return null;
     }
@@ -71,9 +114,10 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
     }
 
     async _query(session: ExclusiveSession, query: KnexQuery): Promise<KnexQuery> {
+      session.isMigration = isMigrator(this.config);
       const control = query.method === undefined ? TRANSACTION_CONTROL.get(query.sql) : undefined;
       if (control !== undefined) {
-        await session[control]();
+        await control(session);
         return query;
       }
       if (query.method === undefined && NESTED_CONTROL.test(query.sql)) {

@@ -20,6 +20,7 @@ import {
   SqliteIntrospector,
   SqliteQueryCompiler,
   sql,
+  type TransactionSettings,
 } from 'kysely';
 import type { Database } from '../database/database.ts';
 import { checkOrmOptions, ExclusiveSession, type OrmOptions, toObjects } from './session.ts';
@@ -90,8 +91,8 @@ class ReplicatedDriver extends SqliteDriver {
     return new ReplicatedConnection(this.#open());
   }
 
-  override async beginTransaction(connection: DatabaseConnection): Promise<void> {
-    await sessionOf(connection).begin();
+  override async beginTransaction(connection: DatabaseConnection, settings?: TransactionSettings): Promise<void> {
+    await sessionOf(connection).begin({ readOnly: settings?.accessMode === 'read only' });
   }
 
   override async commitTransaction(connection: DatabaseConnection): Promise<void> {

@@ -18,12 +18,32 @@ import { copySql, type Sql, type SqlValue } from '../sql/sql.ts';
 
 /** Options that all ORM adapters accept. */
 export interface OrmOptions {
-  /** Consistency of reads outside transactions, as in `ConsensusNode.read`. Default: 'linearizable'. */
+  /**
+   * Consistency of read-only transactions and of reads outside transactions, as in `ConsensusNode.read`. Default:
+   * 'linearizable'.
+   */
   readonly consistency?: ReadConsistency | undefined;
   /**
    * Maximum time in milliseconds that a transaction may stay open, blocking all writes in the cluster. Default: 5000.
    */
   readonly limitMs?: number | undefined;
+  /**
+   * Replaces `limitMs` in the ORM's migrator and wherever foreign keys are disabled. It is also how long a migrator waits
+   * for that of another node. In milliseconds. Default: 600,000.
+   */
+  readonly migrationLimitMs?: number | undefined;
+}
+
+/** The default of `migrationLimitMs`. */
+export const MIGRATION_LIMIT_MS = 600_000;
+
+interface SessionMode {
+  readonly enforcesForeignKeys: boolean;
+  readonly isMigration: boolean;
+}
+
+export interface BeginOptions {
+  readonly readOnly?: boolean | undefined;
 }
 
 export interface ExecuteOptions {
@@ -46,7 +66,7 @@ const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
 const HINT = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
 
-const ORM_OPTIONS: OptionRules<OrmOptions> = { consistency: true, limitMs: true };
+const ORM_OPTIONS: OptionRules<OrmOptions> = { consistency: true, limitMs: true, migrationLimitMs: true };
 
 /** @throws TypeError for an unknown option */
 export function checkOrmOptions(owner: string, options: OrmOptions): void {
@@ -58,11 +78,13 @@ export class Session implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
   readonly #enforcesForeignKeys: boolean;
+  readonly #isMigration: boolean;
 
-  constructor(database: Database, options: OrmOptions, enforcesForeignKeys: boolean = true) {
+  constructor(database: Database, options: OrmOptions, mode: Partial<SessionMode> = {}) {
     this.#database = database;
     this.#options = options;
-    this.#enforcesForeignKeys = enforcesForeignKeys;
+    this.#enforcesForeignKeys = mode.enforcesForeignKeys ?? true;
+    this.#isMigration = mode.isMigration === true || !this.#enforcesForeignKeys;
   }
 
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
@@ -80,9 +102,16 @@ export class Session implements Executor {
       : this.#withoutForeignKeys(run));
   }
 
-  async begin(): Promise<SessionTransaction> {
-    const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: this.#enforcesForeignKeys };
+  async begin({ readOnly }: BeginOptions = {}): Promise<SessionTransaction> {
+    const { consistency, limitMs } = this.#options;
+    const limits = this.#isMigration ? this.#migrationLimits : { limitMs };
+    const options = { ...limits, readOnly, consistency, enforcesForeignKeys: this.#enforcesForeignKeys };
     return new SessionTransaction(await this.#database.begin(options), this.#enforcesForeignKeys);
+  }
+
+  get #migrationLimits(): { readonly limitMs: number; readonly timeoutMs: number } {
+    const { migrationLimitMs = MIGRATION_LIMIT_MS } = this.#options;
+    return { limitMs: migrationLimitMs, timeoutMs: migrationLimitMs };
   }
 
   async #run(query: Sql): Promise<StatementResult> {
@@ -102,13 +131,13 @@ export class Session implements Executor {
 
   #write(query: Sql): Promise<StatementResult> {
     return this.#enforcesForeignKeys
-      ? this.#database.executeWrite(query)
+      ? this.#database.executeWrite(query, this.#isMigration ? { timeoutMs: this.#migrationLimits.timeoutMs } : {})
       : this.#withoutForeignKeys((transaction) => transaction.execute(query));
   }
 
   /** Runs a transaction in which foreign keys are checked only at commit, and nothing cascades. */
   #withoutForeignKeys<T>(run: (transaction: Transaction) => T): Promise<T> {
-    const options = { limitMs: this.#options.limitMs, enforcesForeignKeys: false };
+    const options = { ...this.#migrationLimits, enforcesForeignKeys: false };
     return this.#database.transactionAsync(async (transaction) => run(transaction), options);
   }
 }
@@ -197,7 +226,9 @@ export class SessionTransaction implements Executor {
 export class ExclusiveSession implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
-  #session: Session;
+  #enforcesForeignKeys = true;
+  /** Set it while the caller is a migrator, which then gets `migrationLimitMs`. */
+  isMigration = false;
   /** `isRaw`: it was started by the statement BEGIN, not by the ORM. */
   #open: { readonly executor: SessionTransaction; readonly isRaw: boolean } | null = null;
   /** True if foreign keys were disabled and no statement has run since. */
@@ -206,7 +237,6 @@ export class ExclusiveSession implements Executor {
   constructor(database: Database, options: OrmOptions) {
     this.#database = database;
     this.#options = options;
-    this.#session = new Session(database, options);
   }
 
   async execute(text: string, values?: readonly unknown[]): Promise<StatementResult> {
@@ -232,12 +262,12 @@ export class ExclusiveSession implements Executor {
     return NOTHING;
   }
 
-  async begin({ isRaw = false }: { readonly isRaw?: boolean } = {}): Promise<void> {
+  async begin({ isRaw = false, readOnly }: BeginOptions & { readonly isRaw?: boolean } = {}): Promise<void> {
     if (this.#open !== null) {
       throw new TypeError('a transaction is already open');
     }
     this.#hasUnusedSwitch = false;
-    this.#open = { executor: await this.#session.begin(), isRaw };
+    this.#open = { executor: await this.#session.begin({ readOnly }), isRaw };
   }
 
   /** Starts a transaction in the most deeply nested one that is open. */
@@ -278,8 +308,13 @@ export class ExclusiveSession implements Executor {
     }
   }
 
+  get #session(): Session {
+    const mode = { enforcesForeignKeys: this.#enforcesForeignKeys, isMigration: this.isMigration };
+    return new Session(this.#database, this.#options, mode);
+  }
+
   #switchForeignKeys(isOn: boolean): void {
-    this.#session = new Session(this.#database, this.#options, isOn);
+    this.#enforcesForeignKeys = isOn;
     this.#hasUnusedSwitch = !isOn;
   }
 }

@@ -1,9 +1,13 @@
-/** The lifecycle of a transaction that stays open across event-loop ticks, while its node holds the write lease. */
+/**
+ * The lifecycle of a transaction that stays open across event-loop ticks: either under the write lease, or read-only on
+ * a connection of its own.
+ */
 import type { DatabaseSync } from 'node:sqlite';
-import { TimeoutError } from 'zlayer-consensus';
+import { ConsensusError, TimeoutError } from 'zlayer-consensus';
 import { ReplicaFileError } from '../errors.ts';
+import type { ReplicaFile } from '../file/replica-file.ts';
 import { after } from '../system/pause.ts';
-import type { TransactionHandle } from './waiting-transaction.ts';
+import { nothing, type TransactionHandle } from './waiting-transaction.ts';
 
 /** Callbacks for the end of the transaction. Each is called at most once. */
 export interface Ending {
@@ -12,8 +16,18 @@ export interface Ending {
   readonly onEnd: () => void;
 }
 
+/** Opens a transaction that reads the current state of `file`, in which no batch may be pending. */
+export function openReadOnly(file: ReplicaFile, limitMs: number): OpenTransaction {
+  const { database, close } = file.openReader(() =>
+    open.lose(new ConsensusError('TIMEOUT', 'the database was closed or replaced during the read-only transaction')),
+  );
+  const commit = (): TransactionHandle<void> => ({ done: Promise.resolve(), abort: nothing });
+  const open: OpenTransaction = new OpenTransaction(database, limitMs, { commit, rollBack: nothing, onEnd: close });
+  return open;
+}
+
 /** The error of a transaction that stayed open for longer than `limitMs`. */
-export function limitError(limitMs: number): TimeoutError {
+function limitError(limitMs: number): TimeoutError {
   const outcome = "it was rolled back; raise the option limitMs, or migrationLimitMs if it is an ORM's migration";
   return new TimeoutError('the transaction', limitMs, outcome);
 }
@@ -37,7 +51,7 @@ export class OpenTransaction {
     this.#cancelTimer = after(limitMs, () => this.lose(limitError(limitMs)));
   }
 
-  /** The write connection. Once the transaction has ended, this throws the reason. */
+  /** The transaction's connection. Once the transaction has ended, this throws the reason. */
   get writer(): DatabaseSync {
     if (this.#endedBy !== null) {
       throw this.#endedBy.reason;

@@ -32,7 +32,7 @@ import { readChunks } from '../file/file-snapshot.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
 import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
-import type { OpenTransaction } from '../replica/open-transaction.ts';
+import { type OpenTransaction, openReadOnly } from '../replica/open-transaction.ts';
 import { type AddPages, type ApplyOutcome, type ExecuteOptions, Replica } from '../replica/replica.ts';
 import type { StartOptions } from '../replica/transaction-queue.ts';
 import { TransactionQueue } from '../replica/transaction-queue.ts';
@@ -172,6 +172,16 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
     checkTime('limitMs', limitMs, LIMIT_MAX_MS);
     return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
+  }
+
+  /** Opens a transaction that reads the applied state for up to `limitMs`, while writes continue. */
+  openReadOnly(limitMs: number): OpenTransaction {
+    checkTime('limitMs', limitMs, LIMIT_MAX_MS);
+    // Throws if the node has stopped.
+    void this.connection;
+    this.#flush.now();
+    this.#replica?.stash();
+    return openReadOnly(this.#openFile(), limitMs);
   }
 
   /** Replicates a batch of raw pages, after which this node has the write lease. */

@@ -1,0 +1,123 @@
+/**
+ * Runs a function once in the cluster. The function makes its own writes, so it cannot run in a transaction. Instead, a
+ * row of `zlayer_once` names the call that is running it.
+ *
+ * That call increments a counter in the row at intervals, and each waiting call checks it at the same intervals. When
+ * the counter has not changed for too long, a waiting call takes over. The checks are writes, and only the pauses between
+ * them count, so an election or a long transaction does not cause a takeover.
+ */
+import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
+import { sql } from '../sql/sql.ts';
+import { pause } from '../system/pause.ts';
+import { randomId } from '../system/random-id.ts';
+import type { Transaction } from './transaction.ts';
+import type { View } from './view.ts';
+
+/** Options of `Database.once`. */
+export interface OnceOptions {
+  /**
+   * How long the node that runs the function may be silent before another one runs it, in milliseconds. It must exceed
+   * the longest time for which the function blocks the event loop. Default: 10,000.
+   */
+  readonly takeoverMs?: number | undefined;
+  /** Aborts the wait for another call. It does not interrupt the function. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Runs a transaction without a practical timeout. */
+type Transact = <T>(run: (transaction: Transaction) => T, signal?: AbortSignal) => Promise<T>;
+
+interface Claim {
+  readonly name: string;
+  /** Random ID of the call. */
+  readonly owner: string;
+}
+
+const INTERVAL_MS = 250;
+
+/** `owner` is null once the function has succeeded. `beat` counts the owner's signs of life. */
+const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_once (name TEXT PRIMARY KEY, owner TEXT, beat INTEGER NOT NULL)`;
+
+/** True if the function is known to have succeeded. That never changes, so a stale view is enough. */
+export function hasRunOnce(view: View, name: string): boolean {
+  const hasTable = view.get(sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_once'`) !== undefined;
+  return hasTable && view.get(sql`SELECT 1 FROM zlayer_once WHERE name = ${name} AND owner IS NULL`) !== undefined;
+}
+
+/** See `Database.once`. */
+export async function runOnceInCluster(
+  transact: Transact,
+  { name, run }: { readonly name: string; readonly run: () => unknown },
+  { takeoverMs = 10_000, signal }: OnceOptions,
+): Promise<boolean> {
+  const claim = { name, owner: randomId(8) };
+  if (!(await acquire(transact, claim, { takeoverMs, signal }))) {
+    return false;
+  }
+  const mine = (change: string) => (transaction: Transaction) =>
+    transaction.run({
+      text: `${change} WHERE name = ? AND owner = ?`,
+      values: [name, claim.owner],
+      readsBigInts: false,
+    });
+  const stopping = new AbortController();
+  const beating = repeat(() => transact(mine('UPDATE zlayer_once SET beat = beat + 1')), stopping.signal);
+  try {
+    await run();
+  } catch (error) {
+    stopping.abort();
+    // The caller needs the function's error. If the row cannot be deleted, another call takes over later.
+    await Promise.allSettled([beating, transact(mine('DELETE FROM zlayer_once'))]);
+    throw error;
+  }
+  stopping.abort();
+  await beating;
+  if ((await transact(mine('UPDATE zlayer_once SET owner = NULL'))).changes === 0) {
+    throw new IndeterminateError(`${name} has run, but another node has run it too: raise the option takeoverMs`);
+  }
+  return true;
+}
+
+/** Resolves with true if the caller must run the function, and with false once another call has. */
+async function acquire(
+  transact: Transact,
+  { name, owner }: Claim,
+  { takeoverMs, signal }: OnceOptions & { readonly takeoverMs: number },
+): Promise<boolean> {
+  let [lastSeen, silentMs] = ['', 0];
+  for (;;) {
+    const row = await transact((transaction) => {
+      transaction.run(CREATE);
+      transaction.run(sql`INSERT OR IGNORE INTO zlayer_once VALUES (${name}, ${owner}, 0)`);
+      if (silentMs >= takeoverMs) {
+        transaction.run(
+          sql`UPDATE zlayer_once SET owner = ${owner} WHERE name = ${name} AND owner || beat = ${lastSeen}`,
+        );
+      }
+      return transaction.get<{ owner: string | null; seen: string }>(
+        sql`SELECT owner, owner || beat AS seen FROM zlayer_once WHERE name = ${name}`,
+      );
+    }, signal);
+    if (row === undefined || row.owner === null || row.owner === owner) {
+      return row?.owner === owner;
+    }
+    [lastSeen, silentMs] = [row.seen, row.seen === lastSeen ? silentMs + INTERVAL_MS : 0];
+    await pause(INTERVAL_MS);
+  }
+}
+
+/** Calls `beat` at intervals until `signal` aborts. Never rejects before that, so it can be awaited afterwards. */
+async function repeat(beat: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
+  let failure: { readonly error: unknown } | null = null;
+  while (!signal.aborted) {
+    await pause(INTERVAL_MS, signal)
+      .then(beat)
+      .catch((error: unknown) => {
+        // A missed beat is harmless. If it leads to a takeover, the final write reports that.
+        failure ??= signal.aborted || ConsensusError.is(error) ? null : { error };
+      });
+  }
+  if (failure !== null) {
+    throw Object(failure).error;
+  }
+}
