@@ -128,7 +128,7 @@ function directoryOf(options: EtcdOptions): string | undefined {
   const dataDir = dataDirOf(options);
   // Starting with an empty store next to etcd's files would look like data loss.
   if (existsSync(join(dataDir, 'member', 'snap'))) {
-    const hint = 'use another directory, and copy the keys from a running etcd with etcdctl make-mirror';
+    const hint = 'use another directory, and move the keys with zlayer-etcd snapshot restore or etcdctl make-mirror';
     throw invalidOption('dataDir', dataDir, `contains etcd's own data files, which cannot be read; ${hint}`);
   }
   return dataDir;

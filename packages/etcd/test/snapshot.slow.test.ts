@@ -1,20 +1,23 @@
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
-import { rmSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { restoreSnapshot } from '../src/snapshot/restore-snapshot.ts';
 import { startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
+import { OWN_PROGRAM } from './support/cluster.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { hasEtcd, RealEtcd } from './support/real-etcd.ts';
+import { startMember } from './support/start-member.ts';
 
 const skip =
   !(hasEtcd && spawnSync('etcdctl', ['version']).status === 0) && 'needs Debian packages etcd-server, etcd-client';
 const ALL = { key: Buffer.of(0), rangeEnd: Buffer.of(0) };
 
-test('writes a snapshot from which etcd restores all keys and leases and continues at the next revision', {
+test('moves all keys and leases to etcd and back with snapshots', {
   skip,
 }, async (t) => {
   const dataDir = quickDirectory();
@@ -57,9 +60,45 @@ test('writes a snapshot from which etcd restores all keys and leases and continu
   assert.deepEqual(((await restored.call('Lease.LeaseTimeToLive', { ID: 7, keys: true })) as { keys: unknown }).keys, [
     Buffer.from('key 5'),
   ]);
+
+  // Return from etcd, whose snapshot also has history and deletions, and compare with our own snapshot.
+  await restored.call('KV.Txn', { success: [put('key 1', 5), put('new', 5, 7)] });
+  await restored.call('KV.DeleteRange', { key: Buffer.from('key 2') });
+  const fromEtcd = join(dataDir, 'etcd.db');
+  await promisify(execFile)('etcdctl', ['--endpoints', real.address, 'snapshot', 'save', fromEtcd], { env });
+  await checkRestore(t, file, expected);
+  await checkRestore(t, fromEtcd, await restored.call('KV.Range', ALL));
+
+  const damaged = readFileSync(fromEtcd);
+  damaged.writeUInt8(damaged.readUInt8(20_000) ^ 1, 20_000);
+  writeFileSync(fromEtcd, damaged);
+  const target = join(dataDir, 'target');
+  await assert.rejects(restoreSnapshot({ file: fromEtcd, dataDir: target }), /checksum does not match/);
+  await assert.rejects(restoreSnapshot({ file, dataDir }), /must be empty or absent/);
+  await restored.call('KV.Put', { key: Buffer.alloc(2000, 'k') });
+  await promisify(execFile)('etcdctl', ['--endpoints', real.address, 'snapshot', 'save', fromEtcd], { env });
+  await assert.rejects(restoreSnapshot({ file: fromEtcd, dataDir: target }), { code: 'KEY_TOO_LONG' });
+  assert.ok(!readdirSync(dataDir).some((name) => name.startsWith('target')));
 });
 
-function contentOf(reply: object): object {
+/** Restores a file with the command, and checks it on a second member, which receives the keys through Raft. */
+async function checkRestore(t: TestContext, file: string, expected: object): Promise<void> {
+  const dataDir = quickDirectory();
+  const [command, ...args] = OWN_PROGRAM;
+  await promisify(execFile)(command, [...args, 'snapshot', 'restore', file, '--name=n1', `--data-dir=${dataDir}`]);
+  const [n1 = '', n2 = ''] = (await freeAddresses(2)).map((address) => `http://${address}`);
+  const first = await startMember(t, { name: 'n1', dataDir, advertisePeerUrl: n1 });
+  t.after(() => rmSync(dataDir, { recursive: true }));
+  const { client } = await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
+  const [before, after] = [contentOf(expected), contentOf(await client.call('KV.Range', ALL))];
+  assert.deepEqual(after.kvs, before.kvs);
+  assert.ok(after.revision > before.revision);
+  assert.ok('code' in (await client.call('KV.Range', { ...ALL, revision: before.revision })));
+  assert.ok('header' in (await client.call('Lease.LeaseRevoke', { ID: 7 })));
+  assert.ok(!(await first.keys.get('key 5')));
+}
+
+function contentOf(reply: object): { readonly revision: bigint; readonly kvs: readonly unknown[] } {
   const { header, kvs } = reply as { header: { revision: bigint }; kvs: readonly unknown[] };
   assert.ok(kvs.length > 900);
   return { revision: header.revision, kvs };

@@ -87,6 +87,8 @@ function sizeOf(request: SingleRequest): number {
     case 'range':
     case 'delete':
       return bytesIn(request.key, request.end);
+    case 'import':
+      return request.keys.reduce((sum, { key, value }) => sum + bytesIn(key, value), 0);
     case 'grant':
       return bytesIn(request.put?.key, request.put?.value);
     case 'transaction':

@@ -4,12 +4,14 @@ import { checkRequest } from './check-request.ts';
 import type {
   CompactRequest,
   GrantRequest,
+  ImportRequest,
   RenewRequest,
   RevokeRequest,
   SettingRequest,
   SingleRequest,
   SingleResponse,
 } from './requests.ts';
+import { keyText } from './rows.ts';
 import { runDelete, runPut, runTransaction } from './run-operation.ts';
 import { runRange } from './run-range.ts';
 import type { StateReader } from './state.ts';
@@ -71,6 +73,8 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
       return runTransaction(state, request);
     case 'compact':
       return runCompact(state, request);
+    case 'import':
+      return runImport(state, request);
     case 'sweep':
       state.sweepMore();
       return { type: 'done', revision: state.revision };
@@ -92,6 +96,27 @@ function runCompact(state: StateWriter, { revision }: CompactRequest): SingleRes
   }
   state.compact(revision);
   return { type: 'done', revision: state.revision };
+}
+
+function runImport(state: StateWriter, { revision, keys }: ImportRequest): SingleResponse {
+  if (state.revision > 1 && !(state.revision === revision && state.compactRevision === revision)) {
+    throw new CoordinationError('MALFORMED', 'keys can be imported only into a new store');
+  }
+  const [texts, positions] = [new Set<string>(), new Set<string>()];
+  for (const { key, lease, modRevision, subRevision } of keys) {
+    const [text, position] = [keyText(key), `${modRevision} ${subRevision}`];
+    const isStored = state.get(text) !== undefined || state.hasChange([modRevision, subRevision]);
+    if (isStored || texts.has(text) || positions.has(position)) {
+      throw new CoordinationError('DUPLICATE_KEY', `the key ${JSON.stringify(text)} or its revision is imported twice`);
+    }
+    texts.add(text);
+    positions.add(position);
+    if (lease !== 0n) {
+      state.checkLease(lease);
+    }
+  }
+  state.importKeys(revision, keys);
+  return { type: 'done', revision };
 }
 
 function runGrant(state: StateWriter, { lease, ttlMs, put }: GrantRequest): SingleResponse {

@@ -1,6 +1,14 @@
 /** Validates requests. They may come from any client, so their static types are not trusted. */
 import { CoordinationError, type CoordinationErrorCode } from '../errors.ts';
-import type { Comparison, KeyRange, Operation, RangeRequest, SingleRequest, TransactionRequest } from './requests.ts';
+import type {
+  Comparison,
+  ImportRequest,
+  KeyRange,
+  Operation,
+  RangeRequest,
+  SingleRequest,
+  TransactionRequest,
+} from './requests.ts';
 import { isWithin, type KeyText, keyText, type Span, spanOf } from './rows.ts';
 
 /**
@@ -48,6 +56,9 @@ export function checkRequest(
     case 'compact':
       check(isCount(request.revision), "'revision' must be a non-negative integer");
       break;
+    case 'import':
+      checkImport(request);
+      break;
     case 'sweep':
       break;
     case 'grant':
@@ -90,6 +101,26 @@ function checkRangeRequest(request: RangeRequest): void {
   const { revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   for (const each of [revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision]) {
     check(each === undefined || isCount(each), 'limits and revisions must be non-negative integers');
+  }
+}
+
+function checkImport({ revision, keys }: ImportRequest): void {
+  check(isCount(revision) && revision > 1 && Array.isArray(keys), 'an import must have a revision above 1, and keys');
+  for (const each of keys) {
+    check(
+      isObject(each) && isBytes(each.value) && isLease(each.lease),
+      'an imported key must have a value and a lease',
+    );
+    checkKey(each.key);
+    const { createRevision, modRevision, subRevision, version } = each;
+    check(
+      [createRevision, modRevision, subRevision, version].every(isCount),
+      'revisions must be non-negative integers',
+    );
+    check(
+      version > 0 && createRevision > 0 && createRevision <= modRevision && modRevision < revision,
+      'an imported key must have a version, and revisions below that of the import',
+    );
   }
 }
 

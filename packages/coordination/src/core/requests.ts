@@ -106,6 +106,23 @@ export interface SweepRequest {
   readonly type: 'sweep';
 }
 
+/** A key from another store. No two keys may have the same `modRevision` and `subRevision`. */
+export interface ImportedKey extends KeyValue {
+  /** The position of the key's last put among the changes of its revision. */
+  readonly subRevision: number;
+}
+
+/**
+ * Adds keys with their revisions and versions, and advances the store to `revision`, which is marked as compacted. It is
+ * accepted only while no key has been written, except by imports with the same `revision`. Grant their leases first.
+ */
+export interface ImportRequest {
+  readonly type: 'import';
+  /** Greater than every revision of the keys. */
+  readonly revision: number;
+  readonly keys: readonly ImportedKey[];
+}
+
 /** Creates a lease. */
 export interface GrantRequest {
   readonly type: 'grant';
@@ -156,6 +173,7 @@ export type SingleRequest =
   | Operation
   | CompactRequest
   | SweepRequest
+  | ImportRequest
   | GrantRequest
   | RenewRequest
   | RevokeRequest
@@ -222,7 +240,7 @@ export interface RenewResponse {
   readonly renewed: readonly bigint[];
 }
 
-/** The response to a compaction, a sweep, a grant, a revocation or a setting. */
+/** The response to a request that has no result, such as a compaction, a grant or a revocation. */
 export interface DoneResponse {
   readonly type: 'done';
   readonly revision: number;

@@ -1,7 +1,7 @@
 /** Writes to the multi-version key-value store. `state.ts` describes the tables. */
 import { CoordinationError } from '../errors.ts';
-import type { Setting } from './requests.ts';
-import { type Change, type Head, headBefore, type KeyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
+import type { ImportedKey, Setting } from './requests.ts';
+import { type Change, type Head, headBefore, type KeyText, keyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
 import { type ChangeKey, type Counters, LAYOUT, type LeaseRow, leaseText, type PastKey, StateReader } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
@@ -98,6 +98,26 @@ export class StateWriter extends StateReader {
       this.#delete(key);
     }
     this.#leases.remove(leaseText(lease));
+  }
+
+  hasChange(at: ChangeKey): boolean {
+    return this.#changes.get(at) !== undefined;
+  }
+
+  /**
+   * The changes only hold the values. They are below the swept revision, so they are never read as history, and each is
+   * deleted when the change that replaces it is swept.
+   */
+  importKeys(revision: number, keys: readonly ImportedKey[]): void {
+    for (const { key, value, lease, createRevision, modRevision, subRevision, version } of keys) {
+      const text = keyText(key);
+      this.#changes.put([modRevision, subRevision], [text, value, lease || 0, ...NO_HEAD]);
+      this.#keys.put(text, [subRevision, createRevision, modRevision, version, lease || 0]);
+      if (lease !== 0n) {
+        this.#leased.put([leaseText(lease), text], 0);
+      }
+    }
+    this.counters = [revision, revision, revision, this.counters[3]];
   }
 
   putSetting(name: string, setting: Setting): void {

@@ -75,6 +75,10 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   constructor(makeMachine: (apply: Apply) => TablesMachine, { timers }: Pick<Ports, 'timers'> = SYSTEM_PORTS) {
     this.#feed = new ChangeFeed({ timers, readState: (read) => this.#read(read) });
     const onApplied: OnApplied = (applied, request, response) => {
+      if (request.type === 'import') {
+        // The revision jumps, so watchers must find out that theirs is compacted.
+        this.#feed.interrupt();
+      }
       this.#feed.onApplied(applied, response);
       for (const lease of leasesIn(request)) {
         this.#leaseTracker?.change(lease, applied.lease(lease));

@@ -319,3 +319,26 @@ test('deletes compacted history in bounded steps on request', () => {
   assert.deepEqual([sweep(), sweep()], [true, false]);
   assert.equal([...tables.table('changes').range()].length, 2);
 });
+
+test('imports keys only into a new store, where they behave like any others', () => {
+  const tables = new MemoryTables();
+  const apply = (request: SingleRequest) => applyRequest(tables, request);
+  const a = { key: bytes('a'), value: bytes('1'), createRevision: 3, modRevision: 9, version: 8, lease: 0n };
+  const importing = (...keys: readonly (typeof a)[]) => {
+    const response = apply({ type: 'import', revision: 100, keys: keys.map((each) => ({ ...each, subRevision: 2 })) });
+    return response.type === 'rejected' ? response.code : response.type;
+  };
+  const b = { ...a, key: bytes('b'), modRevision: 10 };
+  assert.deepEqual(
+    [importing(a, a), importing({ ...a, lease: 7n }), importing({ ...a, modRevision: 100 }), importing(a)],
+    ['DUPLICATE_KEY', 'LEASE_NOT_FOUND', 'MALFORMED', 'done'],
+  );
+  assert.equal(importing({ ...b, modRevision: 9 }), 'DUPLICATE_KEY');
+  apply(put('a', '2'));
+  assert.equal(importing(b), 'MALFORMED');
+  const at = (revision: number) => runRange(new StateReader(tables), range('a', 'c', { revision })).keyValues;
+  assert.deepEqual([at(100), at(101)], [[a], [{ ...a, value: bytes('2'), modRevision: 101, version: 9 }]]);
+  apply(put('c', ''));
+  apply({ type: 'compact', revision: 102 });
+  assert.equal([...tables.table('changes').range()].length, 2);
+});

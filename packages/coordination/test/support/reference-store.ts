@@ -126,8 +126,9 @@ export class ReferenceStore {
         break;
       case 'sweep':
         break;
+      case 'import':
       case 'setting':
-        throw new TypeError('settings are not part of the model');
+        throw new TypeError(`${request.type} is not part of the model`);
       case 'transaction':
         for (const path of [...pathsOf(request.success), ...pathsOf(request.failure)]) {
           checkOnce(path);

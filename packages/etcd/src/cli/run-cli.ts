@@ -6,7 +6,8 @@ import { withAutoTls } from '../auto-tls.ts';
 import { isRemoved } from '../member/is-removed.ts';
 import { formatForOperator } from '../member/operator-messages.ts';
 import type { EtcdOptions } from '../options.ts';
-import { resolveOptions } from '../resolve-options.ts';
+import { CLUSTER_TOKEN, dataDirOf, resolveOptions } from '../resolve-options.ts';
+import { restoreSnapshot } from '../snapshot/restore-snapshot.ts';
 import { startEtcd } from '../start-etcd.ts';
 import { every } from '../system/timers.ts';
 import { API_VERSION } from '../version.ts';
@@ -43,6 +44,9 @@ Connections from other machines require TLS certificates:
   --auto-tls, --peer-auto-tls         generate certificates, which encrypt but do not authenticate
   --allow-unauthenticated             accept clients and peers from other machines without certificates
 
+zlayer-etcd snapshot restore FILE [--data-dir, --name, --initial-cluster-token]
+  creates the data directory of a single member from a file of etcdctl snapshot save
+
 Each flag can also be set as an environment variable, such as ETCD_DATA_DIR for --data-dir.`;
 
 const CHECK_INTERVAL_MS = 1000;
@@ -53,7 +57,8 @@ export async function runCli(
 ): Promise<void> {
   let options: EtcdOptions = {};
   try {
-    const flags = readFlags(args, environment);
+    const isRestore = args[0] === 'snapshot' && args[1] === 'restore';
+    const flags = readFlags(args.slice(isRestore ? 3 : 0), environment);
     const { commands, withoutEffect } = flags;
     options = flags.options;
     if (commands.includes('version')) {
@@ -62,6 +67,8 @@ export async function runCli(
       await runDemo(print);
     } else if (commands.length > 0) {
       print(HELP);
+    } else if (isRestore) {
+      await restore(args[2], options);
     } else {
       for (const name of withoutEffect) {
         print(`${name} has no effect and is ignored`);
@@ -73,6 +80,23 @@ export async function runCli(
     process.stderr.write(`zlayer-etcd: ${formatForOperator(message, { error }, options)}\n`);
     process.exitCode = 1;
   }
+}
+
+/** Accepts the flags of `etcdutl snapshot restore`. The peer URL has no effect, because the member sets it at its start. */
+async function restore(file: string | undefined, options: EtcdOptions): Promise<void> {
+  if (file === undefined || file.startsWith('-')) {
+    throw new TypeError('usage: zlayer-etcd snapshot restore FILE --data-dir DIRECTORY --name NAME');
+  }
+  const { name = 'default', initialClusterToken = CLUSTER_TOKEN, initialCluster = {}, allowUnlocked } = options;
+  // Restoring on every member, as with etcd, would create several clusters.
+  if (Object.keys(initialCluster).length > 1) {
+    throw new TypeError('restore one member with only itself in --initial-cluster, then run etcdctl member add');
+  }
+  const dataDir = dataDirOf(options);
+  const report = await restoreSnapshot({ file, name, dataDir, initialClusterToken, allowUnlocked });
+  print(
+    `restored ${report.keyCount} keys and ${report.leaseCount} leases to ${dataDir}, at revision ${report.revision}`,
+  );
 }
 
 /** Like etcd, a member exits when it fails or is removed. Otherwise its clients would keep watches that never fire. */

@@ -10,10 +10,11 @@
  */
 
 export const PAGE_BYTES = 4096;
-const HEADER_BYTES = 16;
-const ELEMENT_BYTES = 16;
+export const HEADER_BYTES = 16;
+export const ELEMENT_BYTES = 16;
 
-const FLAGS = { branch: 0x01, leaf: 0x02, meta: 0x04, freeList: 0x10 } as const;
+export const MAGIC = 0xed0cdaed;
+export const FLAGS = { branch: 0x01, leaf: 0x02, meta: 0x04, freeList: 0x10 } as const;
 
 export interface Entry {
   readonly key: Uint8Array;
@@ -78,7 +79,7 @@ export function metaPage(
 ): Buffer {
   const page = emptyPage({ id, flags: FLAGS.meta, count: 0, pageCount: 1 });
   const meta = page.subarray(HEADER_BYTES, HEADER_BYTES + 64);
-  meta.writeUInt32LE(0xed0cdaed, 0);
+  meta.writeUInt32LE(MAGIC, 0);
   meta.writeUInt32LE(2, 4);
   meta.writeUInt32LE(PAGE_BYTES, 8);
   meta.writeBigUInt64LE(BigInt(layout.root), 16);
@@ -113,6 +114,6 @@ function emptyPage({ id, flags, count, pageCount }: PageHeader): Buffer {
 }
 
 /** 64-bit FNV-1a, as in Go's `hash/fnv`. */
-function fnv1a(bytes: Uint8Array): bigint {
+export function fnv1a(bytes: Uint8Array): bigint {
   return bytes.reduce((hash, byte) => BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n), 0xcbf29ce484222325n);
 }

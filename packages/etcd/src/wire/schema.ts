@@ -59,6 +59,11 @@ export function encodeMessage(name: string, message: object): Buffer {
   return codecOf(root.lookupType(`etcdserverpb.${name}`)).encode(message);
 }
 
+/** Decodes one message without gRPC framing. */
+export function decodeMessage(name: string, bytes: Buffer): object {
+  return codecOf(root.lookupType(`etcdserverpb.${name}`)).decode(bytes);
+}
+
 export interface MessageCodec {
   readonly type: Type;
   readonly encode: (message: object) => Buffer;
