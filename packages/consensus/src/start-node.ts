@@ -12,9 +12,7 @@ import {
   STRING,
   SYNC_FUNCTION,
 } from './base/validation.ts';
-import { ConsensusClient } from './client/consensus-client.ts';
 import { type AutopilotOptions, startAutopilot } from './cluster/autopilot.ts';
-import { joinCluster } from './cluster/join-cluster.ts';
 import type { ConsensusConfig } from './config.ts';
 import type { NodeId } from './core/ids.ts';
 import type { JsonValue } from './core/membership/membership.ts';
@@ -26,7 +24,7 @@ import type { NodeStorage } from './ports/node-storage.ts';
 import type { StateMachine } from './ports/state-machine.ts';
 import type { Logger } from './ports/telemetry.ts';
 import { openDurableStorage } from './storage/data-directory.ts';
-import { MemStateMachine, type MemStateMachineOptions, MemStorage } from './storage/memory/index.ts';
+import type { MemStateMachineOptions } from './storage/memory/mem-state-machine.ts';
 import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
 import { consoleLogger } from './system/logging.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
@@ -210,9 +208,11 @@ function setExitCodeIfFatal(node: ConsensusNode<unknown, unknown>): void {
 
 async function openStorage(options: CommonNodeOptions): Promise<NodeStorage> {
   const { directory, lockTimeoutMs, allowUnlocked, signal } = options;
-  return directory === undefined
-    ? new MemStorage()
-    : await openDurableStorage({ directory, lockTimeoutMs, allowUnlocked, signal });
+  if (directory !== undefined) {
+    return await openDurableStorage({ directory, lockTimeoutMs, allowUnlocked, signal });
+  }
+  const { MemStorage } = await import('./storage/memory/mem-storage.ts');
+  return new MemStorage();
 }
 
 async function buildNode<State, Request, Response>(
@@ -221,7 +221,7 @@ async function buildNode<State, Request, Response>(
 ): Promise<ConsensusNode<Request, Response, State>> {
   const { id, address, directory, tls, config = {}, logger = consoleLogger } = options;
   const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls }) });
-  const stateMachine = stateMachineOf(options);
+  const stateMachine = await stateMachineOf(options);
   if (directory === undefined) {
     logger.warn(
       {},
@@ -255,6 +255,9 @@ async function bootstrapOrJoin(node: ConsensusNode<unknown, unknown>, options: C
     await node.bootstrapIfNeeded({ peers, metadata, signal });
     return;
   }
+  // Only a node that joins needs the client, so it is not loaded with the package.
+  const { ConsensusClient } = await import('./client/consensus-client.ts');
+  const { joinCluster } = await import('./cluster/join-cluster.ts');
   const { clusterName } = config ?? {};
   const client = new ConsensusClient({ endpoints: others, ...credentialsOf(options), tls, clusterName });
   node.signal.addEventListener('abort', () => void client.close(), { once: true });
@@ -284,12 +287,13 @@ function operationsOptionsOf(options: CommonNodeOptions): OperationsOptions {
   return { ...credentialsOf(options), ...('readToken' in options && { readToken: options.readToken }), allowActions };
 }
 
-function stateMachineOf<State, Request, Response>(
+async function stateMachineOf<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
-): StateMachine<Request, Response, State> {
+): Promise<StateMachine<Request, Response, State>> {
   if ('stateMachine' in options) {
     return options.stateMachine;
   }
   const { initialState, apply, validate, versions } = options;
+  const { MemStateMachine } = await import('./storage/memory/mem-state-machine.ts');
   return new MemStateMachine({ initialState, apply, versions, ...(validate && { validate }) });
 }
