@@ -6,6 +6,7 @@
 import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeReport } from '../../../packages/consensus/src/cluster/node-report.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { wrapPlain } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { PeerRequest } from '../../../packages/consensus/src/ports/network.ts';
@@ -97,8 +98,8 @@ export class HostilePeer {
     if (members.length > 0 && random.chance(0.5) && !isRequest(junk)) {
       const request: PeerRequest =
         junk.byteLength % 2 === 0
-          ? encodeRequest('propose', { payload: junk }, 1000)
-          : encodeRequest('forward', { payloads: [junk] }, 1000);
+          ? encodeRequest('propose', { payload: wrapPlain(junk) }, 1000)
+          : encodeRequest('forward', { payloads: [wrapPlain(junk)] }, 1000);
       this.#request(node, random.pick(members), request);
       return;
     }
@@ -118,7 +119,7 @@ export class HostilePeer {
       divergedFrom: null,
     };
     const request = random.pick<PeerRequest>([
-      encodeRequest('propose', { payload: unknownRequest(random) }, 1000),
+      encodeRequest('propose', { payload: wrapPlain(unknownRequest(random)) }, 1000),
       encodeRequest('readIndex', {}, 1000),
       encodeRequest('report', { ...report, hasDiskSpace: false }, 1e9),
       encodeRequest('report', { ...report, checksum }, 1000),

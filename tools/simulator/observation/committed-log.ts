@@ -24,7 +24,9 @@ import { kvCodec } from '../kv/kv-codec.ts';
 import { SafetyViolation } from '../oracles/oracle.ts';
 import { SessionModel } from './session-model.ts';
 
+/** One index of the committed log. */
 export interface CommittedEntry {
+  /** The entry that contains the index. */
   readonly entry: Entry;
   /** The entry as the state machine must receive it, after session handling. */
   readonly given: Entry;
@@ -86,9 +88,24 @@ export class CommittedLog {
     return this.#indexOfCall.get(callId) ?? null;
   }
 
-  /** Appends the next committed entry. Returns false if its request was already committed at another index. */
+  /** Appends the next committed entry. Returns false if one of its requests was already committed at another index. */
   commit(entry: Entry, inTerm: Term, by: NodeId): boolean {
-    const given = this.#sessions.given(entry);
+    let areFirst = true;
+    for (const given of this.#given(entry)) {
+      areFirst = this.#commitIndex(entry, given, inTerm, by) && areFirst;
+    }
+    return areFirst;
+  }
+
+  #given(entry: Entry): readonly Entry[] {
+    try {
+      return this.#sessions.given(entry);
+    } catch {
+      throw invalidRequest(entry.logId);
+    }
+  }
+
+  #commitIndex(entry: Entry, given: Entry, inTerm: Term, by: NodeId): boolean {
     const { logId, timeMs, kind, membership } = given;
     let request: KvRequest | null = null;
     let response: KvResponse | undefined;
@@ -154,9 +171,10 @@ function requestIn({ logId, payload }: Entry): KvRequest {
   try {
     return kvCodec.decodeRequest(payload);
   } catch {
-    throw new SafetyViolation(
-      'only requests are committed',
-      `entry ${logId.term}:${logId.index} is not a valid request`,
-    );
+    throw invalidRequest(logId);
   }
+}
+
+function invalidRequest({ term, index }: LogId): SafetyViolation {
+  return new SafetyViolation('only requests are committed', `entry ${term}:${index} is not a valid request`);
 }

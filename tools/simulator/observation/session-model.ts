@@ -2,8 +2,11 @@
  * Derives from the committed log which session requests must be applied (thesis §6.3). It is independent of the
  * library's implementation, and discards only what the thesis allows.
  */
-import { isWrapped, unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
+
+import { requestsOf } from '../../../packages/consensus/src/codec/batch.ts';
+import { unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
+import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
 
 interface KnownSession {
   readonly ttlMs: number;
@@ -15,19 +18,25 @@ interface KnownSession {
 export class SessionModel {
   readonly #sessions = new Map<number, KnownSession>();
 
-  /** Returns the next committed entry as the state machine must receive it. */
-  given(entry: Entry): Entry {
-    const { logId, timeMs, kind, payload } = entry;
-    if (kind !== 'normal' || !isWrapped(payload)) {
-      return entry;
+  /** Returns, for each index of the next committed entry, what the state machine must receive. */
+  given(entry: Entry): readonly Entry[] {
+    const { logId, timeMs, kind, payload, count } = entry;
+    if (kind !== 'normal') {
+      return [entry];
     }
+    return requestsOf(payload, count).map((request, position) =>
+      this.#given({ term: logId.term, index: logId.index + position }, timeMs, request),
+    );
+  }
+
+  #given(logId: LogId, timeMs: number, payload: Uint8Array): Entry {
     const wrapped = unwrap(payload);
     if (wrapped.type === 'registration') {
       const { ttlMs } = wrapped;
       this.#sessions.set(logId.index, { ttlMs, usedMs: timeMs, acknowledgedUpTo: 0, applied: new Set() });
       return blankEntry(logId, timeMs);
     }
-    if (wrapped.type === 'activation' || wrapped.type === 'recovery') {
+    if (wrapped.type === 'activation' || wrapped.type === 'recovery' || wrapped.type === 'discarded') {
       return blankEntry(logId, timeMs);
     }
     if (wrapped.type === 'plain') {

@@ -2,52 +2,86 @@
 
 import { CorruptionError } from '../base/errors.ts';
 import { Slices } from '../base/slices.ts';
-import type { Entry } from '../core/entry.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
+import { requestsOf } from '../codec/batch.ts';
+import { type Entry, lastIndexOf, normalEntry } from '../core/entry.ts';
+import { type LogId, type LogIndex, logId } from '../core/ids.ts';
 import type { LogCache } from '../engine/log-cache.ts';
+import { FailedRequest } from '../ports/apply-function.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
+import type { Codec } from '../ports/codec.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { KeepResponse, StateMachine } from '../ports/state-machine.ts';
 import type { Observer } from '../ports/telemetry.ts';
 import type { ApplyQueue } from './apply-queue.ts';
+import { captureResponse } from './result-codec.ts';
+
+/** Receives the results of one entry's requests. */
+export interface BatchReceiver {
+  /**
+   * The requests as the leader decoded them when it checked them, by position. They are applied instead of being decoded
+   * again, and `apply` may modify them. A request whose element is `undefined` is decoded.
+   */
+  readonly decoded: unknown[] | null;
+  /** False if no caller needs the responses, which then are not captured. */
+  readonly needsResponses: boolean;
+  /**
+   * Called for each index of the entry, in order, once the state machine's `apply` has completed.
+   * @param response A primitive value, an `EncodedResponse`, a `FailedRequest` or a `RejectedResult`.
+   */
+  onResult(position: number, logId: LogId, response: unknown, nowMs: number): void;
+}
 
 export interface ApplierDeps {
   readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly codec: Codec<unknown, unknown>;
   readonly logStore: Pick<LogStore, 'read'>;
   readonly cache: Pick<LogCache, 'slice'>;
   readonly clock: Clock;
   readonly timers: Timers;
   /** Records the duration of `apply` calls. Absent while the log is replayed at startup. */
   readonly observer?: Observer;
-  /** See `StateMachine.apply`. */
-  readonly keep: KeepResponse;
   readonly snapshots: () => SnapshotBarrier;
-  /** Called for each applied entry. `response` is `undefined` for blank and membership entries. */
-  readonly onResult: (logId: LogId, response: unknown, nowMs: number) => void;
-  /** Called after each batch with its last entry. */
+  /** Called once for each entry of any kind, in log order, before its first request is applied. */
+  readonly claim: (entry: Entry) => BatchReceiver | null;
+  /** Called for each request for which the application threw. */
+  readonly onRequestFailed: (logId: LogId, failed: FailedRequest) => void;
+  /** Called after each call of `apply` with the last applied index, which may be within an entry. */
   readonly onApplied: (logId: LogId) => void;
+  /** Called after `onApplied` if that completed an entry, with the entry's last and first index. */
+  readonly onEntryEnd: (lastIndex: LogIndex, firstIndex: LogIndex) => void;
   /** The state machine or the log store failed. No further entry is applied. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Lets the snapshot builder capture the state at an exact index. */
+/** Lets the snapshot builder capture the state at the end of an exact entry. */
 export interface SnapshotBarrier {
-  /** A batch must not extend past this index. */
+  /** A call of `apply` must not extend past the entry that contains this index. */
   readonly nextIndex: LogIndex;
   /** Nothing is applied until this resolves. It never rejects. */
   readonly barrier: Promise<void> | null;
+}
+
+/** The requests of an entry that one call of `apply` covers: the positions in `[from, to)`. */
+interface EntryPart {
+  readonly entry: Entry;
+  readonly from: number;
+  readonly to: number;
+  readonly receiver: BatchReceiver | null;
 }
 
 export class Applier {
   readonly queue: ApplyQueue;
   readonly #deps: ApplierDeps;
   readonly #slices: Slices;
-  readonly #size = new BatchSizer();
+  readonly #size = new CallSizer();
   readonly #committed: CommittedEntries;
   #isRunning = false;
   #isPaused = false;
   #isStopped = false;
-  #idleWaiters: (() => void)[] = [];
+  readonly #idleWaiters: (() => void)[] = [];
+  readonly #entryEndWaiters: (() => void)[] = [];
+  /** The last applied part of an entry whose remaining requests are not applied yet. */
+  #unfinished: EntryPart | null = null;
   /** The last reading of the clock. */
   #nowMs = 0;
 
@@ -77,7 +111,7 @@ export class Applier {
     this.#run(nowMs);
   }
 
-  /** Pauses until `resume`. The batch in progress completes first; see `whenIdle`. */
+  /** Pauses until `resume`. The call of `apply` in progress completes first; see `whenIdle`. */
   hold(): void {
     this.#isPaused = true;
   }
@@ -90,16 +124,31 @@ export class Applier {
     await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
   }
 
+  /**
+   * Resolves when no entry is partly applied, or the applier stops. Returns `null` if none is now. Applying may continue
+   * before the caller runs, so the caller must check again.
+   */
+  whenAtEntryEnd(): Promise<void> | null {
+    if (this.#unfinished === null && this.queue.startedMs === null) {
+      return null;
+    }
+    return new Promise<void>((resolve) => this.#entryEndWaiters.push(resolve));
+  }
+
   /** Continues after a snapshot has replaced the state with the one at `applied`. */
   resume(applied: LogId): void {
     this.#isPaused = false;
+    if (applied.index !== this.queue.applied.index) {
+      this.#unfinished = null;
+    }
     this.queue.applied = applied;
-    this.#deps.onApplied(applied);
+    this.#report(applied.index);
     this.commit(applied.index);
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
+    resolveAll(this.#entryEndWaiters);
     await this.whenIdle();
   }
 
@@ -145,8 +194,41 @@ export class Applier {
     }
     const fromIndex = this.queue.applied.index + 1;
     const endIndex = nextIndex < fromIndex ? this.queue.endIndex : Math.min(this.queue.endIndex, nextIndex);
-    const entries = this.#committed.take(fromIndex, endIndex + 1, this.#size.entries);
-    return entries === null ? this.#committed.load(fromIndex, endIndex + 1) : this.#apply(entries);
+    if (!this.#committed.seek(fromIndex, endIndex + 1)) {
+      return this.#committed.load(fromIndex, endIndex + 1);
+    }
+    const hasWaiters = this.#entryEndWaiters.length > 0;
+    const pending = this.#apply(this.#takeParts(fromIndex, endIndex));
+    // The waiters must run before the next entry is begun.
+    return pending === null && hasWaiters && this.#unfinished === null ? this.#slices.yield() : pending;
+  }
+
+  /**
+   * Selects the requests of the next call. An entry is split only if it is the first of the call and exceeds the limit,
+   * so most calls stop at the end of an entry, where a snapshot can be taken.
+   */
+  #takeParts(fromIndex: LogIndex, endIndex: LogIndex): readonly EntryPart[] {
+    const parts: EntryPart[] = [];
+    let left = this.#size.requests;
+    let index = fromIndex;
+    for (let entry = this.#committed.first; entry !== undefined && index <= endIndex; entry = this.#committed.first) {
+      const from = index - entry.logId.index;
+      const to = Math.min(entry.count, from + left);
+      if (to < entry.count && parts.length > 0) {
+        break;
+      }
+      const receiver = this.#unfinished === null ? this.#deps.claim(entry) : this.#unfinished.receiver;
+      const part = { entry, from, to, receiver };
+      parts.push(part);
+      this.#unfinished = to < entry.count ? part : null;
+      if (this.#unfinished !== null) {
+        break;
+      }
+      this.#committed.shift();
+      index += to - from;
+      left -= to - from;
+    }
+    return parts;
   }
 
   #wait(pending: Promise<void>): void {
@@ -156,34 +238,42 @@ export class Applier {
     );
   }
 
-  #apply(entries: readonly Entry[]): Promise<void> | null {
-    const { clock, stateMachine, keep } = this.#deps;
+  #apply(parts: readonly EntryPart[]): Promise<void> | null {
+    const { clock, stateMachine, codec } = this.#deps;
     const startedMs = this.#nowMs;
     this.queue.startedMs = startedMs;
+    const entries = parts.flatMap(splitPart);
+    const needsResponses = parts.some(({ receiver }) => receiver?.needsResponses === true);
+    const keep: KeepResponse = (_logId, response) =>
+      needsResponses || response instanceof FailedRequest ? captureResponse(codec, response) : undefined;
     const results = stateMachine.apply(entries, keep);
     this.#nowMs = clock.nowMs();
     // Only the synchronous part is measured, because the event loop is free while a promise is pending.
     this.#size.record(entries.length, this.#nowMs - startedMs);
     if (results instanceof Promise) {
-      return this.#finishLater(entries, results);
+      return this.#finishLater(parts, entries, results);
     }
-    this.#finish(entries, results, this.#nowMs);
+    this.#finish(parts, entries, results, this.#nowMs);
     return null;
   }
 
   /**
-   * Yields after an asynchronous batch, so that readers waiting for a consistent state run before the next one starts.
+   * Yields after an asynchronous call, so that readers waiting for a consistent state run before the next one starts.
    */
-  async #finishLater(entries: readonly Entry[], results: Promise<readonly unknown[]>): Promise<void> {
+  async #finishLater(
+    parts: readonly EntryPart[],
+    entries: readonly Entry[],
+    results: Promise<readonly unknown[]>,
+  ): Promise<void> {
     const ready = await results;
-    this.#finish(entries, ready, this.#deps.clock.nowMs());
+    this.#finish(parts, entries, ready, this.#deps.clock.nowMs());
     if (this.#isPaused || this.#isStopped) {
       return;
     }
     await this.#slices.yield();
   }
 
-  #finish(entries: readonly Entry[], results: readonly unknown[], nowMs: number): void {
+  #finish(parts: readonly EntryPart[], entries: readonly Entry[], results: readonly unknown[], nowMs: number): void {
     if (this.queue.startedMs !== null) {
       this.#deps.observer?.record('apply.ms', nowMs - this.queue.startedMs);
     }
@@ -192,12 +282,28 @@ export class Applier {
       throw new Error(`the state machine returned ${results.length} results for ${entries.length} entries`);
     }
     let offset = 0;
-    for (const { logId } of entries) {
-      this.queue.applied = logId;
-      this.#deps.onResult(logId, results[offset], nowMs);
-      offset += 1;
+    let firstIndex = 0;
+    for (const { entry, from, to, receiver } of parts) {
+      firstIndex = entry.logId.index;
+      for (let position = from; position < to; position += 1, offset += 1) {
+        const result = results[offset];
+        this.queue.applied = logId(entry.logId.term, firstIndex + position);
+        receiver?.onResult(position, this.queue.applied, result, nowMs);
+        if (result instanceof FailedRequest) {
+          this.#deps.onRequestFailed(this.queue.applied, result);
+        }
+      }
     }
+    this.#report(firstIndex);
+  }
+
+  /** `firstIndex` is that of the entry that contains the last applied index. */
+  #report(firstIndex: LogIndex): void {
     this.#deps.onApplied(this.queue.applied);
+    if (this.#unfinished === null) {
+      resolveAll(this.#entryEndWaiters);
+      this.#deps.onEntryEnd(this.queue.applied.index, firstIndex);
+    }
   }
 
   #fail(error: unknown): void {
@@ -209,85 +315,101 @@ export class Applier {
   #becomeIdle(): void {
     this.#isRunning = false;
     this.queue.startedMs = null;
-    const waiting = this.#idleWaiters;
-    this.#idleWaiters = [];
-    for (const resolve of waiting) {
-      resolve();
-    }
+    resolveAll(this.#idleWaiters);
   }
 }
 
-/** The maximum number of entries taken from the cache at once, and the maximum size of a read from the log store. */
-const BATCH_ENTRIES = 256;
-const READ_BYTES = 1024 * 1024;
-/** Supplies committed entries from the cache or, if they were evicted, from the log store. */
+function resolveAll(waiters: (() => void)[]): void {
+  while (waiters.length > 0) {
+    waiters.shift()?.();
+  }
+}
 
+/** Returns an entry for each request, as the state machine receives them. */
+function splitPart({ entry, from, to }: EntryPart): readonly Entry[] {
+  const { kind, logId: first, timeMs, payload, count } = entry;
+  if (kind !== 'normal') {
+    return [entry];
+  }
+  return requestsOf(payload, count)
+    .slice(from, to)
+    .map((request, offset) => normalEntry(logId(first.term, first.index + from + offset), timeMs, request));
+}
+
+/** The maximum number of indexes requested from the cache at once, and the maximum size of a read from the log store. */
+const SLICE_INDEXES = 256;
+const READ_BYTES = 1024 * 1024;
+
+/** Supplies committed entries from the cache or, if they were evicted, from the log store. */
 class CommittedEntries {
   readonly #cache: Pick<LogCache, 'slice'>;
   readonly #logStore: Pick<LogStore, 'read'>;
   /** These entries are committed, so a truncation cannot invalidate them. */
-  #batch: readonly Entry[] = [];
-  #batchIndex: LogIndex = 0;
+  #entries: readonly Entry[] = [];
+  #offset = 0;
 
   constructor(cache: Pick<LogCache, 'slice'>, logStore: Pick<LogStore, 'read'>) {
     this.#cache = cache;
     this.#logStore = logStore;
   }
 
-  /**
-   * Returns up to `limit` entries from `[fromIndex, toIndex)`, at least one; or `null` if `load` must be called first.
-   */
-  take(fromIndex: LogIndex, toIndex: LogIndex, limit: number): readonly Entry[] | null {
-    if (fromIndex < this.#batchIndex || fromIndex >= this.#batchIndex + this.#batch.length) {
-      const cached = this.#cache.slice(fromIndex, Math.min(toIndex, fromIndex + BATCH_ENTRIES));
-      if (cached === null) {
-        return null;
-      }
-      this.#hold(fromIndex, cached);
+  /** The next entry, if it is in memory. */
+  get first(): Entry | undefined {
+    return this.#entries[this.#offset];
+  }
+
+  shift(): void {
+    this.#offset += 1;
+    if (this.#offset === this.#entries.length) {
+      this.#hold([]);
     }
-    const batch = this.#batch;
-    const start = fromIndex - this.#batchIndex;
-    const end = Math.min(start + limit, toIndex - this.#batchIndex, batch.length);
-    if (end === batch.length) {
-      this.#hold(toIndex, []);
+  }
+
+  /** Makes the entry that contains `fromIndex` the first. Returns false if `load` must be called instead. */
+  seek(fromIndex: LogIndex, toIndex: LogIndex): boolean {
+    if (!contains(this.first, fromIndex)) {
+      this.#hold(this.#cache.slice(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
     }
-    return start === 0 && end === batch.length ? batch : batch.slice(start, end);
+    return contains(this.first, fromIndex);
   }
 
   async load(fromIndex: LogIndex, toIndex: LogIndex): Promise<void> {
-    const entries = await this.#logStore.read(fromIndex, toIndex, READ_BYTES);
-    if (entries[0]?.logId.index !== fromIndex) {
+    this.#hold(await this.#logStore.read(fromIndex, toIndex, READ_BYTES));
+    if (!contains(this.first, fromIndex)) {
       throw new CorruptionError(`the log has no entry ${fromIndex}, which is committed but not applied`);
     }
-    this.#hold(fromIndex, entries);
   }
 
-  #hold(fromIndex: LogIndex, entries: readonly Entry[]): void {
-    this.#batch = entries;
-    this.#batchIndex = fromIndex;
+  #hold(entries: readonly Entry[]): void {
+    this.#entries = entries;
+    this.#offset = 0;
   }
 }
 
+function contains(entry: Entry | undefined, index: LogIndex): boolean {
+  return entry !== undefined && entry.logId.index <= index && index <= lastIndexOf(entry);
+}
+
 /**
- * The target duration of an `apply` call, assuming that the next entries cost as much as the previous ones. It is far
- * shorter than a time slice, because entries may suddenly become a thousand times as expensive.
+ * The target duration of an `apply` call, assuming that the next requests cost as much as the previous ones. It is far
+ * shorter than a time slice, because requests may suddenly become a thousand times as expensive.
  */
 const CALL_MS = 0.25;
-const CALL_ENTRIES_MAX = 256;
+const CALL_REQUESTS_MAX = 256;
 
 /**
- * Chooses the number of entries per `apply` call, which blocks the event loop. The number at most doubles each time.
+ * Chooses the number of requests per `apply` call, which blocks the event loop. The number at most doubles each time.
  */
-class BatchSizer {
-  #entries = 1;
+class CallSizer {
+  #requests = 1;
 
-  get entries(): number {
-    return this.#entries;
+  get requests(): number {
+    return this.#requests;
   }
 
-  /** Records that a call with `entries` entries blocked the event loop for `ms`. */
-  record(entries: number, ms: number): void {
-    const affordable = ms > 0 ? Math.floor((entries * CALL_MS) / ms) : CALL_ENTRIES_MAX;
-    this.#entries = Math.max(1, Math.min(affordable, 2 * this.#entries, CALL_ENTRIES_MAX));
+  /** Records that a call with `requests` requests blocked the event loop for `ms`. */
+  record(requests: number, ms: number): void {
+    const affordable = ms > 0 ? Math.floor((requests * CALL_MS) / ms) : CALL_REQUESTS_MAX;
+    this.#requests = Math.max(1, Math.min(affordable, 2 * this.#requests, CALL_REQUESTS_MAX));
   }
 }

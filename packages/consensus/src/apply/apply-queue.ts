@@ -47,7 +47,7 @@ export class ApplyQueue {
     return Math.min(this.applied.index, this.#deps.log.durableIndex);
   }
 
-  /** The applied index that reads may observe: 0 for a diverged state, and `null` while a batch is partly applied. */
+  /** The applied index that reads may observe: 0 for a diverged state, and `null` during a call of `apply`. */
   get readableIndex(): LogIndex | null {
     if (this.startedMs !== null) {
       return null;

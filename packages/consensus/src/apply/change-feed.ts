@@ -5,9 +5,10 @@
 import type { TimeLimit } from '../base/deadline.ts';
 import { CompactedError } from '../base/errors.ts';
 import { COUNT, checkOptions, type OptionRules, SIGNAL } from '../base/validation.ts';
-import { isWrapped, unwrap } from '../codec/session-bytes.ts';
-import { type Entry, entryBytes, normalEntry } from '../core/entry.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
+import { requestsOf } from '../codec/batch.ts';
+import { requestIn } from '../codec/session-bytes.ts';
+import { type Entry, entryBytes, lastIndexOf, normalEntry } from '../core/entry.ts';
+import { type LogId, type LogIndex, logId as logIdOf } from '../core/ids.ts';
 import type { LogCache } from '../engine/log-cache.ts';
 import type { Reads } from '../engine/reads.ts';
 import type { Runtime } from '../engine/runtime.ts';
@@ -79,7 +80,7 @@ async function* follow<Request>(
   }
 }
 
-/** The maximum number of entries in a batch, and its approximate maximum size. */
+/** The maximum number of indexes in one read, and its approximate maximum size. */
 const ENTRIES_MAX = 256;
 const BYTES_MAX = 1024 * 1024;
 
@@ -93,7 +94,7 @@ export interface AppliedRequestsDeps {
 }
 
 export interface AppliedBatch {
-  /** Entries whose payload is the bare request. May be empty, because the log also contains other kinds of entries. */
+  /** An entry for each request, whose payload is the bare request. May be empty, because the log also contains other kinds of entries. */
   readonly requests: readonly Entry[];
   /** The index at which the next read starts. */
   readonly nextIndex: LogIndex;
@@ -112,7 +113,7 @@ export class AppliedRequests {
    * @throws CompactedError if that entry is no longer available
    */
   async read(fromIndex: LogIndex, options: TimeLimit): Promise<AppliedBatch> {
-    const { cache, logStore, reads, appliedIndex } = this.#deps;
+    const { cache, logStore, reads, skipped, appliedIndex } = this.#deps;
     this.#requireRetained(fromIndex);
     await reads.whenApplied(fromIndex, options);
     this.#requireRetained(fromIndex);
@@ -122,13 +123,19 @@ export class AppliedRequests {
     this.#requireRetained(fromIndex);
     const requests: Entry[] = [];
     let nextIndex = fromIndex;
-    for (let bytes = 0; nextIndex < fromIndex + entries.length && bytes < BYTES_MAX; nextIndex += 1) {
-      // Safe: the loop condition keeps the offset within the array.
-      const entry = entries[nextIndex - fromIndex] as Entry;
-      const request = this.#requestIn(entry);
-      if (request !== null) {
-        requests.push(request);
-        bytes += entryBytes(request);
+    let bytes = 0;
+    for (const entry of entries) {
+      const { kind, logId, timeMs, payload, count } = entry;
+      const payloads = kind === 'normal' ? requestsOf(payload, count) : [];
+      for (; nextIndex <= lastIndexOf(entry) && nextIndex < toIndex && bytes < BYTES_MAX; nextIndex += 1) {
+        const wrapped = payloads[nextIndex - logId.index];
+        const request = wrapped === undefined || skipped.has(nextIndex) ? null : requestIn(wrapped);
+        if (request !== null) {
+          // The request is copied, because the entry's buffer may be reused before the feed's reader gets to it.
+          const copy = normalEntry(logIdOf(logId.term, nextIndex), timeMs, new Uint8Array(request));
+          requests.push(copy);
+          bytes += entryBytes(copy);
+        }
       }
     }
     return { requests, nextIndex };
@@ -140,16 +147,6 @@ export class AppliedRequests {
     if (fromIndex <= lostIndex) {
       throw new CompactedError(fromIndex, lostIndex + 1);
     }
-  }
-
-  #requestIn(entry: Entry): Entry | null {
-    const { kind, payload, logId, timeMs } = entry;
-    if (kind !== 'normal' || !isWrapped(payload)) {
-      return kind === 'normal' ? entry : null;
-    }
-    const wrapped = unwrap(payload);
-    const isApplied = 'request' in wrapped && !this.#deps.skipped.has(logId.index);
-    return isApplied ? normalEntry(logId, timeMs, wrapped.request) : null;
   }
 }
 

@@ -16,30 +16,29 @@ import {
 } from '../base/errors.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
 import {
-  decodeInSession,
   encodeForSession,
+  encodePlain,
   isInSession,
-  isWrapped,
+  PLAIN,
+  PLAIN_HEADER_BYTES,
+  SESSION_HEADER_BYTES,
   unwrap,
-  wrapPlain,
 } from '../codec/session-bytes.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import { DecodedPayloads } from './decoded-payloads.ts';
 
 type Encode = (codec: Codec<unknown, unknown>, request: unknown, defaultCodec: ValueCodec | null) => Uint8Array;
 type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'readsByCodec'>;
 
 export class CheckedCodec implements Codec<unknown, unknown> {
   readonly id: string;
-  /** True if `decodeRequest` receives payloads with their session wrapper. See `StateMachine.readsByCodec`. */
+  /** True if `decodeRequest` receives payloads with their header. See `StateMachine.readsByCodec`. */
   readonly readsWrapped: boolean;
   readonly #inner: Codec<unknown, unknown>;
   readonly #validator: Validator;
   readonly #maxRequestBytes: number;
-  readonly #decoded = new DecodedPayloads<unknown>();
-  /** The default codec can encode and decode after a session header without a copy. `null` for other codecs. */
+  /** The default codec can encode and decode after a header without a copy. `null` for other codecs. */
   readonly #defaultCodec: ValueCodec | null;
 
   constructor(inner: Codec<unknown, unknown>, validator: Validator, maxRequestBytes: number) {
@@ -53,60 +52,65 @@ export class CheckedCodec implements Codec<unknown, unknown> {
 
   /**
    * Checks a payload before it is appended. It may come from another node, so it is not trusted.
+   * @returns The decoded request if `apply` may use it (see `BatchReceiver.decoded`), otherwise `undefined`.
    * @throws SerializationError if it cannot be decoded
    * @throws InvalidRequestError if the state machine's `validate` rejects it
    */
-  check(payload: Uint8Array): void {
-    if (!isWrapped(payload)) {
-      this.#check(payload);
-    } else if (isInSession(payload)) {
-      this.#check(payload, true);
-    } else {
-      const wrapped = unwrap(payload);
-      if (wrapped.type === 'recovery') {
-        throw new SerializationError('the request was not appended: only an offline recovery writes a recovery entry');
-      }
-      if ('request' in wrapped) {
-        this.#check(wrapped.request);
-      }
+  check(payload: Uint8Array): unknown {
+    if (payload[0] === PLAIN) {
+      return this.#check(payload, PLAIN_HEADER_BYTES);
     }
+    if (isInSession(payload)) {
+      return this.#check(payload, SESSION_HEADER_BYTES);
+    }
+    const { type } = unwrap(payload);
+    if (type === 'recovery' || type === 'discarded') {
+      throw new SerializationError(`the request was not appended: only an offline recovery writes a ${type} entry`);
+    }
+    return undefined;
   }
 
-  #check(payload: Uint8Array, isInSession: boolean = false): void {
+  #check(payload: Uint8Array, headerBytes: number): unknown {
     let request: unknown;
     try {
-      request = isInSession
-        ? decodeInSession(this.#inner, payload, this.#defaultCodec)
-        : this.#inner.decodeRequest(payload);
+      request = this.decodeAt(payload, headerBytes, payload.byteLength);
     } catch (error) {
-      const message = `the request was not appended: codec '${this.id}' cannot decode its ${payload.byteLength} bytes`;
+      const bytes = payload.byteLength - headerBytes;
+      const message = `the request was not appended: codec '${this.id}' cannot decode its ${bytes} bytes`;
       throw new SerializationError(message, error);
     }
     // `validate` could modify the value, so it is reused for `apply` only if there is no validator.
     if (this.#validator.validate === undefined) {
-      this.#decoded.add(payload, request);
-    } else {
-      validateRequest(this.#validator, request);
+      return request;
     }
+    validateRequest(this.#validator, request);
+    return undefined;
+  }
+
+  /**
+   * Decodes the application's request between `start` and `end`. The result never refers to `bytes`, which may be
+   * reused: any codec but the default one gets a copy.
+   */
+  decodeAt(bytes: Uint8Array, start: number, end: number): unknown {
+    return this.#defaultCodec === null
+      ? this.#inner.decodeRequest(new Uint8Array(bytes.subarray(start, end)))
+      : this.#defaultCodec.decode(bytes, start, end);
   }
 
   /** Decodes a payload that was passed to the state machine's `apply`. */
   decodeRequest(payload: Uint8Array): unknown {
-    const decoded = this.#decoded.take(payload);
-    if (decoded !== undefined) {
-      return decoded.value;
-    }
-    if (!this.readsWrapped || !isWrapped(payload)) {
+    if (!this.readsWrapped) {
       return this.#inner.decodeRequest(payload);
     }
-    if (isInSession(payload)) {
-      return decodeInSession(this.#inner, payload, this.#defaultCodec);
-    }
-    const wrapped = unwrap(payload);
-    return 'request' in wrapped ? this.#inner.decodeRequest(wrapped.request) : undefined;
+    return this.decodeAt(payload, payload[0] === PLAIN ? PLAIN_HEADER_BYTES : SESSION_HEADER_BYTES, payload.byteLength);
   }
 
-  /** Decodes a bare request, without a session wrapper. */
+  /** Like `encodeRequest`, but without a header, for a value that does not go into the log. */
+  encode(request: unknown): Uint8Array {
+    return this.#encode(request, encodeBare);
+  }
+
+  /** Decodes a bare request, without a header. */
   decode(request: Uint8Array): unknown {
     return this.#inner.decodeRequest(request);
   }
@@ -154,9 +158,7 @@ export class CheckedCodec implements Codec<unknown, unknown> {
   }
 }
 
-function encodePlain(codec: Codec<unknown, unknown>, request: unknown): Uint8Array {
-  return wrapPlain(codec.encodeRequest(request));
-}
+const encodeBare: Encode = (codec, request) => codec.encodeRequest(request);
 
 const PARSER_HINT = 'if a parser adds defaults or converts values, use a block body that returns nothing';
 

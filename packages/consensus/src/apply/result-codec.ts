@@ -3,7 +3,7 @@
  * next entry is applied. A local caller gets a decoded copy, and therefore the same value as a remote one.
  */
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../base/errors.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
+import type { LogId } from '../core/ids.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import { FailedRequest, thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
@@ -31,7 +31,7 @@ export class RejectedResult {
 /** Returns an immutable form of a response. Never throws: an encoding error affects only the caller, not the node. */
 export function captureResponse(codec: Codec<unknown, unknown>, response: unknown): unknown {
   // Immutable values need no copy.
-  if (isPrimitiveData(response) || response instanceof EncodedResponse) {
+  if (isPrimitiveData(response) || response instanceof EncodedResponse || isFailure(response)) {
     return response;
   }
   try {
@@ -46,22 +46,9 @@ export type PayloadResultMapper<T> = (logId: LogId, response: unknown, payload: 
 
 export class ResultCodec {
   readonly #codec: Codec<unknown, unknown>;
-  readonly #isAwaited: (index: LogIndex) => boolean;
 
-  constructor(codec: Codec<unknown, unknown>, isAwaited: (index: LogIndex) => boolean) {
+  constructor(codec: Codec<unknown, unknown>) {
     this.#codec = codec;
-    this.#isAwaited = isAwaited;
-  }
-
-  /**
-   * Implements `KeepResponse`. Skips the encoding if no caller on this node needs the response, which is the usual
-   * case.
-   */
-  keep({ index }: LogId, response: unknown): unknown {
-    if (response instanceof FailedRequest || response instanceof RejectedResult) {
-      return response;
-    }
-    return this.#isAwaited(index) ? captureResponse(this.#codec, response) : undefined;
   }
 
   /**
@@ -97,6 +84,10 @@ export class ResultCodec {
       throw notTransferable(logId, error);
     }
   }
+}
+
+function isFailure(response: unknown): boolean {
+  return response instanceof FailedRequest || response instanceof RejectedResult;
 }
 
 function checkApplied(logId: LogId, response: unknown): void {

@@ -13,9 +13,8 @@ import {
   acknowledgedUpToIn,
   isActivation,
   isInSession,
-  isKnownInSession,
-  isWrapped,
   numberIn,
+  PLAIN,
   requestIn,
   sessionIdIn,
   unwrap,
@@ -81,8 +80,6 @@ export class SessionStateMachine implements AnyStateMachine {
   readonly #inner: AnyStateMachine;
   readonly #codec: CheckedCodec;
   readonly #table: SessionTable;
-  /** Pending while a snapshot is capturing the state. Session entries wait, so that the captured sessions match it. */
-  #capturing: Promise<unknown> | null = null;
   /**
    * Numbers the planned runs. Sessions store this number, because a reference to the run would keep its entries alive.
    */
@@ -134,13 +131,6 @@ export class SessionStateMachine implements AnyStateMachine {
   }
 
   apply(entries: readonly Entry[], keep: KeepResponse = identity): Results | Promise<Results> {
-    if (!entries.some(({ payload }) => isWrapped(payload))) {
-      this.#requireVersion(entries);
-      return this.#inner.apply(entries, keep);
-    }
-    if (this.#capturing !== null) {
-      return this.#capturing.then(() => this.#applyFrom(entries, 0, keep));
-    }
     return this.#applyFrom(entries, 0, keep);
   }
 
@@ -151,15 +141,9 @@ export class SessionStateMachine implements AnyStateMachine {
     const { skipped, version } = this.#table;
     const others = [skipped.record(), version.record()].filter((record) => record !== null);
     const kept = { sessions: this.#table.copy(), others };
-    const taking = this.#inner.snapshot();
-    this.#capturing = taking.catch(() => undefined);
-    try {
-      const snapshot = await taking;
-      const isPlain = kept.sessions.length === 0 && others.length === 0;
-      return isPlain ? snapshot : new SnapshotWithSessions(snapshot, kept, this.#codec);
-    } finally {
-      this.#capturing = null;
-    }
+    const snapshot = await this.#inner.snapshot();
+    const isPlain = kept.sessions.length === 0 && others.length === 0;
+    return isPlain ? snapshot : new SnapshotWithSessions(snapshot, kept, this.#codec);
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -278,8 +262,8 @@ export class SessionStateMachine implements AnyStateMachine {
       return false;
     }
     this.#plans += 1;
-    for (const { payload, timeMs } of entries) {
-      if (!isWrapped(payload)) {
+    for (const { kind, payload, timeMs } of entries) {
+      if (kind !== 'normal' || payload[0] === PLAIN) {
         continue;
       }
       const session = isInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
@@ -301,7 +285,7 @@ export class SessionStateMachine implements AnyStateMachine {
       // Safe: the loop condition keeps `at` within the array.
       const entry = entries[at] as Entry;
       const { logId, timeMs, payload } = entry;
-      if (!isWrapped(payload)) {
+      if (entry.kind !== 'normal') {
         add(run, entry, null);
       } else if (isInSession(payload)) {
         if (!this.#planRequest(run, entry)) {
@@ -325,11 +309,17 @@ export class SessionStateMachine implements AnyStateMachine {
         if (wrapped.type === 'recovery') {
           add(run, this.#recoveryEntry(entry, wrapped.bumpIndex), null);
         } else {
-          add(run, this.#codec.readsWrapped ? entry : normalEntry(logId, timeMs, wrapped.request), null);
+          add(run, wrapped.type === 'discarded' ? blankEntry(logId, timeMs) : this.#forApply(entry), null);
         }
       }
     }
     return run;
+  }
+
+  /** A state machine that reads payloads itself gets a copy of the application's request, which it may retain. */
+  #forApply(entry: Entry): Entry {
+    const { logId, timeMs, payload } = entry;
+    return this.#codec.readsWrapped ? entry : normalEntry(logId, timeMs, new Uint8Array(requestIn(payload) ?? []));
   }
 
   /** The entry that the state machine receives in place of a recovery entry. */
@@ -366,19 +356,19 @@ export class SessionStateMachine implements AnyStateMachine {
         return this.#repeat(session, number, logId);
       });
     } else {
-      add(run, this.#codec.readsWrapped ? entry : normalEntry(logId, timeMs, requestIn(payload)), null);
+      add(run, this.#forApply(entry), null);
     }
     return true;
   }
 
   /** Caches the response if the original log entry belongs to a session. Its header was validated during planning. */
   #keep({ logId, timeMs, payload }: Entry, response: unknown): unknown {
-    const session = isKnownInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
+    const session = isInSession(payload) ? this.#table.get(sessionIdIn(payload)) : undefined;
     if (session === undefined) {
       return response;
     }
     const number = numberIn(payload);
-    this.#table.use(session, acknowledgedUpToIn(payload, number), timeMs);
+    this.#table.use(session, acknowledgedUpToIn(payload), timeMs);
     const cached = toCachedResponse(this.#codec, logId, response);
     this.#table.keep(session, number, cached);
     return response instanceof FailedRequest ? response : cached;

@@ -113,18 +113,18 @@ export class ValueCodec {
     }
   }
 
-  /** Decodes the value that starts after the first `headBytes`. */
-  decode(bytes: Uint8Array, headBytes: number = 0): unknown {
-    const format = bytes[headBytes];
+  /** Decodes the value between `start` and `end`. The result does not refer to `bytes`. */
+  decode(bytes: Uint8Array, start: number = 0, end: number = bytes.byteLength): unknown {
+    const format = start < end ? bytes[start] : undefined;
     if (format !== FORMAT) {
       throw new SerializationError(
-        `cannot decode ${this.#what} (${bytes.byteLength} bytes): unknown format version ${format}`,
+        `cannot decode ${this.#what} (${end - start} bytes): unknown format version ${format}`,
       );
     }
     try {
-      return this.#reader.decode(bytes, headBytes + 1);
+      return this.#reader.decode(bytes, start + 1, end);
     } catch (error) {
-      throw new SerializationError(`cannot decode ${this.#what} (${bytes.byteLength} bytes)`, error);
+      throw new SerializationError(`cannot decode ${this.#what} (${end - start} bytes)`, error);
     }
   }
 }

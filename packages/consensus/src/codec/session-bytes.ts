@@ -1,49 +1,48 @@
 /**
- * The payload formats that the library wraps around requests, or appends on its own behalf:
+ * The requests in a batch (`batch.ts`). Each starts with its type:
  *
  * ```text
- *   in a session  = mark | 1 : u8 | session : u64 | number : u64 | unacknowledged : u16 | request
- *   registration  = mark | 2 : u8 | ttl in ms : u64
- *   activation    = mark | 3 : u8 | version : u32           later requests have this version
- *   recovery      = mark | 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
- *   no session    = request
- *                 | mark | 0 : u8 | request                 if the request itself starts with the mark
+ *   plain         = 0 : u8 | request
+ *   in a session  = 1 : u8 | session : u64 | number : u64 | unacknowledged : u16 | request
+ *   registration  = 2 : u8 | ttl in ms : u64
+ *   activation    = 3 : u8 | version : u32           later requests have this version
+ *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
+ *   discarded     = 5 : u8                           replaces a request that an operator has skipped
  * ```
  *
- * A session's ID is the index of the entry that registered it. Its requests are numbered from 1. The client has
- * acknowledged the responses up to `number - unacknowledged`.
+ * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
+ * responses up to `number - unacknowledged`.
  */
 import { SerializationError } from '../base/errors.ts';
+import type { Entry } from '../core/entry.ts';
 import type { Codec } from '../ports/codec.ts';
-import { ByteReader, putCounter, u32At } from './bytes.ts';
+import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from './batch.ts';
+import { ByteReader, putCounter, putU32, u32At } from './bytes.ts';
 import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
 
-type AnyCodec = Codec<unknown, unknown>;
+type RequestEncoder = Pick<Codec<unknown, unknown>, 'encodeRequest'>;
 
-const [MARK_0, MARK_1, MARK_2, MARK_3] = [0xc1, 0x5e, 0x55, 0x10];
-const PLAIN = 0;
-const IN_SESSION = 1;
+export const PLAIN = 0;
+export const IN_SESSION = 1;
 const REGISTRATION = 2;
 const ACTIVATION = 3;
 const RECOVERY = 4;
+const DISCARDED = 5;
 
-const TYPE_OFFSET = 4;
-const SESSION_ID_OFFSET = 5;
-const NUMBER_OFFSET = 13;
-const UNACKNOWLEDGED_OFFSET = 21;
-const PLAIN_BYTES = 5;
-const REGISTRATION_BYTES = 13;
-const ACTIVATION_BYTES = 9;
-const RECOVERY_BYTES = 13;
+const SESSION_ID_OFFSET = 1;
+const NUMBER_OFFSET = 9;
+const UNACKNOWLEDGED_OFFSET = 17;
 
-const SESSION_HEADER_BYTES = 23;
+/** The bytes that precede the application's request. */
+export const PLAIN_HEADER_BYTES = 1;
+export const SESSION_HEADER_BYTES = 19;
 
 /** The maximum span from a session's oldest unacknowledged request to its newest. */
 export const UNACKNOWLEDGED_MAX = 4096;
 
 /** Identifies a request within a client session. */
 export interface RequestNumber {
-  /** The index of the entry that registered the session. */
+  /** The index of the session's registration. */
   readonly sessionId: number;
   readonly number: number;
   /** The client has received the responses up to this number, or no longer needs them. */
@@ -55,93 +54,161 @@ export type WrappedRequest =
   | (RequestNumber & { readonly type: 'in-session'; readonly request: Uint8Array })
   | { readonly type: 'registration'; readonly ttlMs: number }
   | { readonly type: 'activation'; readonly version: number }
-  | { readonly type: 'recovery'; readonly bumpIndex: number };
+  | { readonly type: 'recovery'; readonly bumpIndex: number }
+  | { readonly type: 'discarded' };
 
-/** Returns the payload for a request without a session. It is wrapped only if it starts with the mark. */
+/** Returns the payload for an encoded request without a session. */
 export function wrapPlain(request: Uint8Array): Uint8Array {
-  if (!isWrapped(request)) {
-    // Never return a `Buffer`: other nodes decode a plain `Uint8Array`, whose `slice` and `toString` behave
-    // differently.
-    const isPlain = request.constructor === Uint8Array;
-    return isPlain ? request : new Uint8Array(request.buffer, request.byteOffset, request.byteLength);
-  }
-  return wrapped(new Uint8Array(PLAIN_BYTES + request.byteLength), PLAIN, request);
+  return withHeader(PLAIN, PLAIN_HEADER_BYTES, request);
 }
 
-/**
- * Encodes a session's request, leaving space for the header. Frequent callers pass `defaultCodec` to skip the lookup.
- */
-export function encodeForSession(
-  codec: Pick<AnyCodec, 'encodeRequest'>,
+/** Encodes a request without a session. Frequent callers pass `defaultCodec` to skip the lookup. */
+export function encodePlain(
+  codec: RequestEncoder,
   request: unknown,
   defaultCodec: ValueCodec | null = requestCodecOf(codec),
 ): Uint8Array {
-  if (defaultCodec !== null) {
-    return defaultCodec.encode(request, SESSION_HEADER_BYTES);
-  }
-  const plain = wrapPlain(codec.encodeRequest(request));
-  return wrapped(new Uint8Array(SESSION_HEADER_BYTES + plain.byteLength), IN_SESSION, plain);
+  // The default codec zeroes the space that it reserves, and `PLAIN` is 0.
+  return defaultCodec?.encode(request, PLAIN_HEADER_BYTES) ?? wrapPlain(codec.encodeRequest(request));
 }
 
-/** Decodes the request in a payload. Requires `isInSession`. */
-export function decodeInSession(
-  codec: Pick<AnyCodec, 'decodeRequest'>,
-  payload: Uint8Array,
+/** Like `encodePlain`, but leaves space for the header that `putSessionHeader` fills in. */
+export function encodeForSession(
+  codec: RequestEncoder,
+  request: unknown,
   defaultCodec: ValueCodec | null = requestCodecOf(codec),
-): unknown {
-  return defaultCodec === null
-    ? codec.decodeRequest(requestIn(payload))
-    : defaultCodec.decode(payload, SESSION_HEADER_BYTES);
+): Uint8Array {
+  return (
+    defaultCodec?.encode(request, SESSION_HEADER_BYTES) ??
+    withHeader(IN_SESSION, SESSION_HEADER_BYTES, codec.encodeRequest(request))
+  );
 }
 
 /** Fills in the header of a payload that `encodeForSession` returned. */
 export function putSessionHeader(bytes: Uint8Array, sessionId: number, number: number, acknowledgedUpTo: number): void {
   const unacknowledged = number - acknowledgedUpTo;
-  putMark(bytes, IN_SESSION);
+  bytes[0] = IN_SESSION;
   putCounter(bytes, SESSION_ID_OFFSET, sessionId);
   putCounter(bytes, NUMBER_OFFSET, number);
   bytes[UNACKNOWLEDGED_OFFSET] = unacknowledged;
   bytes[UNACKNOWLEDGED_OFFSET + 1] = unacknowledged >>> 8;
 }
 
-/** True if the payload has a valid session header. The request after the header is not checked. */
-export function isInSession(payload: Uint8Array): boolean {
-  if (!isWrapped(payload) || payload[TYPE_OFFSET] !== IN_SESSION || payload.byteLength < SESSION_HEADER_BYTES) {
+/** True if the payload between `start` and `end` has a valid session header. The request after it is not checked. */
+export function isInSession(bytes: Uint8Array, start: number = 0, end: number = bytes.byteLength): boolean {
+  if (end - start < SESSION_HEADER_BYTES || bytes[start] !== IN_SESSION) {
     return false;
   }
-  const unacknowledged = unacknowledgedIn(payload);
-  return unacknowledged > 0 && unacknowledged <= Math.min(numberIn(payload), UNACKNOWLEDGED_MAX);
-}
-
-/** A cheaper `isInSession`, for a payload that was already validated. */
-export function isKnownInSession(payload: Uint8Array): boolean {
-  return payload[TYPE_OFFSET] === IN_SESSION && isWrapped(payload);
+  const number = numberIn(bytes, start);
+  const unacknowledged = unacknowledgedIn(bytes, start);
+  return Number.isSafeInteger(number) && unacknowledged > 0 && unacknowledged <= Math.min(number, UNACKNOWLEDGED_MAX);
 }
 
 /** Requires `isInSession`. */
-export function sessionIdIn(payload: Uint8Array): number {
-  return counterAt(payload, SESSION_ID_OFFSET);
+export function sessionIdIn(bytes: Uint8Array, start: number = 0): number {
+  return counterAt(bytes, start + SESSION_ID_OFFSET);
 }
 
 /** Requires `isInSession`. */
-export function numberIn(payload: Uint8Array): number {
-  return counterAt(payload, NUMBER_OFFSET);
+export function numberIn(bytes: Uint8Array, start: number = 0): number {
+  return counterAt(bytes, start + NUMBER_OFFSET);
 }
 
 /** Requires `isInSession`. */
-export function acknowledgedUpToIn(payload: Uint8Array, number: number = numberIn(payload)): number {
-  return number - unacknowledgedIn(payload);
+export function acknowledgedUpToIn(bytes: Uint8Array, start: number = 0): number {
+  return numberIn(bytes, start) - unacknowledgedIn(bytes, start);
 }
 
-/** Returns a view of the request after the header. Requires `isInSession`. */
-export function requestIn(payload: Uint8Array): Uint8Array {
-  const { buffer, byteOffset, byteLength } = payload;
-  const request = new Uint8Array(buffer, byteOffset + SESSION_HEADER_BYTES, byteLength - SESSION_HEADER_BYTES);
-  return isWrapped(request) ? plainIn(request) : request;
+export function encodeRegistration(ttlMs: number): Uint8Array {
+  return withCounter(REGISTRATION, ttlMs);
 }
 
-function unacknowledgedIn(payload: Uint8Array): number {
-  return (payload[UNACKNOWLEDGED_OFFSET] ?? 0) + 256 * (payload[UNACKNOWLEDGED_OFFSET + 1] ?? 0);
+/** True for a registration and for a request in a session, valid or not. */
+export function needsSessions(payload: Uint8Array): boolean {
+  return payload[0] === REGISTRATION || payload[0] === IN_SESSION;
+}
+
+export function encodeActivation(version: number): Uint8Array {
+  const bytes = Uint8Array.of(ACTIVATION, 0, 0, 0, 0);
+  putU32(bytes, 1, version);
+  return bytes;
+}
+
+/** Only the leader creates activations; it accepts none from others. */
+export function isActivation(payload: Uint8Array): boolean {
+  return payload[0] === ACTIVATION;
+}
+
+/** Only the offline tools create this request, alone in its entry. */
+export function encodeRecovery(bumpIndex: number): Uint8Array {
+  return withCounter(RECOVERY, bumpIndex);
+}
+
+/** Only the offline tools create this request. */
+export function encodeDiscarded(): Uint8Array {
+  return Uint8Array.of(DISCARDED);
+}
+
+/** The index in a recovery entry; `null` for any other entry. */
+export function bumpIndexIn({ kind, count, payload }: Entry): number | null {
+  if (kind !== 'normal' || payload[BATCH_HEADER_BYTES + REQUEST_PREFIX_BYTES] !== RECOVERY) {
+    return null;
+  }
+  const [first] = requestsOf(payload, count).map(unwrap);
+  return first?.type === 'recovery' ? first.bumpIndex : null;
+}
+
+/** Returns a view of the application's request in a payload; `null` if it has none, or is malformed. */
+export function requestIn(payload: Uint8Array): Uint8Array | null {
+  if (payload[0] === PLAIN) {
+    return payload.subarray(PLAIN_HEADER_BYTES);
+  }
+  return isInSession(payload) ? payload.subarray(SESSION_HEADER_BYTES) : null;
+}
+
+/**
+ * Parses a payload. The returned request is a view of it.
+ * @throws SerializationError if the payload is malformed
+ */
+export function unwrap(payload: Uint8Array): WrappedRequest {
+  const reader = new ByteReader(payload, makeError);
+  const wrapped = readRequest(reader, payload);
+  reader.end();
+  return wrapped;
+}
+
+function readRequest(reader: ByteReader, payload: Uint8Array): WrappedRequest {
+  const type = reader.u8();
+  switch (type) {
+    case PLAIN:
+      return { type: 'plain', request: reader.raw(reader.remaining) };
+    case IN_SESSION:
+      if (!isInSession(payload)) {
+        throw makeError('invalid session header');
+      }
+      reader.raw(SESSION_HEADER_BYTES - 1);
+      return {
+        type: 'in-session',
+        sessionId: sessionIdIn(payload),
+        number: numberIn(payload),
+        acknowledgedUpTo: acknowledgedUpToIn(payload),
+        request: reader.raw(reader.remaining),
+      };
+    case REGISTRATION:
+      return { type: 'registration', ttlMs: reader.counter() };
+    case ACTIVATION:
+      return { type: 'activation', version: reader.u32() };
+    case RECOVERY:
+      return { type: 'recovery', bumpIndex: reader.counter() };
+    case DISCARDED:
+      return { type: 'discarded' };
+    default:
+      throw makeError(`unknown type ${type}`);
+  }
+}
+
+function unacknowledgedIn(bytes: Uint8Array, start: number): number {
+  return (bytes[start + UNACKNOWLEDGED_OFFSET] ?? 0) + 256 * (bytes[start + UNACKNOWLEDGED_OFFSET + 1] ?? 0);
 }
 
 function counterAt(bytes: Uint8Array, at: number): number {
@@ -151,107 +218,19 @@ function counterAt(bytes: Uint8Array, at: number): number {
   return high === 0 ? low : low + 2 ** 32 * high;
 }
 
-export function encodeRegistration(ttlMs: number): Uint8Array {
-  const bytes = wrapped(new Uint8Array(REGISTRATION_BYTES), REGISTRATION, new Uint8Array(0));
-  putCounter(bytes, PLAIN_BYTES, ttlMs);
+function withHeader(type: number, headerBytes: number, request: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(headerBytes + request.byteLength);
+  bytes[0] = type;
+  bytes.set(request, headerBytes);
   return bytes;
 }
 
-/** True for a registration and for a request in a session, valid or not. */
-export function needsSessions(payload: Uint8Array): boolean {
-  return isWrapped(payload) && (payload[TYPE_OFFSET] === REGISTRATION || payload[TYPE_OFFSET] === IN_SESSION);
-}
-
-export function encodeActivation(version: number): Uint8Array {
-  const bytes = wrapped(new Uint8Array(ACTIVATION_BYTES), ACTIVATION, new Uint8Array(0));
-  new DataView(bytes.buffer).setUint32(PLAIN_BYTES, version, true);
+function withCounter(type: number, value: number): Uint8Array {
+  const bytes = new Uint8Array(9);
+  bytes[0] = type;
+  putCounter(bytes, 1, value);
   return bytes;
-}
-
-/** Only the leader creates activations; it accepts none from others. */
-export function isActivation(payload: Uint8Array): boolean {
-  return isWrapped(payload) && payload[TYPE_OFFSET] === ACTIVATION;
-}
-
-export function encodeRecovery(bumpIndex: number): Uint8Array {
-  const bytes = wrapped(new Uint8Array(RECOVERY_BYTES), RECOVERY, new Uint8Array(0));
-  putCounter(bytes, PLAIN_BYTES, bumpIndex);
-  return bytes;
-}
-
-/** The index in a recovery entry; `null` for any other payload. Only the offline tools create such entries. */
-export function bumpIndexIn(payload: Uint8Array): number | null {
-  const request = isWrapped(payload) && payload[TYPE_OFFSET] === RECOVERY ? unwrap(payload) : null;
-  return request?.type === 'recovery' ? request.bumpIndex : null;
-}
-
-export function isWrapped(payload: Uint8Array): boolean {
-  return payload[0] === MARK_0 && payload[1] === MARK_1 && payload[2] === MARK_2 && payload[3] === MARK_3;
-}
-
-/**
- * Parses a payload. Requires `isWrapped`. The returned request is a view of the payload.
- * @throws SerializationError if the payload is malformed
- */
-export function unwrap(payload: Uint8Array): WrappedRequest {
-  const reader = new ByteReader(payload, makeError);
-  reader.u32();
-  const type = reader.u8();
-  if (type === PLAIN) {
-    return { type: 'plain', request: reader.raw(reader.remaining) };
-  }
-  if (type === REGISTRATION) {
-    const ttlMs = reader.counter();
-    reader.end();
-    return { type: 'registration', ttlMs };
-  }
-  if (type === ACTIVATION) {
-    const version = reader.u32();
-    reader.end();
-    return { type: 'activation', version };
-  }
-  if (type === RECOVERY) {
-    const bumpIndex = reader.counter();
-    reader.end();
-    return { type: 'recovery', bumpIndex };
-  }
-  if (type !== IN_SESSION) {
-    throw makeError(`unknown type ${type}`);
-  }
-  if (!isInSession(payload)) {
-    throw makeError('invalid header');
-  }
-  return {
-    type: 'in-session',
-    sessionId: sessionIdIn(payload),
-    number: numberIn(payload),
-    acknowledgedUpTo: acknowledgedUpToIn(payload),
-    request: requestIn(payload),
-  };
-}
-
-/** The inverse of `wrapPlain`. */
-function plainIn(request: Uint8Array): Uint8Array {
-  if (request[TYPE_OFFSET] === PLAIN) {
-    return request.subarray(PLAIN_BYTES);
-  }
-  throw makeError('nested session wrapper');
-}
-
-/** Writes the mark, the type and the request. The caller fills in the fields between them. */
-function wrapped(bytes: Uint8Array, type: number, request: Uint8Array): Uint8Array {
-  putMark(bytes, type);
-  bytes.set(request, bytes.byteLength - request.byteLength);
-  return bytes;
-}
-
-function putMark(bytes: Uint8Array, type: number): void {
-  bytes[0] = MARK_0;
-  bytes[1] = MARK_1;
-  bytes[2] = MARK_2;
-  bytes[3] = MARK_3;
-  bytes[TYPE_OFFSET] = type;
 }
 
 const makeError = (problem: string, cause?: unknown): SerializationError =>
-  new SerializationError(`cannot decode a session request: ${problem}`, cause);
+  new SerializationError(`cannot decode the header of a request: ${problem}`, cause);

@@ -20,6 +20,8 @@ const FLOAT = new DataView(new ArrayBuffer(8));
 export class ValueReader {
   protected bytes: Uint8Array = NO_BYTES;
   protected at = 0;
+  /** The offset at which the input ends. `bytes` may continue with other data. */
+  #end = 0;
   /** The decoded objects, in the order in which they began. References are indexes into this list. */
   protected readonly objects: object[] = [];
   readonly #rules: ValueRules;
@@ -30,15 +32,15 @@ export class ValueReader {
   }
 
   /**
-   * Decodes the value that extends from `start` to the end of `bytes`. The result does not refer to `bytes`.
+   * Decodes the value that extends from `start` to `end`. The result does not refer to `bytes`.
    * @throws SerializationError or RangeError if the bytes are invalid
    */
-  decode(bytes: Uint8Array, start: number): unknown {
-    this.open(bytes, start);
+  decode(bytes: Uint8Array, start: number, end: number = bytes.byteLength): unknown {
+    this.open(bytes, start, end);
     try {
       const value = this.read(0);
-      if (this.at !== bytes.byteLength) {
-        throw this.corrupt(`${bytes.byteLength - this.at} unexpected trailing bytes`);
+      if (this.at !== end) {
+        throw this.corrupt(`${end - this.at} unexpected trailing bytes`);
       }
       return value;
     } finally {
@@ -50,8 +52,9 @@ export class ValueReader {
     }
   }
 
-  protected open(bytes: Uint8Array, start: number): void {
+  protected open(bytes: Uint8Array, start: number, end: number = bytes.byteLength): void {
     this.bytes = bytes;
+    this.#end = end;
     this.at = start;
   }
 
@@ -330,7 +333,7 @@ export class ValueReader {
   }
 
   protected byte(): number {
-    const byte = this.bytes[this.at];
+    const byte = this.at < this.#end ? this.bytes[this.at] : undefined;
     if (byte === undefined) {
       throw this.corrupt('unexpected end of data');
     }
@@ -340,8 +343,8 @@ export class ValueReader {
 
   #endOf(length: number): number {
     const end = this.at + length;
-    if (end > this.bytes.length) {
-      throw this.corrupt(`truncated: ${length} bytes needed, but only ${this.bytes.length - this.at} remain`);
+    if (end > this.#end) {
+      throw this.corrupt(`truncated: ${length} bytes needed, but only ${this.#end - this.at} remain`);
     }
     return end;
   }

@@ -1,6 +1,7 @@
 /** The connections to all peers, kept in sync with the membership. */
 
 import { PayloadTooLargeError, PeerRefusedError } from '../base/errors.ts';
+import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES } from '../codec/batch.ts';
 import type { ReplicateEffect } from '../core/effect.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, Membership } from '../core/membership/membership.ts';
@@ -107,7 +108,8 @@ export class Peers {
     }
     const takes = (id: NodeId): number =>
       this.isUnreachable(id) ? 0 : (this.connection(id)?.maxMessageBytes ?? Number.POSITIVE_INFINITY);
-    const limitBytes = quorumValue(this.#deps.configs(), takes) - MESSAGE_OVERHEAD_BYTES;
+    const limitBytes =
+      quorumValue(this.#deps.configs(), takes) - MESSAGE_OVERHEAD_BYTES - BATCH_HEADER_BYTES - REQUEST_PREFIX_BYTES;
     if (limitBytes < 0 || payload.byteLength <= limitBytes) {
       return payload;
     }

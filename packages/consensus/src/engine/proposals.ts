@@ -4,10 +4,13 @@
  * term, the caller gets its response; otherwise the proposal was overwritten and certainly not applied.
  */
 
+import type { BatchReceiver } from '../apply/applier.ts';
 import type { TimeLimit } from '../base/deadline.ts';
 import { NotLeaderError } from '../base/errors.ts';
 import { SerialMap } from '../base/serial-map.ts';
+import { encodeBatch, NO_TAG } from '../codec/batch.ts';
 import type { Effect } from '../core/effect.ts';
+import type { Entry } from '../core/entry.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
 import type { Call, CallKind, Calls } from './calls.ts';
@@ -199,7 +202,7 @@ export class Proposals {
       }
     }
     this.#submitted.push(wanted);
-    return wanted.map(({ payload }) => payload);
+    return wanted.map(({ payload }) => encodeBatch(NO_TAG, [payload]));
   }
 
   onProposed({ accepted, firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
@@ -216,6 +219,15 @@ export class Proposals {
       }
       index += 1;
     }
+  }
+
+  /** See `ApplierDeps.claim`. */
+  claim(entry: Entry): BatchReceiver {
+    return {
+      decoded: null,
+      needsResponses: this.isAwaited(entry.logId.index),
+      onResult: (_position, applied, response, nowMs) => this.settle(applied, response, nowMs),
+    };
   }
 
   /** True if a caller on this node needs the response of the entry at `index`, or may still need it. */

@@ -87,14 +87,6 @@ export class Reads {
     return this.#deps.readableIndex() !== null;
   }
 
-  /** Resolves when the state is consistent or the node stops. Returns `null` if the state is already consistent. */
-  whenConsistent(): Promise<void> | null {
-    if (this.isConsistent) {
-      return null;
-    }
-    return this.whenApplied(0, { timeoutMs: Number.MAX_SAFE_INTEGER }).catch(() => undefined);
-  }
-
   onApplied(appliedIndex: LogIndex): void {
     this.#waiting.advance(appliedIndex);
   }

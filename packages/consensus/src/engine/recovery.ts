@@ -187,7 +187,7 @@ async function createPlan(deps: RecoveryDeps, snapshot: StoredSnapshot | null): 
     entryAtApplied: (await entryAt(applied.index))?.logId ?? null,
     snapshot: snapshot?.meta.lastLogId ?? null,
     isStateDurable: stateMachine.isDurable,
-    bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry.payload),
+    bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry),
   });
 }
 

@@ -2,12 +2,14 @@
  * Applies the committed entries at startup. It uses the same `Applier` and `SnapshotBuilder` classes as a running node,
  * but separate instances: those of a running node report to the core, which is created from the result of the replay.
  */
+
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { entryBytes } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
+import type { Codec } from '../ports/codec.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
@@ -31,6 +33,7 @@ export interface ReplayDeps {
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
   readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly codec: Codec<unknown, unknown>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -69,13 +72,13 @@ export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgr
       timers,
       logStore: { read },
       cache: { slice: () => null },
-      keep: (_logId, response) => response,
+      codec: deps.codec,
       snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: checkpoints.building }),
-      onResult: () => undefined,
-      onApplied: ({ index }) => {
-        checkpoints.buildIfDue();
-        reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index });
-      },
+      claim: () => null,
+      onRequestFailed: () => undefined,
+      onApplied: ({ index }) =>
+        reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index }),
+      onEntryEnd: () => checkpoints.buildIfDue(),
       onFailure: (error) => failures.push(error),
     },
     new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
@@ -114,7 +117,7 @@ class Checkpoints {
       isEnabled && !stateMachine.isDurable ? clock.nowMs() + CHECKPOINT_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
-  /** Must be called between two calls of `apply`. After a failed build, no further one is attempted. */
+  /** Must be called between two entries. After a failed build, no further one is attempted. */
   buildIfDue(): void {
     const { clock, logger, nodeId } = this.#deps;
     const startedMs = clock.nowMs();
@@ -157,7 +160,7 @@ function createBuilder(deps: ReplayDeps, onStoreFailure: (error: unknown) => voi
       policy: { logsSinceLast: 0, logBytesSinceLast: 0, isLogDurable: false },
       logBytes: () => 0,
       backoffMinMs: 0,
-      whenConsistent: () => null,
+      whenAtEntryEnd: () => null,
       whenDurable: async () => undefined,
       lock: new StoreLock(),
       isStateWrong: () => false,

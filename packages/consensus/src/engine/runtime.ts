@@ -174,7 +174,7 @@ export class Runtime {
       post,
       stopSignal: this.#stopping.signal,
       cache: new LogCache(initial.last.index, config.logCacheBytes),
-      responses: new ResultCodec(codec, (index) => group.proposals.isAwaited(index)),
+      responses: new ResultCodec(codec),
       identity: new Identity({ logStore, random }, identity, fail),
       switches: new Switches(post, config),
       health: new Health({ nodeId, config, clock, events, group, stopped }),

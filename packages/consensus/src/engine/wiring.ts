@@ -25,7 +25,6 @@ import { MovedMembers } from '../cluster/moved-members.ts';
 import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import type { NodeId } from '../core/ids.ts';
-import { FailedRequest } from '../ports/apply-function.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
 import { Forwarder } from '../rpc/forwarder.ts';
 import { Inbound } from '../rpc/inbound.ts';
@@ -200,7 +199,7 @@ function createPeers(context: NodeContext, movedMembers: MovedMembers, snapshots
 }
 
 function createApplier(context: NodeContext, snapshots: () => Snapshots): Applier {
-  const { stateMachine, logStore, cache, clock, timers, observer, group, responses, events, waiters, fail } = context;
+  const { stateMachine, logStore, cache, clock, timers, observer, group, codec, events, waiters, fail } = context;
   return new Applier(
     {
       stateMachine,
@@ -209,19 +208,15 @@ function createApplier(context: NodeContext, snapshots: () => Snapshots): Applie
       clock,
       timers,
       observer,
-      keep: (logId, response) => responses.keep(logId, response),
+      codec,
       snapshots: () => snapshots().builder,
-      onResult: (logId, result, nowMs) => {
-        group.proposals.settle(logId, result, nowMs);
-        if (result instanceof FailedRequest) {
-          events.emit({ type: 'request-failed', logId, isUndone: result.isUndone, error: result.error });
-        }
-      },
-      onApplied: ({ index }) => {
+      claim: (entry) => group.proposals.claim(entry),
+      onRequestFailed: (logId, { isUndone, error }) => events.emit({ type: 'request-failed', logId, isUndone, error }),
+      onApplied: () => {
         group.onApplied();
-        snapshots().onApplied(index);
         waiters.onChange();
       },
+      onEntryEnd: (lastIndex, firstIndex) => snapshots().onApplied(lastIndex, firstIndex),
       onFailure: fail,
     },
     group.applyQueue,

@@ -1,6 +1,9 @@
 /** `inspectStorage` and `verifyStorage`: read-only reports on a data directory. */
+
 import { COUNT, checkOptions, required, STRING } from '../base/validation.ts';
-import type { EntryKind } from '../core/entry.ts';
+import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from '../codec/batch.ts';
+import { requestIn } from '../codec/session-bytes.ts';
+import type { Entry, EntryKind } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Membership, StoredMembership } from '../core/membership/membership.ts';
@@ -35,14 +38,15 @@ export interface InspectOptions extends OfflineOptions {
   readonly limit?: number | undefined;
 }
 
-/** A log entry, as `inspectStorage` returns it. */
+/** One index of the log, as `inspectStorage` returns it. Each request of a batch is listed separately. */
 export interface InspectedEntry {
   readonly logId: LogId;
   readonly kind: EntryKind;
   /** The leader's timestamp, in milliseconds since 1970. */
   readonly timeMs: number;
-  /** The size of the encoded record. */
+  /** The size of the encoded record, or the request's share of it. */
   readonly sizeBytes: number;
+  /** The encoded request of a `normal` entry. The library's own requests start with their type. */
   readonly payload: Uint8Array;
   /** Set for membership entries. */
   readonly membership: Membership | null;
@@ -176,12 +180,32 @@ async function readEntries(
       fromIndex,
       toIndex,
       progress: new ProgressTracker({ signal }),
-      onEntry: ({ logId, kind, timeMs, payload, membership }, record) =>
-        entries.push({ logId, kind, timeMs, sizeBytes: record.byteLength, payload, membership }),
+      onEntry: (entry, record) =>
+        entries.push(
+          ...inspectEntry(entry, record.byteLength).filter(
+            ({ logId }) => logId.index >= fromIndex && logId.index < toIndex,
+          ),
+        ),
       onIssue: (issue) => issues.push(issue),
     });
   }
   return { entries, issues };
+}
+
+function inspectEntry({ logId, kind, count, timeMs, payload, membership }: Entry, sizeBytes: number): InspectedEntry[] {
+  if (kind !== 'normal') {
+    return [{ logId, kind, timeMs, sizeBytes, payload, membership }];
+  }
+  // The first request also accounts for the headers that all share.
+  const headerBytes = sizeBytes - payload.byteLength + BATCH_HEADER_BYTES;
+  return requestsOf(payload, count).map((request, position) => ({
+    logId: { term: logId.term, index: logId.index + position },
+    kind,
+    timeMs,
+    sizeBytes: (position === 0 ? headerBytes : 0) + REQUEST_PREFIX_BYTES + request.byteLength,
+    payload: requestIn(request) ?? request,
+    membership,
+  }));
 }
 
 /**

@@ -2,6 +2,7 @@
 
 import { makeClusterId } from '../base/cluster-id.ts';
 import { describeValue } from '../base/errors.ts';
+import { encodeBatch, NO_TAG } from '../codec/batch.ts';
 import { encodeRecovery } from '../codec/session-bytes.ts';
 import { type Entry, membershipEntry, normalEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
@@ -98,7 +99,7 @@ export function recoveryEntries(
   }
   return [
     membershipEntry({ ...lastLogId, index: lastLogId.index - 1 }, timeMs, membership),
-    normalEntry(lastLogId, timeMs, encodeRecovery(bumpIndex)),
+    normalEntry(lastLogId, timeMs, encodeBatch(NO_TAG, [encodeRecovery(bumpIndex)])),
   ];
 }
 

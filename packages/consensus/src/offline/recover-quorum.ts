@@ -1,4 +1,5 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
+
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../base/errors.ts';
 import {
   BOOLEAN,
@@ -10,7 +11,9 @@ import {
   required,
   STRING,
 } from '../base/validation.ts';
-import { blankEntry, type Entry } from '../core/entry.ts';
+import { encodeBatch, requestsOf, tagOf } from '../codec/batch.ts';
+import { encodeDiscarded, requestIn } from '../codec/session-bytes.ts';
+import { type Entry, normalEntry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { COUNTER_MAX, compareLogIds, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
@@ -351,8 +354,8 @@ function planWrites(plan: RecoverQuorumPlan, { lastPurged, lastTimeMs }: Storage
 }
 
 /**
- * Replaces an entry by a blank one, so that all others keep their indexes. The log is append-only, so it is truncated at that
- * entry and the rest is appended again.
+ * Replaces a request by one that has no effect, so that all others keep their indexes. The log is append-only, so it is
+ * truncated at the request's entry and the rest is appended again.
  */
 async function planSkip(
   view: LogView,
@@ -379,15 +382,18 @@ async function planSkip(
   if (entry === undefined || plan.discardLog) {
     throw new RangeError(`cannot skip entry ${index}: the log ends at ${end.index}`);
   }
-  const { logId, kind, timeMs, payload } = entry;
+  const { logId, kind, timeMs, payload, count } = entry;
   if (kind !== 'normal') {
     throw new RangeError(`cannot skip entry ${index}: it is a ${kind} entry, not a request`);
   }
+  const requests = requestsOf(payload, count);
+  const [skipped = payload] = requests.splice(index - logId.index, 1, encodeDiscarded());
+  const replacement = normalEntry(logId, timeMs, encodeBatch(tagOf(payload), requests), count);
   return {
-    entry: { logId, timeMs, payload },
+    entry: { logId: { term: logId.term, index }, timeMs, payload: requestIn(skipped) ?? skipped },
     writes: [
-      { type: 'truncate', fromIndex: index },
-      { type: 'append', entries: [blankEntry(logId, timeMs), ...rest] },
+      { type: 'truncate', fromIndex: logId.index },
+      { type: 'append', entries: [replacement, ...rest] },
     ],
   };
 }

@@ -273,14 +273,15 @@ class LogSummary {
     this.lastLogId = lastPurged;
   }
 
-  add({ logId: id, timeMs, membership, payload }: Entry): void {
+  add(entry: Entry): void {
+    const { logId: id, timeMs, membership } = entry;
     if (this.#boundaries.at(-1)?.term !== id.term) {
       this.#boundaries.push(id);
     }
     this.lastLogId = id;
     this.lastTimeMs = timeMs;
     this.entryCount += 1;
-    this.bumpIndex = bumpIndexIn(payload);
+    this.bumpIndex = bumpIndexIn(entry);
     if (membership !== null) {
       this.memberships.push({ logId: id, membership });
     }

@@ -85,7 +85,7 @@ export interface StateMachine<Request, Response, View = unknown> {
   readonly isDurable: boolean;
   /**
    * Set this if payloads are only read by the codec that is passed to `open`. They are then passed as stored in the
-   * log, which saves a copy for client sessions. By default, a payload is exactly what the application's codec
+   * log, with a header, which saves a copy. By default, a payload is exactly what the application's codec
    * produced.
    */
   readonly readsByCodec?: boolean;
@@ -150,7 +150,7 @@ export interface StateMachine<Request, Response, View = unknown> {
    * `ConsensusNode.read` gets no argument.
    */
   read?<T>(query: (view: View) => T): T;
-  /** Captures the current state or a later one. If nodes compare their states, applying pauses until this resolves. */
+  /** Captures the current state. The node applies nothing until this resolves. */
   snapshot(): Promise<StateSnapshot>;
   /**
    * Lets a durable state compact the log without periodic snapshots. The log is purged once this resolves, so every

@@ -115,7 +115,7 @@ export class NodeService implements Service {
   async call(argument: unknown, deadline: Deadline): Promise<unknown> {
     const runtime = this.#runtime;
     const { codec, timers } = runtime.context;
-    const request = { payload: codec.encodeRequest(argument) };
+    const request = { payload: codec.encode(argument) };
     const attempt = (): Promise<ResponseOf<'call'>> => {
       const limit = deadline.rest;
       return isCoreLeader(runtime)

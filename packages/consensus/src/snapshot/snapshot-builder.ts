@@ -21,14 +21,17 @@ export interface SnapshotBuilderDeps {
   readonly backoffMinMs: number;
   /** Returns the size of the entries after `afterIndex`, up to and including `index`. */
   readonly logBytes: (afterIndex: LogIndex, index: LogIndex) => number;
-  /** Resolves when no entry is partly applied; returns `null` if that is already the case. */
-  readonly whenConsistent: () => Promise<void> | null;
+  /** See `Applier.whenAtEntryEnd`. */
+  readonly whenAtEntryEnd: () => Promise<void> | null;
   /** Resolves when all entries up to `index` are applied and durable in this node's log. */
   readonly whenDurable: (index: LogIndex) => Promise<void>;
   /** True if this node's state has diverged from the majority's. No snapshot of it is published. */
   readonly isStateWrong: () => boolean;
-  /** `checksum` covers the content of the state; it is `null` if the state machine does not compute one. */
-  readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
+  /**
+   * `checksum` covers the content of the state; it is `null` if the state machine does not compute one. `isCommon` is
+   * true if the snapshot ends an interval, so that other nodes build one at the same index.
+   */
+  readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean) => void;
   /** Called when a build starts during which nothing can be applied. See `StateSnapshot.pauseReason`. */
   readonly onPausing?: (reason: string) => void;
   /** Called for each failed sync or build, except for those started by `build`, whose caller gets the error. */
@@ -62,6 +65,8 @@ export class SnapshotBuilder {
   /** The applied index and the log time at which the interval trigger was last evaluated. */
   #intervalIndex: LogIndex;
   #intervalTimeMs: number | null = null;
+  /** The last index of the latest applied entry that contains a multiple of `logsSinceLast`. */
+  #commonIndex: LogIndex = 0;
   /** True from the moment a snapshot is due until an attempt to build it ends without an error. */
   #isDue = false;
   /** See `LogSinceSnapshot`; `null` unless a state that is synced in place was copied since its last sync. */
@@ -82,7 +87,8 @@ export class SnapshotBuilder {
   }
 
   /**
-   * The index that ends the current interval. The applier ends a batch there, so that all nodes capture the same state.
+   * The index that ends the current interval. The applier stops at the end of the entry that contains it, so that all
+   * nodes capture the same state.
    */
   get nextIndex(): LogIndex {
     const { policy, isStateWrong } = this.#deps;
@@ -93,7 +99,7 @@ export class SnapshotBuilder {
     return (Math.floor(index / policy.logsSinceLast) + 1) * policy.logsSinceLast;
   }
 
-  /** Pending while the state at the end of an interval is being captured. Nothing may be applied until it resolves. */
+  /** Pending while the state is being captured. Nothing may be applied until it resolves. */
   get barrier(): Promise<void> | null {
     return this.#barrier;
   }
@@ -108,9 +114,12 @@ export class SnapshotBuilder {
     return this.#backoff !== null && (this.isBuilding || clock.nowMs() < this.#backoff.untilMs + backoffMinMs);
   }
 
-  /** Starts a snapshot, or a sync in place, if one is due. */
-  onApplied(appliedIndex: LogIndex): void {
+  /** Starts a snapshot, or a sync in place, if one is due after the entry from `firstIndex` to `appliedIndex`. */
+  onApplied(appliedIndex: LogIndex, firstIndex: LogIndex = appliedIndex): void {
     const { policy, logBytes, isStateWrong, inPlace } = this.#deps;
+    if (appliedIndex % policy.logsSinceLast <= appliedIndex - firstIndex) {
+      this.#commonIndex = appliedIndex;
+    }
     if (this.#building !== null || isStateWrong()) {
       return;
     }
@@ -249,40 +258,38 @@ export class SnapshotBuilder {
   }
 
   async #build(): Promise<StoredSnapshot | null> {
-    const { inPlace, whenConsistent } = this.#deps;
+    const { inPlace, whenAtEntryEnd } = this.#deps;
     if (inPlace !== undefined) {
       await requireSpace(inPlace);
       this.#bytesDuringBuild ??= 0;
     }
-    const consistent = whenConsistent();
-    if (consistent !== null) {
-      await consistent;
+    for (let pending = whenAtEntryEnd(); pending !== null && !this.#isStopped; pending = whenAtEntryEnd()) {
+      await pending;
     }
     if (this.#isStopped) {
       return null;
     }
+    const commonIndex = this.#commonIndex;
     const view = await this.#capture();
     try {
-      return this.#isStopped || view.applied.lastApplied.index <= this.#snapshotIndex ? null : await this.#store(view);
+      const { index } = view.applied.lastApplied;
+      return this.#isStopped || index <= this.#snapshotIndex ? null : await this.#store(view, index === commonIndex);
     } finally {
       await view.close();
     }
   }
 
+  /** Pauses the applier, because the state machine could otherwise capture a later state, within an entry. */
   #capture(): Promise<StateSnapshot> {
-    const { stateMachine, policy } = this.#deps;
-    const isEndOfInterval = stateMachine.applied().lastApplied.index % policy.logsSinceLast === 0;
-    const view = stateMachine.snapshot();
-    if (isEndOfInterval) {
-      const lift = (): void => {
-        this.#barrier = null;
-      };
-      this.#barrier = view.then(lift, lift);
-    }
+    const view = this.#deps.stateMachine.snapshot();
+    const lift = (): void => {
+      this.#barrier = null;
+    };
+    this.#barrier = view.then(lift, lift);
     return view;
   }
 
-  async #store(view: StateSnapshot): Promise<StoredSnapshot | null> {
+  async #store(view: StateSnapshot, isCommon: boolean): Promise<StoredSnapshot | null> {
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {
       return null;
@@ -293,7 +300,7 @@ export class SnapshotBuilder {
     const meta = this.#meta(view.applied);
     const writer = await this.#deps.snapshotStore.create(meta, view.codecId);
     try {
-      return await this.#write(view, meta, writer);
+      return await this.#write(view, meta, writer, isCommon);
     } catch (error) {
       // A snapshot from the leader has taken over the store, which is not a failure.
       if (lease.isRevoked()) {
@@ -305,7 +312,12 @@ export class SnapshotBuilder {
     }
   }
 
-  async #write(view: StateSnapshot, meta: SnapshotMeta, writer: SnapshotWriter): Promise<StoredSnapshot | null> {
+  async #write(
+    view: StateSnapshot,
+    meta: SnapshotMeta,
+    writer: SnapshotWriter,
+    isCommon: boolean,
+  ): Promise<StoredSnapshot | null> {
     const { stateMachine, timers, whenDurable, isStateWrong, onBuilt, inPlace } = this.#deps;
     const { index } = meta.lastLogId;
     for await (const chunk of view.chunks()) {
@@ -329,7 +341,7 @@ export class SnapshotBuilder {
       const appliedIndex = stateMachine.applied().lastApplied.index;
       this.#bytesDuringBuild = this.#estimateBytes(appliedIndex - this.#snapshotIndex, appliedIndex);
     }
-    onBuilt(snapshot, view.checksum?.() ?? null);
+    onBuilt(snapshot, view.checksum?.() ?? null, isCommon);
     return snapshot;
   }
 

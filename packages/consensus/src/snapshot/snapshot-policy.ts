@@ -2,8 +2,8 @@
  * Decides when a node takes a snapshot in order to compact its log (§7).
  *
  * There are two triggers. The size trigger fires when the log has grown by `logBytesSinceLast`, so that large requests
- * cannot fill the disk. The interval trigger fires after every entry whose index is a multiple of `logsSinceLast`. All
- * nodes reach the same multiples, which lets them compare the checksums of their states. The rules that skip intervals
+ * cannot fill the disk. The interval trigger fires after every entry that contains a multiple of `logsSinceLast`. All
+ * nodes apply the same entries, which lets them compare the checksums of their states. The rules that skip intervals
  * therefore depend on values that are the same, or nearly the same, on every node.
  */
 

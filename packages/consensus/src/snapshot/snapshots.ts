@@ -78,8 +78,9 @@ export class Snapshots {
     });
   }
 
-  onApplied(index: LogIndex): void {
-    this.builder.onApplied(index);
+  /** Called at the end of an entry. See `SnapshotBuilder.onApplied`. */
+  onApplied(index: LogIndex, firstIndex: LogIndex): void {
+    this.builder.onApplied(index, firstIndex);
     this.#clearRejection(index);
   }
 
@@ -124,10 +125,10 @@ export class Snapshots {
         // The core knows only the sizes of entries that were appended after it started.
         logBytes: (afterIndex, index) =>
           (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
-        whenConsistent: () => group.reads.whenConsistent(),
+        whenAtEntryEnd: () => this.#deps.applier.whenAtEntryEnd(),
         whenDurable: (index) => group.whenDurable(index),
         isStateWrong: () => group.applyQueue.isStateWrong,
-        onBuilt: (built, checksum) => this.#onBuilt(built, checksum),
+        onBuilt: (built, checksum, isCommon) => this.#onBuilt(built, checksum, isCommon),
         onPausing: (reason) => this.#deps.events.emit({ type: 'snapshot-pauses-writes', reason }),
         onFailed: (error) => this.#onBuildFailed(error),
         inPlace: sync && {
@@ -195,15 +196,14 @@ export class Snapshots {
     }
   }
 
-  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
-    const { config, events, group, stateMachine } = this.#deps;
+  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean): void {
+    const { events, group, stateMachine } = this.#deps;
     const { lastLogId } = meta;
     group.post({ type: 'snapshot-built', meta });
     this.#clearFailures();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     // A state that is synced in place is never compared, because a repair would roll it back past its last sync.
-    const isCommon = lastLogId.index % config.snapshotLogsSinceLast === 0 && stateMachine.syncInPlace === undefined;
-    if (checksum !== null && isCommon) {
+    if (checksum !== null && isCommon && stateMachine.syncInPlace === undefined) {
       this.stateCheck.onBuilt({ at: lastLogId, ...checksum });
     }
   }

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Applier } from '../../src/apply/applier.ts';
+import { Applier, type ApplierDeps } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
-import { type LogId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { type Entry, lastIndexOf, normalEntry } from '../../src/core/entry.ts';
+import { logId as logIdOf, NO_LOG_ID } from '../../src/core/ids.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
-import { entries, watch } from '../support/fake-node.ts';
+import { batchOf, entries, watch } from '../support/fake-node.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
+import { wrapState } from '../support/wrap-state.ts';
 
 interface Kit {
   readonly time: FakeTime;
@@ -21,13 +23,21 @@ interface Kit {
 }
 
 /** A log of `lastIndex` entries of term 1, all cached, none applied. */
-async function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit> {
+function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit> {
+  return kitOf(entries(1, 1, lastIndex + 1), cacheBytes);
+}
+
+async function kitOf(
+  log: readonly Entry[],
+  cacheBytes: number = 1e9,
+  overrides: Partial<ApplierDeps> = {},
+): Promise<Kit> {
   const time = new FakeTime();
   const store = new FakeLogStore();
   await store.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
-  await store.append(entries(1, 1, lastIndex + 1));
+  await store.append(log);
   const cache = new LogCache(0, cacheBytes);
-  cache.append(entries(1, 1, lastIndex + 1));
+  cache.append(log);
   const machine = new FakeStateMachine();
   const kit = {
     time,
@@ -40,16 +50,22 @@ async function makeKit(lastIndex: number, cacheBytes: number = 1e9): Promise<Kit
   };
   const applier = new Applier(
     {
-      stateMachine: machine,
+      ...wrapState(machine),
       logStore: store,
       cache,
       clock: time,
       timers: time,
-      keep: (_id: LogId, response: unknown) => response,
       snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
-      onResult: (id, response) => kit.results.push(`${id.index}=${String(response)}`),
+      claim: () => ({
+        decoded: null,
+        needsResponses: true,
+        onResult: (_position, id, response) => kit.results.push(`${id.index}=${String(response)}`),
+      }),
+      onRequestFailed: () => undefined,
+      onEntryEnd: () => undefined,
       onApplied: (id) => kit.applied.push(id.index),
       onFailure: (error) => kit.failures.push(error),
+      ...overrides,
     },
     new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
@@ -248,4 +264,80 @@ test('finishes the current batch and applies nothing more after stop', async () 
   await settle();
   assert.equal(stopped.status(), 'fulfilled');
   assert.deepEqual(machine.batches, [1]);
+});
+
+/** A log whose entries have these numbers of requests. Each request contains its index. */
+function batchKit(counts: readonly number[], overrides: Partial<ApplierDeps> = {}): Promise<Kit> {
+  let next = 1;
+  const log = counts.map((count) => {
+    const first = next;
+    next += count;
+    return normalEntry(logIdOf(1, first), 0, batchOf(...upTo(count).map((n) => `r${first + n - 1}`)), count);
+  });
+  const slice = (from: number, to: number): Entry[] =>
+    log.filter((entry) => lastIndexOf(entry) >= from && entry.logId.index < to);
+  return kitOf([], 1e9, { cache: { slice }, ...overrides });
+}
+
+test('gives each request of a batch its own index, and claims each entry once', async () => {
+  const seen: string[] = [];
+  const { applier, machine } = await batchKit([4, 1, 2], {
+    claim: ({ logId }) => {
+      seen.push(`claim ${logId.index}`);
+      const onResult = (position: number, id: { index: number }, response: unknown): void =>
+        void seen.push(`${position} ${id.index} ${response}`);
+      return logId.index === 5 ? null : { decoded: null, needsResponses: true, onResult };
+    },
+  });
+  applier.commit(7);
+  assert.deepEqual(
+    machine.state,
+    upTo(7).map((index) => `r${index}`),
+  );
+  assert.deepEqual(
+    seen.filter((line) => line.startsWith('claim')),
+    ['claim 1', 'claim 5', 'claim 6'],
+  );
+  assert.deepEqual(
+    seen.filter((line) => !line.startsWith('claim')),
+    ['0 1 done r1', '1 2 done r2', '2 3 done r3', '3 4 done r4', '0 6 done r6', '1 7 done r7'],
+  );
+});
+
+test('pauses within a batch, but reports only the ends of batches for snapshots', async () => {
+  const ends: number[][] = [];
+  const { time, applier, machine } = await batchKit([10, 10], { onEntryEnd: (...end) => ends.push(end) });
+  machine.onApply = () => time.spend(1);
+  applier.commit(20);
+  assert.equal(applier.queue.applied.index, 2);
+  let appliedAtEnd = 0;
+  void applier.whenAtEntryEnd()?.then(() => {
+    appliedAtEnd = applier.queue.applied.index;
+  });
+  await time.runTurns();
+  assert.deepEqual([appliedAtEnd, applier.whenAtEntryEnd()], [10, null]);
+  assert.deepEqual(ends, [
+    [10, 1],
+    [20, 11],
+  ]);
+});
+
+test('ends a call of apply with the first batch that reaches the next snapshot index', async () => {
+  const ends: number[] = [];
+  const snapshots = () => ({ nextIndex: 1000, barrier: null });
+  const { applier } = await batchKit(new Array(400).fill(3), { snapshots, onEntryEnd: (last) => ends.push(last) });
+  applier.commit(1200);
+  assert.equal(
+    ends.find((last) => last >= 1000),
+    1002,
+  );
+});
+
+test('continues within a batch of which the state already has a part', async () => {
+  const { applier, machine } = await batchKit([5]);
+  const lastApplied = logIdOf(1, 2);
+  machine.setApplied({ ...machine.applied(), lastApplied });
+  applier.resume(lastApplied);
+  applier.commit(5);
+  assert.deepEqual(machine.state, ['r3', 'r4', 'r5']);
 });

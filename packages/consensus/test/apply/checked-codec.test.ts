@@ -3,9 +3,7 @@ import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { CheckedCodec, validateRequest } from '../../src/apply/checked-codec.ts';
-import { decodeRecord, encodeRecord } from '../../src/codec/record.ts';
-import { normalEntry } from '../../src/core/entry.ts';
-import { logId } from '../../src/core/ids.ts';
+import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 
 const ISSUES = [{ message: 'cents must be an integer' }];
@@ -92,10 +90,26 @@ const RAW: Codec<unknown, unknown> = {
   decodeResponse: () => undefined,
 };
 
-test('decodes the same value on the proposing node as on others when the codec returns a Buffer', () => {
-  const [leader, follower] = [new CheckedCodec(RAW, {}, 100), new CheckedCodec(RAW, {}, 100)];
-  const payload = leader.encodeRequest('abc');
-  leader.check(payload);
-  const { entry } = decodeRecord(encodeRecord(normalEntry(logId(1, 1), 0, payload)), 0);
-  assert.deepEqual(leader.decodeRequest(payload), follower.decodeRequest(entry.payload));
+test('passes a copy to a custom codec, so that a decoded value never refers to the log', () => {
+  const codec = new CheckedCodec({ ...RAW, decodeRequest: (bytes) => bytes }, {}, 100);
+  const payload = Buffer.from(codec.encodeRequest('abc'));
+  const decoded = codec.check(payload);
+  payload.fill(0);
+  assert.deepEqual(decoded, new TextEncoder().encode('abc'));
+});
+
+test('does not offer a request for reuse after a validator has seen it', () => {
+  const codec = new CheckedCodec(RAW, { validate: () => true }, 100);
+  assert.equal(codec.check(codec.encodeRequest('abc')), undefined);
+});
+
+test('does not read past the end of a request within a batch', () => {
+  const codec = new CheckedCodec(msgpackCodec(), {}, 100);
+  for (const value of ['text', { name: [1, 2.5, 300] }, 7]) {
+    const bytes = codec.encodeRequest(value);
+    assert.deepEqual(codec.decodeAt(Buffer.concat([bytes, bytes]), 1, bytes.byteLength), value);
+    for (let end = 1; end < bytes.byteLength; end += 1) {
+      assert.throws(() => codec.decodeAt(bytes, 1, end), { code: 'SERIALIZATION' });
+    }
+  }
 });

@@ -7,7 +7,7 @@ import { EncodedResponse, RejectedResult } from '../../src/apply/result-codec.ts
 import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { encodeForSession, encodeRegistration, putSessionHeader } from '../../src/codec/session-bytes.ts';
+import { encodeForSession, encodePlain, encodeRegistration, putSessionHeader } from '../../src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { MemStateMachine } from '../../src/storage/memory/mem-state-machine.ts';
@@ -74,7 +74,7 @@ describe('requests in client sessions', () => {
     const entries = [
       registration(1),
       sent(2, { session: 1, number: 1 }),
-      normalEntry(logId(1, 3), 0, plainCodec.encodeRequest('plain')),
+      normalEntry(logId(1, 3), 0, encodePlain(plainCodec, 'plain')),
       sent(4, { session: 1, number: 1 }),
       blankEntry(logId(2, 5), 0),
       sent(6, { session: 1, number: 2 }),
@@ -190,7 +190,7 @@ describe('a snapshot', () => {
       registration(1),
       sent(2, { session: 1, number: 2 }),
       sent(3, { session: 1, number: 1, request: 'fail' }),
-      normalEntry(logId(1, 4), 5, plainCodec.encodeRequest('plain')),
+      normalEntry(logId(1, 4), 5, encodePlain(plainCodec, 'plain')),
     );
     const second = await restored(await restored(first));
     const results = await second.apply(sent(5, { session: 1, number: 2 }), sent(6, { session: 1, number: 1 }));

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Message } from '../../src/core/message.ts';
-import { drive, FakeCluster } from '../support/fake-node.ts';
-import { encodeText } from '../support/fake-state-machine.ts';
+import { batchOf, drive, FakeCluster } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 function appendsIn(messages: readonly Message[]): number[][] {
@@ -78,7 +77,7 @@ test('writes and acknowledges the appends of one iteration together on a followe
       count: 1,
       kind: 'normal' as const,
       timeMs: 1,
-      payload: encodeText('x'),
+      payload: batchOf('x'),
       membership: null,
     };
     const prevLogId = { term: prevTerm, index: index - 1 };
@@ -91,19 +90,17 @@ test('writes and acknowledges the appends of one iteration together on a followe
   assert.ok(replies.some((reply) => reply.type === 'append-response' && reply.success && reply.matchIndex === 4));
 });
 
-test('shares one copy of a payload between disk, network and state machine', async () => {
+test('shares one copy of a payload between disk and network', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
-  const payload = encodeText('once');
-  const answer = node.runtime.group.proposals.add(payload, { timeoutMs: 1000 }, () => null);
+  const answer = node.propose('once');
   await time.runTurn();
   const sent = peers.takeSent(2).flatMap((message) => (message.type === 'append-request' ? message.entries : []));
-  assert.equal(sent[0]?.payload, payload);
+  const payload = sent[0]?.payload ?? assert.fail('nothing was sent');
   await time.runTurns();
   await answer;
   const [stored] = await node.logStore.read(3, 4, 1e6);
   assert.equal(stored?.payload, payload);
-  assert.equal(node.stateMachine.journal.at(-1)?.payload, payload);
 });
 
 test('evicts applied and replicated entries long before the cache is full', async () => {

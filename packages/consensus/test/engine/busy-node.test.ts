@@ -155,9 +155,8 @@ test('reports a slow state machine and a blocked event loop', async () => {
 
 test('attributes a delay to the snapshot, not to apply, while a snapshot is being built', async () => {
   const { time, node } = await new ScriptedPeers().lead();
-  node.stateMachine.gate.hold('snapshot');
+  node.stateMachine.gate.hold('chunk', 'apply');
   watch(node.runtime.snapshots.builder.build());
-  node.stateMachine.gate.hold('apply');
   watch(node.propose('a'));
   await time.advance(200);
   assert.deepEqual(new Set(node.eventsOf('slow').map(({ what }) => what)), new Set(['snapshot']));

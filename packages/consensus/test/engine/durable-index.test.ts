@@ -3,13 +3,14 @@ import { describe, test } from 'node:test';
 import { Applier } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
 import { blankEntry, type Entry } from '../../src/core/entry.ts';
-import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { MemLogStore } from '../../src/storage/memory/index.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
+import { UNOBSERVED, wrapState } from '../support/wrap-state.ts';
 
 const ENTRIES = [1, 2, 3].map((index) => blankEntry(logId(1, index), 0));
 
@@ -42,14 +43,10 @@ function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex:
     cache,
     clock: time,
     timers: time,
-    keep: (_id: LogId, response: unknown) => response,
-    snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
+    ...UNOBSERVED,
     onFailure,
   };
-  return new Applier(
-    { ...parts, stateMachine: machine, onResult: () => undefined, onApplied: () => undefined },
-    new ApplyQueue({ stateMachine: machine, log }, NO_LOG_ID),
-  );
+  return new Applier({ ...parts, ...wrapState(machine) }, new ApplyQueue({ stateMachine: machine, log }, NO_LOG_ID));
 }
 
 describe('a durable state does not get ahead of the log', () => {

@@ -13,6 +13,7 @@ import { encodeText, FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { steppedCore } from '../support/open-core.ts';
+import { wrapState } from '../support/wrap-state.ts';
 
 const TICK: Input = { type: 'tick' };
 const COMMIT: Effect = { type: 'commit', logId: { term: 1, index: 1 } };
@@ -24,7 +25,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
   const logState = await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'i' });
   const parts = { logStore, logState, snapshotStore: new FakeSnapshotStore(), snapshot: null, stateMachine };
   const ports = { ...START_PORTS, clock: time, timers: time };
-  const initial = await loadInitialState({ ...parts, ...ports });
+  const initial = await loadInitialState({ ...parts, ...ports, ...wrapState(stateMachine) });
   const kit = { batches: [] as string[][], effects: [] as ExternalEffect[], turns: 0, failures: [] as unknown[] };
   const control = { answer: (): Effect[] => [], onEffect: (): void => undefined };
   const group: Group = new Group(

@@ -1,4 +1,5 @@
 /** Starting a node with corrupt snapshots, using the real snapshot store on a simulated disk. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
@@ -9,11 +10,12 @@ import type { InitialState } from '../../src/core/state.ts';
 import { loadInitialState } from '../../src/engine/recovery.ts';
 import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import { FileSnapshotStore } from '../../src/storage/index.ts';
-import { entries } from '../support/fake-node.ts';
+import { entries, unbatched } from '../support/fake-node.ts';
 import { START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { override } from '../support/override.ts';
+import { wrapState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const LAST = 40;
@@ -29,7 +31,7 @@ async function diskOfNode(): Promise<MemFileSystem> {
   await store.open(LOG_IDENTITY);
   const stateMachine = new FakeStateMachine();
   for (const index of [OLDER, NEWEST]) {
-    await stateMachine.apply(entries(1, stateMachine.applied().lastApplied.index + 1, index + 1));
+    await stateMachine.apply(entries(1, stateMachine.applied().lastApplied.index + 1, index + 1).map(unbatched));
     const view = await stateMachine.snapshot();
     const { lastApplied, lastTimeMs, membership } = view.applied;
     const writer = await store.create(
@@ -77,7 +79,7 @@ async function start(
   const initial = await loadInitialState({
     ...parts,
     ...START_PORTS,
-    stateMachine,
+    ...wrapState(stateMachine),
   });
   await snapshotStore.close();
   return { initial, stateMachine };
@@ -130,7 +132,7 @@ for (const [where, bit] of bits) {
     fileSystem.flipBit(newestPath, bit);
     const stateMachine = new FakeStateMachine();
     stateMachine.isDurable = true;
-    await stateMachine.apply(entries(1, 1, 36));
+    await stateMachine.apply(entries(1, 1, 36).map(unbatched));
     const { initial } = await start(fileSystem, NEWEST, { stateMachine });
     assert.deepEqual([initial.applied, stateMachine.state], [at(LAST), all]);
   });

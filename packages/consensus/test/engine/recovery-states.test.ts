@@ -1,4 +1,5 @@
 /** The initial state that a start derives from the log, the snapshot and the state machine. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
@@ -13,6 +14,7 @@ import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storag
 import { at, boundariesOf, coreOptions, entriesOf, entryOf, membershipOf } from '../support/core-kit.ts';
 import { START_PORTS } from '../support/fake-ports.ts';
 import { OpenCore } from '../support/open-core.ts';
+import { wrapState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const codec = msgpackCodec<unknown, unknown>();
@@ -88,7 +90,7 @@ async function load(stored: Stored): Promise<Loaded> {
     logState: await logStore.open(OPEN),
     snapshotStore,
     snapshot: await snapshotStore.open(),
-    stateMachine,
+    ...wrapState(stateMachine),
     ...START_PORTS,
   });
   const { state } = new OpenCore(coreOptions(), initial, at(0));

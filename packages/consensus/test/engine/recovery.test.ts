@@ -11,6 +11,7 @@ import { START_PORTS } from '../support/fake-ports.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { override } from '../support/override.ts';
+import { wrapState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 
@@ -31,7 +32,7 @@ async function load({ log = new FakeLogStore(), logStore = log, snapshots = new 
   const snapshot = await snapshots.open();
   const parts = { logStore, logState, snapshotStore: snapshots, snapshot, stateMachine, ...START_PORTS };
   await stateMachine.open();
-  const initial = await loadInitialState(parts);
+  const initial = await loadInitialState({ ...parts, ...wrapState(stateMachine) });
   return { initial, stateMachine, log };
 }
 
@@ -114,7 +115,7 @@ test('fails with CORRUPTION if the snapshot disappears after the store was opene
     logStore: log,
     logState: await log.open(OPEN),
     snapshot: await snapshots.open(),
-    stateMachine,
+    ...wrapState(stateMachine),
     ...START_PORTS,
   };
   const empty = new FakeSnapshotStore();
@@ -234,7 +235,7 @@ test('fails if the state machine returns too few results during the replay', asy
     logStore: log,
     logState: await log.open(OPEN),
     snapshotStore: snapshots,
-    stateMachine,
+    ...wrapState(stateMachine),
     ...START_PORTS,
   };
   await stateMachine.open();

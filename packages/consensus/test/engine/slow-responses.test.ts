@@ -15,17 +15,15 @@ function holdAnswers({ stateMachine }: FakeNode): () => void {
   return resolve;
 }
 
-test('delays publishing a snapshot until the apply call that it covers has resolved', async () => {
+test('delays a snapshot until the apply call in progress has resolved', async () => {
   const cluster = await new FakeCluster({ ids: [1], config: { snapshotLogsSinceLast: 0 } }).form();
   const { leader, time } = cluster;
   const { runtime, stateMachine } = leader;
-  stateMachine.gate.hold('snapshot');
-  const building = watch(runtime.snapshots.builder.build());
   const answer = holdAnswers(leader);
   const proposal = watch(leader.propose('a'));
   await time.runTurns();
   assert.deepEqual(stateMachine.state, ['a']);
-  stateMachine.gate.release();
+  const building = watch(runtime.snapshots.builder.build());
   await time.advance(100);
   assert.deepEqual([runtime.stopped, building.status(), proposal.status()], [null, 'pending', 'pending']);
   answer();

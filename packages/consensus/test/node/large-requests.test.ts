@@ -56,7 +56,7 @@ describe('a request that exceeds the frame limit of other members', () => {
     for (const id of [1, 2]) {
       await assert.rejects(cluster.node(id).propose({ key: 'k', value: LARGE }), (error) => {
         assert.ok(error instanceof PayloadTooLargeError);
-        assert.match(error.message, /more than the maxFrameBytes of a majority \(9744\)/);
+        assert.match(error.message, /more than the maxFrameBytes of a majority \(9716\)/);
         return true;
       });
     }

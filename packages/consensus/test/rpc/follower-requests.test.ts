@@ -1,6 +1,8 @@
 /** The leader stops deferring appends to a follower whose callers are waiting. No time passes in `drive`. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { wrapPlain } from '../../src/codec/session-bytes.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
 const CALL = { timeoutMs: 5000 };
@@ -25,7 +27,7 @@ async function clusterWithDeferredNode3(): Promise<FakeCluster> {
 test('sends a deferred follower its own write immediately', async () => {
   const cluster = await clusterWithDeferredNode3();
   const { proposals } = cluster.node(3).runtime.group;
-  const writing = proposals.forward(new TextEncoder().encode('c'), CALL, ({ index }) => index);
+  const writing = proposals.forward(wrapPlain(new TextEncoder().encode('c')), CALL, ({ index }) => index);
   assert.equal(await drive(cluster.time, writing), cluster.leader.runtime.appliedLogId.index);
   await cluster.close();
 });

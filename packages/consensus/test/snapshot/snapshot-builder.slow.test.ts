@@ -42,7 +42,7 @@ async function makeKit(options: KitOptions = {}) {
       },
       backoffMinMs: BACKOFF_MS,
       logBytes: (after, index) => 10 * (index - after),
-      whenConsistent: () => null,
+      whenAtEntryEnd: () => null,
       whenDurable: async () => undefined,
       isStateWrong: () => false,
       onBuilt: (snapshot) => kit.built.push(snapshot),

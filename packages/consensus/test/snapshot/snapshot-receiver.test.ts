@@ -5,7 +5,7 @@ import { Applier } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
 import { SnapshotError } from '../../src/base/errors.ts';
 import type { InstallSnapshotEffect } from '../../src/core/effect.ts';
-import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { Message } from '../../src/core/message.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
@@ -20,6 +20,7 @@ import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-sta
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
+import { UNOBSERVED, wrapState } from '../support/wrap-state.ts';
 
 const REFUSED: Message = { type: 'snapshot-response', term: 4, epoch: 9, matchIndex: 0 };
 const BYTES = encodeText('["x","y"]');
@@ -38,15 +39,12 @@ async function makeKit(inner?: SnapshotStore) {
   const room = { bytes: 1000 };
   const applier = new Applier(
     {
-      stateMachine: machine,
+      ...wrapState(machine),
       logStore,
       cache,
       clock: time,
       timers: time,
-      keep: (_id: LogId, response: unknown) => response,
-      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
-      onResult: () => undefined,
-      onApplied: () => undefined,
+      ...UNOBSERVED,
       onFailure: (error) => {
         throw error;
       },

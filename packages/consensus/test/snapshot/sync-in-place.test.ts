@@ -37,7 +37,7 @@ async function makeKit({ logBytesSinceLast = 0, startIndex = 0 } = {}) {
       policy: { logsSinceLast: 10, logBytesSinceLast, isLogDurable: true },
       backoffMinMs: 100,
       logBytes: (after, index) => kit.entryBytes * Math.min(index - after, KNOWN_ENTRIES),
-      whenConsistent: () => null,
+      whenAtEntryEnd: () => null,
       whenDurable: async () => void (await gate.enter('log')),
       lock: new StoreLock(),
       isStateWrong: () => false,

@@ -1,6 +1,8 @@
 /** Complete runtimes on fake ports: a single node with scripted peers, or a cluster in virtual time. */
 
 import { TEST_SEED } from '../../../../test/support/random.ts';
+import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
+import { requestIn, wrapPlain } from '../../src/codec/session-bytes.ts';
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
@@ -91,7 +93,7 @@ export class FakeNode {
     options: { readonly signal?: AbortSignal; readonly timeoutMs?: number } = {},
   ): Promise<{ readonly logId: LogId; readonly response: unknown }> {
     const answer = (logId: LogId, response: unknown) => ({ logId, response });
-    return this.runtime.group.proposals.add(encodeText(text), { timeoutMs: 5000, ...options }, answer);
+    return this.runtime.group.proposals.add(wrapPlain(encodeText(text)), { timeoutMs: 5000, ...options }, answer);
   }
 
   async shutdown(): Promise<void> {
@@ -253,11 +255,25 @@ export function basicNode(id: NodeId): BasicNode {
   return { addr: addressOf(id), instanceId: `store-${id}`, metadata: null };
 }
 
+/** Returns the payload of an entry with these requests. */
+export function batchOf(...texts: readonly string[]): Uint8Array {
+  return encodeBatch(
+    NO_TAG,
+    texts.map((text) => wrapPlain(encodeText(text))),
+  );
+}
+
+/** Returns an entry with one request as a state machine receives it. */
+export function unbatched(entry: Entry): Entry {
+  const [request] = entry.kind === 'normal' ? requestsOf(entry.payload, 1).map(requestIn) : [];
+  return { ...entry, payload: request ?? entry.payload };
+}
+
 /** Creates entries of one term whose payloads contain their index. */
 export function entries(term: number, fromIndex: number, toIndex: number): Entry[] {
   const made: Entry[] = [];
   for (let index = fromIndex; index < toIndex; index += 1) {
-    made.push(normalEntry(logId(term, index), index, encodeText(`r${index}`)));
+    made.push(normalEntry(logId(term, index), index, batchOf(`r${index}`)));
   }
   return made;
 }

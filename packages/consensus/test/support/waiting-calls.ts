@@ -1,6 +1,7 @@
 /** `Calls` and `Proposals` with their dependencies, for tests without a whole node. */
 
 import type { TimeLimit } from '../../src/base/deadline.ts';
+import { requestsOf } from '../../src/codec/batch.ts';
 import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
 import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/admission.ts';
@@ -43,9 +44,9 @@ export class WaitingRequests {
     return this.proposals.add(payload, options, (logId, response) => ({ logId, response }));
   }
 
-  /** Simulates a step, and returns the payloads that the core would receive. */
+  /** Simulates a step, and returns the requests that the core would receive. */
   submit(nowMs: number = 0): Uint8Array[] {
-    return this.proposals.submit(this.#queued.splice(0), nowMs);
+    return this.proposals.submit(this.#queued.splice(0), nowMs).flatMap((batch) => requestsOf(batch, 1));
   }
 }
 

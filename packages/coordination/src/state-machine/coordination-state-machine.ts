@@ -65,6 +65,7 @@ export interface TablesMachine extends StateMachine<Request, Response> {
  */
 export class CoordinationStateMachine implements StateMachine<Request, Response, CoordinationStateMachine> {
   readonly isDurable: boolean;
+  readonly readsByCodec = true;
   readonly records?: NonNullable<TablesMachine['records']>;
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;

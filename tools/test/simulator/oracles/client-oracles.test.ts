@@ -16,6 +16,7 @@ import { ReadyVoters } from '../../../simulator/oracles/ready-voters.ts';
 import {
   blank,
   diskOf,
+  given,
   membershipAt,
   membershipEntryOf,
   readCall,
@@ -98,18 +99,14 @@ describe('durable log', () => {
 describe('applied once, in order', () => {
   test('reports a request that no client made', () => {
     const oracle = new ApplyOnce();
-    assertViolates('applied once, in order', () =>
-      oracle.applied(viewOf(), { entry: written(1, 1, 7), response: null }),
-    );
+    assertViolates('applied once, in order', () => oracle.applied(viewOf(), { entry: given(1, 1, 7), response: null }));
   });
 
   test('reports a request applied at two indexes', () => {
     const oracle = new ApplyOnce();
     oracle.called(writeCall(7));
-    oracle.applied(viewOf(), { entry: written(1, 1, 7), response: null });
-    assertViolates('applied once, in order', () =>
-      oracle.applied(viewOf(), { entry: written(1, 2, 7), response: null }),
-    );
+    oracle.applied(viewOf(), { entry: given(1, 1, 7), response: null });
+    assertViolates('applied once, in order', () => oracle.applied(viewOf(), { entry: given(1, 2, 7), response: null }));
   });
 
   test('reports a skipped entry and a repeated entry', () => {

@@ -18,7 +18,7 @@ import { LogMatching } from '../../../simulator/oracles/log-matching.ts';
 import { Monotonic } from '../../../simulator/oracles/monotonic.ts';
 import { StateMachineSafety } from '../../../simulator/oracles/state-machine-safety.ts';
 import { TrueMatch } from '../../../simulator/oracles/true-match.ts';
-import { blank, diskOf, membershipAt, type ViewInit, viewOf, written } from './node-views.ts';
+import { blank, diskOf, given, membershipAt, type ViewInit, viewOf, written } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
 function appendRequest(term: number, entries: AppendRequest['entries'] = []): AppendRequest {
@@ -370,14 +370,14 @@ describe('state machine safety', () => {
     const { oracle } = oracleOver(quorum);
     const view = viewOf({ terms: [1, 1], commitIndex: 1, committed: config });
     oracle.settled(view);
-    assertViolates('state machine safety', () => oracle.applied(view, { entry: written(1, 2), response: null }));
+    assertViolates('state machine safety', () => oracle.applied(view, { entry: given(1, 2), response: null }));
   });
 
   test('reports a state machine that returns a different response or throws on only one node', () => {
     const { oracle } = oracleOver(quorum);
     const view = viewOf({ terms: [1, 1], commitIndex: 2, committed: config });
     for (const response of [99, THREW]) {
-      assertViolates('equal states', () => oracle.applied(view, { entry: written(1, 2), response }));
+      assertViolates('equal states', () => oracle.applied(view, { entry: given(1, 2), response }));
     }
   });
 

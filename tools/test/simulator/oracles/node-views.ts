@@ -1,4 +1,7 @@
 /** Builds fake node views for the oracle tests. */
+
+import { encodeBatch, NO_TAG } from '../../../../packages/consensus/src/codec/batch.ts';
+import { encodePlain } from '../../../../packages/consensus/src/codec/session-bytes.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../../packages/consensus/src/core/entry.ts';
 import {
   type LogIndex,
@@ -93,6 +96,11 @@ function request(callId: number, value: number = callId): KvRequest {
 
 /** A log entry with a client's write. */
 export function written(term: Term, index: LogIndex, callId: number = index): Entry {
+  return normalEntry(logId(term, index), 0, encodeBatch(NO_TAG, [encodePlain(kvCodec, request(callId))]));
+}
+
+/** The same write as the state machine receives it. */
+export function given(term: Term, index: LogIndex, callId: number = index): Entry {
   return normalEntry(logId(term, index), 0, kvCodec.encodeRequest(request(callId)));
 }
 
