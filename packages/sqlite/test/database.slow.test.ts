@@ -148,7 +148,7 @@ describe('a statement', () => {
     }
     assert.throws(() => database.get('SELECT 1' as unknown as typeof ITEMS), /expected sql`...` instead of a string/);
     const bytes = database.get<{ a: Uint8Array }>(sql`SELECT ${Buffer.from('a')} AS a`);
-    assert.deepEqual(bytes?.a, Uint8Array.of(97));
+    assert.deepEqual(bytes?.a, Buffer.of(97));
   });
 });
 

@@ -12,6 +12,7 @@ import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
 import { START_TIMEOUT_MS } from './migrations.ts';
 import { hasRunOnce, type OnceOptions, runOnceInCluster } from './once.ts';
+import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
 import { type Changes, runOnce, runOnceAsync, runTransaction, type Transaction } from './transaction.ts';
 import { type Row, View } from './view.ts';
 
@@ -84,6 +85,14 @@ export class Database extends View {
    */
   run(query: Sql, options?: TransactionOptions): Promise<Changes> {
     return this.#runStatement(query, (transaction, copy) => transaction.run(copy), options);
+  }
+
+  /** Like `View.prepare`. The statement's `run` is a write of its own, as with `Database.run`, and returns a promise. */
+  override prepare<Values extends readonly Parameter[] = Parameter[], Found = Row>(
+    text: string,
+    options: PrepareOptions = {},
+  ): Prepared<Values, Found, Promise<Changes>> {
+    return this.prepareWith(text, options, (query) => this.run(query));
   }
 
   /** Like `run`, but resolves with the rows of the statement's RETURNING clause. */

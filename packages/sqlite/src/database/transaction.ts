@@ -3,7 +3,8 @@ import type { StatementResultingChanges } from 'node:sqlite';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
 import { type Sql, sql } from '../sql/sql.ts';
-import { View } from './view.ts';
+import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
+import { type Row, View } from './view.ts';
 
 /** The number of changed rows, and the last row ID inserted by the same transaction (0 if it inserted none). */
 export type Changes = StatementResultingChanges;
@@ -27,6 +28,14 @@ export class Transaction extends View {
   /** Runs one statement, and returns the number of changed rows and the last inserted row ID. */
   run(query: Sql): Changes {
     return this.#connection().run(query);
+  }
+
+  /** Like `View.prepare`. The statement can write, and is usable until the transaction ends. */
+  override prepare<Values extends readonly Parameter[] = Parameter[], Found = Row>(
+    text: string,
+    options: PrepareOptions = {},
+  ): Prepared<Values, Found, Changes> {
+    return this.prepareWith(text, options, (query) => this.run(query));
   }
 
   /** Runs all statements of a script. Parameters are not supported. */

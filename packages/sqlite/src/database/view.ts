@@ -2,30 +2,19 @@
 import { BOOLEAN, checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
+import { type Parameter, Prepared, type PrepareOptions } from './prepared.ts';
 
 /** A result row, keyed by column name. */
 export interface Row {
   readonly [column: string]: SqlValue;
 }
 
-/** Options of `View.prepare`. */
-export interface PrepareOptions {
-  /** If true, all integers are read as `bigint`. Otherwise an integer beyond 2^53 throws. Default: false. */
-  readonly readBigInts?: boolean;
-}
-
 const PREPARE_OPTIONS: OptionRules<PrepareOptions> = { readBigInts: BOOLEAN };
 
-/** A reusable statement with a `?` placeholder for each value. The methods behave like those of `View`. */
-export interface Prepared<Values extends readonly SqlValue[], Found> {
-  get(...values: Values): Found | undefined;
-  all(...values: Values): Found[];
-  iterate(...values: Values): IterableIterator<Found>;
-}
-
 /**
- * Synchronous read access. The row type is asserted by the caller and is not checked. Errors are SQLite's own, with the
- * statement in their `sql` property. A statement that writes throws a TypeError outside a transaction.
+ * Synchronous read access. The row type is asserted by the caller and is not checked. Errors are SQLite's own, with a
+ * `code` such as SQLITE_CONSTRAINT_UNIQUE and the statement in their `sql` property. A statement that writes throws a
+ * TypeError outside a transaction.
  */
 export class View {
   readonly #connection: () => Connection;
@@ -59,20 +48,25 @@ export class View {
 
   /**
    * Creates a reusable statement: `prepare<[id: number], Item>('SELECT * FROM item WHERE id = ?')`.
-   * @param text one SQL statement, which is compiled on first use
+   * @param text one SQL statement
    * @param options whether integers are read as `bigint`
-   * @returns an object that runs the statement with positional values
+   * @returns an object that runs the statement with positional or named values
+   * @throws SQLite's error if the statement is invalid for this node's current schema
    */
-  prepare<Values extends readonly SqlValue[] = SqlValue[], Found = Row>(
+  prepare<Values extends readonly Parameter[] = Parameter[], Found = Row>(
     text: string,
     options: PrepareOptions = {},
   ): Prepared<Values, Found> {
+    return this.prepareWith(text, options, (query) => this.#connection().run(query));
+  }
+
+  /** Like `prepare`, with the function that implements the statement's `run`. */
+  protected prepareWith<Values extends readonly Parameter[], Found, Result>(
+    text: string,
+    options: PrepareOptions,
+    run: (query: Sql) => Result,
+  ): Prepared<Values, Found, Result> {
     checkOptions('prepare', options, PREPARE_OPTIONS);
-    const { readBigInts: readsBigInts = false } = options;
-    return {
-      get: (...values) => this.get<Found>({ text, values, readsBigInts }),
-      all: (...values) => this.all<Found>({ text, values, readsBigInts }),
-      iterate: (...values) => this.iterate<Found>({ text, values, readsBigInts }),
-    };
+    return new Prepared(text, { connection: this.#connection, run }, options);
   }
 }

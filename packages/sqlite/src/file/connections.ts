@@ -1,6 +1,7 @@
 /** The two SQLite connections of a node: one that writes and one that reads. */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { Connection } from '../sql/connection.ts';
+import { withSqliteCode } from '../sql/sqlite-error.ts';
 import type { WalSalt } from './wal-format.ts';
 
 /** The write connection. It holds SQLite's write lock by staying in a write transaction, even an empty one. */
@@ -50,7 +51,12 @@ export class WriteLock {
   /** Commits and releases the lock. */
   commit(): void {
     this.#connection.release();
-    this.#commit.get();
+    try {
+      this.#commit.get();
+    } catch (error) {
+      // A deferred constraint is reported here.
+      throw withSqliteCode(error);
+    }
   }
 
   /** Rolls back, unless SQLite has already done so, for example because the disk is full. */

@@ -20,8 +20,15 @@ import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
 import type { Database } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
-import { copySql, type SqlValue } from '../sql/sql.ts';
-import { type Executor, MIGRATION_LIMIT_MS, type OrmOptions, Session, type SessionTransaction } from './session.ts';
+import { copySql, type SqlValue, toSql } from '../sql/sql.ts';
+import {
+  type Executor,
+  MIGRATION_LIMIT_MS,
+  type OrmOptions,
+  Session,
+  type SessionTransaction,
+  toObjects,
+} from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -60,12 +67,16 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
 ): ReplicatedDrizzle<Schema> {
   type Db = SqliteRemoteDatabase<Schema>;
   type Tx = Parameters<Parameters<Db['transaction']>[0]>[0];
-  const open = (executor: Executor): Db =>
-    connect(
+  const open = (executor: Executor): Db => {
+    const db = connect(
       async (text, values, method) => toRemote(await executor.execute(text, values), method),
       (batch) => runBatch(database, batch),
       config,
     );
+    // Cast: see `DrizzleInternals`.
+    returnRawRowsAsObjects((db as unknown as DrizzleInternals).session, executor);
+    return db;
+  };
   // Drizzle's own transactions send all statements through one callback, which cannot identify their transaction.
   const complete = async <T>(handle: SessionTransaction, run: (tx: Tx) => Promise<T>): Promise<T> => {
     try {
@@ -114,7 +125,7 @@ async function runBatch(
   batch: Parameters<AsyncBatchRemoteCallback>[0],
 ): ReturnType<AsyncBatchRemoteCallback> {
   const copies = batch.map(({ sql: text, params: values, method }) => ({
-    query: copySql({ text, values, readsBigInts: false }),
+    query: copySql(toSql(text, [values], false)),
     method,
   }));
   return await database.transaction((transaction) =>
@@ -123,7 +134,39 @@ async function runBatch(
 }
 
 /** Drizzle expects rows as arrays, and only the first row for `get`. */
-function toRemote({ rows, changes }: StatementResult, method: Method): { rows: SqlValue[] | SqlValue[][] } {
+function toRemote(result: StatementResult, method: Method): { rows: SqlValue[] | SqlValue[][] } {
+  const { rows, changes } = result;
   // The cast hides `undefined` for an empty result, which Drizzle expects although its type does not allow it.
-  return { ...changes, rows: method === 'get' ? (rows[0] as SqlValue[]) : rows };
+  const remote = { ...changes, rows: method === 'get' ? (rows[0] as SqlValue[]) : rows };
+  resultsByRemote.set(remote, result);
+  return remote;
+}
+
+const resultsByRemote = new WeakMap<object, StatementResult>();
+
+/**
+ * Drizzle's proxy driver returns the rows of raw SQL as arrays, because its callback has no column names. All other
+ * drivers return objects, except from `values`.
+ */
+function returnRawRowsAsObjects(session: DrizzleInternals['session'], executor: Executor): void {
+  const client = async (text: string, values: unknown[], method: Method): Promise<{ rows: unknown }> => {
+    const result = await executor.execute(text, values);
+    if (method === 'run' || method === 'values') {
+      return toRemote(result, method);
+    }
+    return { rows: method === 'get' ? toObjects(result)[0] : toObjects(result) };
+  };
+  const prepareQuery = session.prepareQuery.bind(session);
+  session.prepareQuery = (...parts) => {
+    const [, fields, , , mapResult] = parts;
+    return Object.assign(prepareQuery(...parts), fields === undefined && mapResult === undefined ? { client } : {});
+  };
+  const objectsOf = (remote: object): unknown[] => {
+    const result = resultsByRemote.get(remote);
+    return result === undefined ? [] : toObjects(result);
+  };
+  Object.assign(session, {
+    extractRawAllValueFromBatchResult: objectsOf,
+    extractRawGetValueFromBatchResult: (remote: object) => objectsOf(remote)[0],
+  });
 }

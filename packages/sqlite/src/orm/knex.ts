@@ -31,6 +31,7 @@ interface KnexQuery {
   /** Such as 'select' or 'raw'. The statements that control Knex's own transactions have none. */
   readonly method?: string;
   readonly bindings?: readonly unknown[];
+  readonly options?: { readonly safeIntegers?: boolean };
   response?: unknown;
   context?: { readonly lastID: number | bigint; readonly changes: number | bigint };
 }
@@ -124,11 +125,12 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
         await controlNested(this, session, query.sql);
         return query;
       }
-      const result = await (nestedByClient.get(this) ?? session).execute(query.sql, query.bindings?.map(toValue));
-      query.response = toObjects(result);
+      const readsBigInts = query.options?.safeIntegers ?? Object(this.connectionSettings).options?.safeIntegers;
+      const executor = nestedByClient.get(this) ?? session;
+      const result = await executor.execute(query.sql, query.bindings?.map(toValue), { readsBigInts });
+      query.response = result.changes ?? toObjects(result);
       if (result.changes !== null) {
-        const { lastInsertRowid: lastID, changes } = result.changes;
-        query.context = { lastID, changes };
+        query.context = { lastID: result.changes.lastInsertRowid, changes: Number(result.changes.changes) };
       }
       return query;
     }

@@ -14,7 +14,7 @@ import type { Database } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
 import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
-import { copySql, type Sql, type SqlValue } from '../sql/sql.ts';
+import { copySql, type Sql, type SqlValue, toSql } from '../sql/sql.ts';
 
 /** Options that all ORM adapters accept. */
 export interface OrmOptions {
@@ -48,7 +48,7 @@ export interface BeginOptions {
 
 export interface ExecuteOptions {
   /** If true, all integers are read as `bigint`. Default: false. */
-  readonly readsBigInts?: boolean;
+  readonly readsBigInts?: boolean | undefined;
 }
 
 /** Runs one statement. All three classes implement it. */
@@ -89,7 +89,7 @@ export class Session implements Executor {
 
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
     return (
-      foreignKeysResult(text, this.#enforcesForeignKeys) ?? (await this.#run(copySql(toSql(text, values, options))))
+      foreignKeysResult(text, this.#enforcesForeignKeys) ?? (await this.#run(copySql(toQuery(text, values, options))))
     );
   }
 
@@ -168,7 +168,7 @@ export class SessionTransaction implements Executor {
       throw new TypeError('a nested transaction is open: run the statement in it, or await it first');
     }
     return (
-      foreignKeysResult(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toSql(text, values, options))
+      foreignKeysResult(text, this.#enforcesForeignKeys) ?? this.#transaction.execute(toQuery(text, values, options))
     );
   }
 
@@ -239,7 +239,7 @@ export class ExclusiveSession implements Executor {
     this.#options = options;
   }
 
-  async execute(text: string, values?: readonly unknown[]): Promise<StatementResult> {
+  async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
     const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
     if (this.#open === null && (on ?? off) !== undefined) {
       this.#switchForeignKeys(on !== undefined);
@@ -250,7 +250,7 @@ export class ExclusiveSession implements Executor {
     // would autocommit.
     const command = this.#open?.isRaw === false ? undefined : COMMAND.exec(text)?.[1]?.toLowerCase();
     if (command === undefined) {
-      return await (this.#open?.executor ?? this.#session).execute(text, values);
+      return await (this.#open?.executor ?? this.#session).execute(text, values, options);
     }
     if (command === 'begin') {
       await this.begin({ isRaw: true });
@@ -324,9 +324,8 @@ export function toObjects({ columns, rows }: StatementResult): Record<string, Sq
   return rows.map((row) => Object.fromEntries(columns.map(({ name }, index) => [name, row[index] ?? null])));
 }
 
-function toSql(text: string, values: readonly unknown[] = [], { readsBigInts = false }: ExecuteOptions = {}): Sql {
-  // Safe: `checkSql` rejects unsupported values before the statement runs.
-  return { text, values: values as readonly SqlValue[], readsBigInts };
+function toQuery(text: string, values: readonly unknown[] = [], { readsBigInts = false }: ExecuteOptions = {}): Sql {
+  return toSql(text, [values], readsBigInts);
 }
 
 /**

@@ -73,7 +73,7 @@ const FIXED_PRAGMAS: ReadonlyMap<string, string> = new Map([
 /** White space, comments and semicolons before a statement. */
 const GAP = /^(?:[\s;]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*/;
 /** A string, a quoted name or a comment. */
-const QUOTED = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/g;
+export const QUOTED: RegExp = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/g;
 
 /** Prepares the statements of callers on one connection. The package's own statements bypass it. */
 export class StatementChecker {

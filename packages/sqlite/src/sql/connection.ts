@@ -7,8 +7,10 @@
 import { DatabaseSync, type StatementResultingChanges, type StatementSync } from 'node:sqlite';
 import { ChangeCounters } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
+import { findPlaceholders, type Placeholders, toArguments } from './parameters.ts';
 import { PreparedStatements } from './prepare.ts';
 import { checkSql, type Sql, type SqlValue } from './sql.ts';
+import { withSqliteCode } from './sqlite-error.ts';
 
 /** A column of a result. */
 export interface Column {
@@ -32,6 +34,10 @@ export interface AcquireOptions {
   readonly allowsSavepoints: boolean;
 }
 
+interface Compiled extends CheckedStatement {
+  readonly placeholders: Placeholders;
+}
+
 /** SQLite's result code for a write on a read-only connection. */
 const SQLITE_READONLY = 8;
 
@@ -39,7 +45,7 @@ const connections = new WeakMap<DatabaseSync, Connection>();
 
 export class Connection {
   readonly database: DatabaseSync;
-  readonly #prepared = new PreparedStatements();
+  readonly #prepared = new PreparedStatements<Compiled>();
   readonly #own = new Map<string, StatementSync>();
   readonly #rows = new OpenRows();
   readonly #checker: StatementChecker;
@@ -81,41 +87,48 @@ export class Connection {
     this.#rows.end();
   }
 
-  get(query: Sql): unknown {
-    return this.#run(query, (statement) => statement.get(...query.values));
+  /** With `asArrays`, here and below, a row is an array of values instead of an object. */
+  get(query: Sql, asArrays: boolean = false): unknown {
+    const row = this.#run(query, asArrays, (statement, values) => statement.get(...values));
+    return row === undefined ? undefined : toRow(row);
   }
 
-  all(query: Sql): unknown[] {
-    return this.#run(query, (statement) => allRows(statement, query));
+  all(query: Sql, asArrays: boolean = false): unknown[] {
+    return this.#run(query, asArrays, (statement, values) => allRows(statement, query.text, values)).map(toRow);
   }
 
   run(query: Sql): StatementResultingChanges {
-    return this.#run(query, (statement) => this.#runForChanges(statement, query));
+    return this.#run(query, false, (statement, values) => this.#runForChanges(statement, values, query));
   }
 
+  /** Unless `query.readsBigInts` is set, an integer beyond 2^53 is rounded, as ORMs expect of better-sqlite3. */
   execute(query: Sql): StatementResult {
-    return this.#run(query, (statement) => {
+    return this.#run(query, true, (statement, values) => {
       if (statement.columns().length === 0) {
-        return { columns: [], rows: [], changes: this.#runForChanges(statement, query) };
+        return { columns: [], rows: [], changes: this.#runForChanges(statement, values, query) };
       }
-      statement.setReturnArrays(true);
-      try {
-        // Safe: `setReturnArrays` makes the rows arrays, which the types do not reflect.
-        const rows = allRows(statement, query) as SqlValue[][];
-        // Read the columns last: SQLite detects a schema change and recompiles only when it runs the statement.
-        return { columns: statement.columns().map(({ name, type }) => ({ name, type })), rows, changes: null };
-      } finally {
-        statement.setReturnArrays(false);
-      }
+      statement.setReadBigInts(true);
+      const convert = (value: SqlValue): SqlValue =>
+        typeof value === 'bigint' && !query.readsBigInts ? Number(value) : toValue(value);
+      // Safe: `setReturnArrays` makes the rows arrays, which the types do not reflect.
+      const rows = (allRows(statement, query.text, values) as SqlValue[][]).map((row) => row.map(convert));
+      // Read the columns last: SQLite detects a schema change and recompiles only when it runs the statement.
+      return { columns: columnsOf(statement), rows, changes: null };
     });
   }
 
   /** Prepares a separate statement, because the same SQL may run again before the iteration ends. */
-  iterate(query: Sql): IterableIterator<unknown> {
+  iterate(query: Sql, asArrays: boolean = false): Generator<unknown, undefined> {
     checkSql(query);
-    const { statement } = this.#prepare(query);
+    const { statement, placeholders } = this.#prepare(query.text);
     statement.setReadBigInts(query.readsBigInts);
-    return withStatement(query.text, () => this.#rows.follow(statement.iterate(...query.values)));
+    statement.setReturnArrays(asArrays);
+    return withStatement(query.text, () => this.#rows.follow(statement.iterate(...toArguments(placeholders, query))));
+  }
+
+  /** Compiles a statement without running it, and returns the columns of its result. */
+  columnsOf(text: string): readonly Column[] {
+    return columnsOf((this.#prepared.get(text) ?? this.#prepareAndCache(text)).statement);
   }
 
   /** Prepares and caches an internal statement, bypassing the checks. */
@@ -137,14 +150,19 @@ export class Connection {
     }
   }
 
-  #run<T>(query: Sql, action: (statement: StatementSync) => T): T {
+  #run<T>(query: Sql, asArrays: boolean, action: (statement: StatementSync, values: readonly SqlValue[]) => T): T {
     checkSql(query);
-    const statement = this.#prepared.get(query.text) ?? this.#prepareAndCache(query);
+    const { statement, placeholders } = this.#prepared.get(query.text) ?? this.#prepareAndCache(query.text);
     statement.setReadBigInts(query.readsBigInts);
-    return withStatement(query.text, () => action(statement));
+    statement.setReturnArrays(asArrays);
+    return withStatement(query.text, () => action(statement, toArguments(placeholders, query)));
   }
 
-  #runForChanges(statement: StatementSync, { values, readsBigInts }: Sql): StatementResultingChanges {
+  #runForChanges(
+    statement: StatementSync,
+    values: readonly SqlValue[],
+    { readsBigInts }: Sql,
+  ): StatementResultingChanges {
     // Without bigints, Node.js 24 rounds a row id above 2^53, and Node.js 26 throws although the row was written.
     statement.setReadBigInts(true);
     const { changes, lastInsertRowid } = this.counters.ownOf(statement.run(...values));
@@ -154,21 +172,21 @@ export class Connection {
     return { changes: Number(changes), lastInsertRowid: numberIfSafe(lastInsertRowid) };
   }
 
-  #prepareAndCache(query: Sql): StatementSync {
-    const { statement, isSavepoint } = this.#prepare(query);
-    if (!isSavepoint) {
-      this.#prepared.offer(query.text, statement);
+  #prepareAndCache(text: string): Compiled {
+    const compiled = this.#prepare(text);
+    if (!compiled.isSavepoint) {
+      this.#prepared.offer(text, compiled);
     }
-    return statement;
+    return compiled;
   }
 
-  #prepare({ text }: Sql): CheckedStatement {
+  #prepare(text: string): Compiled {
     const own = skipGap(text);
     const checked = this.#prepareFirst(own);
     if (skipGap(own.slice(checked.statement.sourceSQL.length)) !== '') {
       throw new TypeError(`the SQL contains more than one statement, but only the first would run: ${text}`);
     }
-    return checked;
+    return { ...checked, placeholders: findPlaceholders(checked.statement.sourceSQL) };
   }
 
   /** Prepares the first statement of `text`. Its `sourceSQL` shows how much of the text was consumed. */
@@ -201,7 +219,7 @@ function withStatement<T>(text: string, action: () => T): T {
         cause: error,
       });
     }
-    throw Object.assign(error, { sql: text });
+    throw withSqliteCode(Object.assign(error, { sql: text }));
   }
 }
 
@@ -211,6 +229,31 @@ export function isRejectedWrite(error: unknown): boolean {
 }
 
 class WriteRejectedError extends TypeError {}
+
+function columnsOf(statement: StatementSync): readonly Column[] {
+  return statement.columns().map(({ name, type }) => ({ name, type }));
+}
+
+/** Converts a row to what better-sqlite3 returns. Those of `node:sqlite` have no prototype, and no `Buffer`. */
+function toRow(found: unknown): unknown {
+  if (Array.isArray(found)) {
+    return found.map(toValue);
+  }
+  const row: Record<string, SqlValue> = Object(found);
+  for (const name in row) {
+    const value = row[name];
+    if (typeof value === 'object' && value !== null) {
+      row[name] = toValue(value);
+    }
+  }
+  return Object.setPrototypeOf(row, Object.prototype);
+}
+
+function toValue(value: SqlValue): SqlValue {
+  return typeof value === 'object' && value !== null
+    ? Buffer.from(value.buffer, value.byteOffset, value.length)
+    : value;
+}
 
 function numberIfSafe(value: number | bigint): number | bigint {
   const number = Number(value);
@@ -247,8 +290,10 @@ class OpenRows {
         if (done === true) {
           return;
         }
-        yield value;
+        yield toRow(value);
       }
+    } catch (error) {
+      throw withSqliteCode(error);
     } finally {
       if (this.#open.delete(rows)) {
         rows.return?.();
@@ -264,7 +309,7 @@ class OpenRows {
 
 const ALL_SEES_NEW_COLUMNS = seesNewColumn();
 
-function allRows(statement: StatementSync, { text, values }: Sql): unknown[] {
+function allRows(statement: StatementSync, text: string, values: readonly SqlValue[]): unknown[] {
   // `iterate` is slower, and only a statement with `*` can change its columns.
   if (ALL_SEES_NEW_COLUMNS || !text.includes('*')) {
     return statement.all(...values);

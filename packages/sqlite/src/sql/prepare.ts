@@ -57,17 +57,17 @@ export const SHORT_LENGTH_MAX = 1000;
  * cached is collected soon, while an evicted one may linger. So a long statement that does not fit is not cached,
  * rather than evicting others.
  */
-export class PreparedStatements {
-  readonly #cache = new Map<string, { readonly statement: StatementSync; readonly offerNumber: number }>();
+export class PreparedStatements<Statement> {
+  readonly #cache = new Map<string, { readonly statement: Statement; readonly offerNumber: number }>();
   #offerCount = 0;
   #length = 0;
 
-  get(text: string): StatementSync | undefined {
+  get(text: string): Statement | undefined {
     return this.#cache.get(text)?.statement;
   }
 
   /** Caches a statement if it fits. `text` must not be cached already. */
-  offer(text: string, statement: StatementSync): void {
+  offer(text: string, statement: Statement): void {
     this.#offerCount += 1;
     const [oldest] = this.#cache;
     if (oldest?.[1].offerNumber === this.#offerCount - PREPARED_MAX) {

@@ -1,6 +1,6 @@
 /** SQL statements whose values are kept separate from their text, which prevents SQL injection. */
 
-/** A value that SQLite can store. */
+/** A value that SQLite can store. A blob is read as a `Buffer`. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
 /** A statement and its parameter values, usually created with the `sql` tag. */
@@ -8,6 +8,8 @@ export interface Sql {
   /** The SQL, with a `?` placeholder for each value. */
   readonly text: string;
   readonly values: readonly SqlValue[];
+  /** Values of named parameters, by name without the prefix. */
+  readonly named?: Readonly<Record<string, SqlValue>> | undefined;
   /** If true, all integers are read as `bigint`. Otherwise an integer beyond 2^53 throws. */
   readonly readsBigInts: boolean;
 }
@@ -26,6 +28,34 @@ export function sql(parts: TemplateStringsArray, ...values: readonly SqlValue[])
 }
 
 /**
+ * Creates a statement from arguments as better-sqlite3 takes them: positional values, arrays of them, and at most one
+ * plain object of named values. `undefined` stands for NULL. `checkSql` validates the values later.
+ */
+export function toSql(text: string, parameters: readonly unknown[], readsBigInts: boolean): Sql {
+  const values: unknown[] = [];
+  let named: Sql['named'];
+  for (const parameter of parameters) {
+    if (Array.isArray(parameter)) {
+      for (const value of parameter) {
+        values.push(value ?? null);
+      }
+    } else if (named === undefined && isPlainObject(parameter)) {
+      named = Object.fromEntries(Object.entries(parameter).map(([name, value]) => [name, value ?? null]));
+    } else {
+      values.push(parameter ?? null);
+    }
+  }
+  // Safe: `checkSql` rejects unsupported values before the statement runs.
+  return { text, values: values as SqlValue[], named, readsBigInts };
+}
+
+function isPlainObject(value: unknown): value is object {
+  return (
+    typeof value === 'object' && value !== null && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) === null
+  );
+}
+
+/**
  * Validates parameter values, because Node.js versions treat unsupported values differently.
  * @throws TypeError for an unsupported value, or if `query` is a plain string
  */
@@ -35,11 +65,15 @@ export function checkSql(query: Sql): void {
     throw new TypeError(`expected sql\`...\` instead of a string: ${given}`);
   }
   for (const [index, value] of query.values.entries()) {
-    if (isSqlValue(value)) {
-      continue;
-    }
+    checkValue(value, index + 1, query.text);
+  }
+}
+
+/** @throws TypeError unless SQLite can store `value` */
+export function checkValue(value: unknown, parameter: number | string, text: string): void {
+  if (!isSqlValue(value)) {
     const advice = ADVICE.get(typeof value) ?? 'use a string, number, bigint, Uint8Array or null';
-    throw new TypeError(`parameter ${index + 1} has unsupported type ${typeof value}; ${advice}: ${query.text}`);
+    throw new TypeError(`parameter ${parameter} has unsupported type ${typeof value}; ${advice}: ${text}`);
   }
 }
 
@@ -49,8 +83,10 @@ export function checkSql(query: Sql): void {
  */
 export function copySql(query: Sql): Sql {
   checkSql(query);
-  const values = query.values.map((value) => (value instanceof Uint8Array ? new Uint8Array(value) : value));
-  return { text: query.text, values, readsBigInts: query.readsBigInts };
+  const copy = (value: SqlValue): SqlValue => (value instanceof Uint8Array ? new Uint8Array(value) : value);
+  const named =
+    query.named && Object.fromEntries(Object.entries(query.named).map(([name, value]) => [name, copy(value)]));
+  return { text: query.text, values: query.values.map(copy), named, readsBigInts: query.readsBigInts };
 }
 
 const ADVICE: ReadonlyMap<string, string> = new Map([

@@ -105,6 +105,8 @@ describe('Drizzle', () => {
     });
     await assert.rejects(db.batch([db.delete(book), db.run(sql`INSERT INTO absent VALUES (1)`)]), /no such table/);
     const [shelves, first] = await db.batch([db.select().from(shelf), db.select().from(book).limit(1)]);
+    const names = sql`SELECT name FROM shelf WHERE id = 2`;
+    assert.deepEqual(await db.batch([db.all(names), db.get(names)]), [[{ name: 'a' }], { name: 'a' }]);
     assert.deepEqual([shelves.length, first.length], [3, 1]);
     assert.equal(await db.select().from(shelf).where(eq(shelf.id, 77)).get(), undefined);
   });
