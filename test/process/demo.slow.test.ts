@@ -7,11 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
+import { SOURCE_FLAGS } from '../../tools/shared/source-flags.ts';
 
 const DEMO = 'examples/kv/demo.ts';
 
 function startDemo(args: readonly string[]): ChildProcess {
-  return spawn(process.execPath, ['--conditions=zlayer-source', DEMO, ...args], {
+  return spawn(process.execPath, [...SOURCE_FLAGS, DEMO, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
 }

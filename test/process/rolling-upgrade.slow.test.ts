@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { SOURCE_FLAGS } from '../../tools/shared/source-flags.ts';
 
 type News =
   | { readonly type: 'ready' }
@@ -34,7 +35,7 @@ test('no write is lost or applied twice during a rolling upgrade', async (t) => 
     const directory = join(place, `node-${id}`);
     await mkdir(directory, { recursive: true });
     const child = fork(join(FIXTURES, 'member.ts'), [`${version}`, `${id}`, directory, ...peers], {
-      execArgv: ['--conditions=zlayer-source'],
+      execArgv: [...SOURCE_FLAGS],
     });
     running.set(id, child);
     const ready = Promise.withResolvers<void>();

@@ -61,6 +61,14 @@ describe('the mutants', () => {
     );
   });
 
+  test('include all that CI names', () => {
+    const names = /^mutants=\(([^)]+)\)/m.exec(readSource('.ci/run'))?.[1]?.trim().split(/\s+/) ?? ['none'];
+    assert.deepEqual(
+      names.filter((name) => !MUTANTS.some((mutant) => mutant.name === name)),
+      [],
+    );
+  });
+
   test('have schedules that a cluster can survive', () => {
     const own = MUTANTS.flatMap(({ options }) => (options?.schedule === undefined ? [] : [options]));
     assert.ok(own.length > 0);
