@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
 import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import type { Keys } from '../../src/client/keys.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import type { HeldLock } from '../../src/client/lock.ts';
 import { Cluster } from '../support/cluster.ts';
-import { ManualClock } from '../support/manual-clock.ts';
 
 /** Shorter than any TTL here, so a test that waits for a renewal or an expiry times out. */
 const LONG = { ttlMs: 3_600_000 };

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PayloadTooLargeError } from 'zlayer-consensus';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import { ChangeQueue } from '../../src/client/change-queue.ts';
 import type { Request, Response, SingleRequest, SingleResponse } from '../../src/core/requests.ts';
-import { ManualClock } from '../support/manual-clock.ts';
 
 const revoke = (lease: bigint): SingleRequest => ({ type: 'revoke', lease });
 /** Returns a response whose revision identifies the request. */

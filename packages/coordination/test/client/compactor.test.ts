@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { NoSpaceError, NotLeaderError } from 'zlayer-consensus';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request } from '../../src/core/requests.ts';
 import { put } from '../support/bytes.ts';
 import { backends, Machine } from '../support/machines.ts';
-import { ManualClock } from '../support/manual-clock.ts';
 
 test('compacts on the leader when the history exceeds retainedRevisions by 10%', async (t) => {
   const machine = await Machine.open(backends.memory());

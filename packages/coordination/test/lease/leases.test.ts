@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { BusyError, IndeterminateError, NoSpaceError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { type GrantDeps, grantLease, Lease } from '../../src/lease/lease.ts';
 import { LeaseClock, type LeaseNode } from '../../src/lease/lease-clock.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
 import { backends, Machine } from '../support/machines.ts';
-import { ManualClock } from '../support/manual-clock.ts';
 
 const LEASE = 7n;
 const TTL_MS = 3000;

@@ -1,15 +1,17 @@
 /**
- * Real nodes in one process, with real elections. Only the coordination layer runs on manual clocks, one per node.
+ * Complete nodes in one process, in virtual time that runs freely. The coordination layer runs on manual clocks, one
+ * per node.
  */
 import type { TestContext } from 'node:test';
 import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { type VirtualPorts, virtualPorts } from '../../../consensus/test/support/fake-ports.ts';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
 import { memoryStateMachine } from '../../src/state-machine/memory-state-machine.ts';
-import { ManualClock } from './manual-clock.ts';
 
 export interface Member {
   readonly id: number;
@@ -19,7 +21,6 @@ export interface Member {
   readonly keys: Coordination;
 }
 
-/** Long election timeouts, because a spurious leader change on a busy machine would fail a test. */
 const CONFIG = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 2000 };
 
 export class Cluster {
@@ -34,7 +35,7 @@ export class Cluster {
   /** Starts three nodes, which stop when the test ends. */
   static async start(t: TestContext): Promise<Cluster> {
     const hub = new MemHub();
-    const members = await Promise.all([1, 2, 3].map((id) => startMember(hub, id)));
+    const members = await Promise.all([1, 2, 3].map((id) => startMember(hub, id, virtualPorts(t))));
     const cluster = new Cluster(hub, members);
     t.after(async () => {
       hub.heal();
@@ -73,12 +74,13 @@ export class Cluster {
   }
 }
 
-async function startMember(hub: MemHub, id: number): Promise<Member> {
-  const state = memoryStateMachine();
+async function startMember(hub: MemHub, id: number, ports: VirtualPorts): Promise<Member> {
+  const state = memoryStateMachine(ports);
   const address = `n${id}:1`;
   const node = await new ConsensusNodeBuilder(id, address)
     .withConfig(CONFIG)
+    .withPorts(ports)
     .buildWith(new MemStorage(), state, hub.network(address));
   const time = new ManualClock();
-  return { id, node, state, time, keys: coordinate(node, state, { clock: time, timers: time }) };
+  return { id, node, state, time, keys: coordinate(node, state, { clock: time, timers: time, random: ports.random }) };
 }

@@ -3,11 +3,11 @@
  * entries, lagging and paused nodes, and clock drift.
  */
 import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import type { Random } from '../../../../test/support/random.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { LeaseNode } from '../../src/lease/lease-clock.ts';
 import type { Machine } from './machines.ts';
-import { ManualClock } from './manual-clock.ts';
 
 const STEP_MS = 20;
 

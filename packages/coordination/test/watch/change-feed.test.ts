@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import { StateReader } from '../../src/core/state.ts';
 import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import { ChangeFeed } from '../../src/watch/change-feed.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put } from '../support/bytes.ts';
-import { ManualClock } from '../support/manual-clock.ts';
 
 test('unregisters a watch that ends before its first read', async () => {
   const tables = new MemoryTables();

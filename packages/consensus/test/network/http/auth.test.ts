@@ -6,6 +6,7 @@ import { createServer as createTlsServer } from 'node:https';
 import type { Socket } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
 import { connect as connectTls, type PeerCertificate } from 'node:tls';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError } from '../../../src/base/errors.ts';
@@ -15,7 +16,6 @@ import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/networ
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
 import { closeServer, listen } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 
@@ -154,7 +154,7 @@ describe('a token', () => {
   });
 
   test('that is revoked closes its streams, and the peer reconnects with the new token', async (t) => {
-    const time = new ManualTime();
+    const time = new ManualClock();
     let accepted: () => readonly string[] = () => ['old', 'new'];
     const { addr, raft } = await start(t, { authToken: () => accepted(), clock: time, timers: time });
     let shown = 'old';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { heartbeat, heartbeatReply, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 
 test('doubles the backoff up to its limit, randomizes its upper half, and resets it after a success', async (t) => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const setTimer = t.mock.method(time, 'setTimer');
   let drawn = 1;
   const random = { next: () => drawn };

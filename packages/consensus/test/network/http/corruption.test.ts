@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import {
   bulkRequest,
   heartbeat,
@@ -14,7 +15,6 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network/re
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 import { listen, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 
 const DIRECTIONS = ['out', 'back'] as const;
 
@@ -30,7 +30,7 @@ interface Link {
 
 /** Opens a connection on which no time passes, so that no timeout can affect the outcome. */
 async function openLink(t: TestContext): Promise<Link> {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ reply }) => reply(heartbeatReply(1));
   const served = await serve(handler, { clock: time, timers: time });

@@ -3,18 +3,18 @@ import dns from 'node:dns';
 import { syncBuiltinESMExports } from 'node:module';
 import { type LookupFunction, Socket } from 'node:net';
 import { test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { neverAborted } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 
 test('shares one DNS lookup among connection attempts while the DNS server does not respond', async (t) => {
   const served = await serve(new RecordingHandler(2));
   const lookups: Parameters<LookupFunction>[] = [];
   const lookup = t.mock.method(dns, 'lookup', (...lookupArgs: Parameters<LookupFunction>) => lookups.push(lookupArgs));
   syncBuiltinESMExports();
-  const time = new ManualTime();
+  const time = new ManualClock();
   const network = new HttpNetwork({ clock: time, timers: time, connectTimeoutMs: 100 });
   t.after(async () => {
     lookup.mock.restore();

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ApplyFailedError } from '../../../src/base/errors.ts';
@@ -14,7 +15,6 @@ import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
 import { type Served, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import { framesUntilClosed, openStream } from './raw-http.ts';
 
 const KIB = 1024;
@@ -52,7 +52,7 @@ async function sendHeartbeat(socket: Socket, { handler }: Started): Promise<void
 }
 
 test('closes a stream whose frame is not finished in time', async (t) => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const started = await start(t, { frameTimeoutMs: 5000, clock: time, timers: time });
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];
   const closed = framesUntilClosed(bad);
@@ -74,7 +74,7 @@ test('closes a stream whose frame is not finished in time', async (t) => {
 });
 
 test('allows a large frame more time on a slow link, and acknowledges its progress', async (t) => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   const socket = await openStream(started.addr, 1);
   const frame = frameOf(append(1, 1, 100 * KIB));
@@ -92,7 +92,7 @@ test('allows a large frame more time on a slow link, and acknowledges its progre
 });
 
 test('closes a stream whose responses are not read in time', async (t) => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   started.handler.onMessage = ({ from, reply }) => reply(append(1, 1, from === 3 ? 24 * MIB : 10));
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];

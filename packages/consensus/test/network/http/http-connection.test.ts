@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createNetServer } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import {
   append,
   bulkRequest,
@@ -24,18 +25,17 @@ import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
 import { closeServer, listen, reserveAddr, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import { startTcpProxy } from './proxies.ts';
 
 interface Link {
-  readonly time: ManualTime;
+  readonly time: ManualClock;
   readonly connection: PeerConnection;
   readonly events: RecordingEvents;
   readonly network: HttpNetwork;
 }
 
 async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptions = {}): Promise<Link> {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const random = { next: () => 1 };
   const network = new HttpNetwork({ clock: time, timers: time, random, ...options });
   t.after(async () => await network.close());

@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
+import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import type { NetworkEndpoint, NetworkFixture } from '../../../../testing/src/conformance/network/fixture.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
@@ -92,10 +93,7 @@ export async function closeServer(server: Server): Promise<void> {
 
 /** Returns an address whose port was free a moment ago. */
 export async function reserveAddr(): Promise<string> {
-  const server = createNetServer();
-  const addr = await listen(server);
-  server.close();
-  await once(server, 'close');
+  const [addr = ''] = await freeAddresses(1);
   return addr;
 }
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { fc } from '../../../../../test/support/fast-check.ts';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
@@ -9,7 +10,6 @@ import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
 import { type Served, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import {
   call,
   framesUntilClosed,
@@ -120,7 +120,7 @@ describe('malformed requests', () => {
   });
 
   test('are counted, and logged once per kind and interval with the number suppressed', async (t) => {
-    const time = new ManualTime();
+    const time = new ManualClock();
     const lines: object[] = [];
     const ignore = (): void => undefined;
     const logger: Logger = { debug: ignore, info: ignore, error: ignore, warn: (fields) => lines.push(fields) };

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -12,14 +13,13 @@ import { SnapshotInbox } from '../../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotSender } from '../../../src/snapshot/snapshot-sender.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
 import { serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import { startTcpProxy } from './proxies.ts';
 
 const KIB = 1024;
 const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
 
 test('a snapshot transfer resumes at its offset after each broken connection', async (t) => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const bytes = Uint8Array.from({ length: 1500 * KIB }, (_, offset) => offset * 31 + (offset >> 8));
   const snapshots = new FakeSnapshotStore();
   await snapshots.open();

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import { IdleTimeout } from '../../../src/network/http/client-stream.ts';
-import { ManualTime } from './manual-time.ts';
 
 test('reads pending data before timing out a peer after a stall of this process', () => {
-  const time = new ManualTime();
+  const time = new ManualClock();
   const happened: string[] = [];
   let afterReading = (): void => undefined;
   const idleTimeout = new IdleTimeout({
@@ -21,8 +21,10 @@ test('reads pending data before timing out a peer after a stall of this process'
   });
   idleTimeout.onSent();
   time.stall(5000);
+  time.advance(0);
   assert.deepEqual(happened, ['probe'], 'the peer is probed first, however long the stall was');
   time.stall(5000);
+  time.advance(0);
   idleTimeout.onReceived();
   afterReading();
   assert.deepEqual(happened, ['probe'], 'the response was waiting in the socket');

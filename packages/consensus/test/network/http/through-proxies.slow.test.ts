@@ -9,6 +9,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { ManualClock } from '../../../../../test/support/manual-clock.ts';
 import {
   append,
   bulkRequest,
@@ -22,7 +23,6 @@ import { ConsensusNodeBuilder } from '../../../src/index.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { MemStateMachine, MemStorage } from '../../../src/storage/memory/index.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
-import { ManualTime } from './manual-time.ts';
 import { startHttpProxy } from './proxies.ts';
 
 /** The error that includes the remedy. */
@@ -40,7 +40,7 @@ async function serveNode(t: TestContext): Promise<{ readonly addr: string; reado
   return { addr: served.addr, handler };
 }
 
-async function openNetwork(t: TestContext, time?: ManualTime): Promise<HttpNetwork> {
+async function openNetwork(t: TestContext, time?: ManualClock): Promise<HttpNetwork> {
   const network = new HttpNetwork(time === undefined ? {} : { clock: time, timers: time });
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
@@ -53,7 +53,7 @@ describe('a proxy that does not forward upgrades', () => {
       const { addr, handler } = await serveNode(t);
       const proxy = await startHttpProxy(addr, upgrades);
       t.after(async () => await proxy.close());
-      const time = new ManualTime();
+      const time = new ManualClock();
       const network = await openNetwork(t, time);
       const events = new RecordingEvents();
       const connection = network.connect({ nodeId: 2, addr: proxy.addr, instanceId: 'instance-2' }, events);

@@ -1,4 +1,4 @@
-/** A manually advanced clock with timers. */
+/** A manually advanced clock with timers, for code that also waits for real I/O. Immediates are real. */
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 interface ManualTimer {
@@ -11,7 +11,7 @@ export class ManualClock implements Clock, Timers {
   #wallAheadMs = 0;
   #timers: readonly ManualTimer[] = [];
 
-  readonly #onSet = new Map<number, () => void>();
+  readonly #onSet = new Map<number | 'any', () => void>();
 
   nowMs(): number {
     return this.#nowMs;
@@ -30,6 +30,7 @@ export class ManualClock implements Clock, Timers {
     const timer = { dueMs: this.#nowMs + Math.max(1, delayMs), callback };
     this.#timers = [...this.#timers, timer];
     this.#onSet.get(delayMs)?.();
+    this.#onSet.get('any')?.();
     return {
       cancel: () => {
         this.#timers = this.#timers.filter((other) => other !== timer);
@@ -44,6 +45,13 @@ export class ManualClock implements Clock, Timers {
   /** Resolves when a timer with this delay is set. */
   async whenSet(delayMs: number): Promise<void> {
     await new Promise<void>((resolve) => this.#onSet.set(delayMs, resolve));
+  }
+
+  /** Resolves once at least one timer is pending. */
+  async timerSet(): Promise<void> {
+    if (this.#timers.length === 0) {
+      await new Promise<void>((resolve) => this.#onSet.set('any', resolve));
+    }
   }
 
   /** Advances time without firing timers, as in a process pause. */
