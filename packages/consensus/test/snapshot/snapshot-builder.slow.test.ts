@@ -4,7 +4,7 @@ import { logId } from '../../src/core/ids.ts';
 import type { StoredSnapshot } from '../../src/ports/snapshot-store.ts';
 import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
 import { StoreLock } from '../../src/snapshot/store-access.ts';
-import { drive, entries, watch } from '../support/fake-node.ts';
+import { drive, entries, unbatched, watch } from '../support/fake-node.ts';
 import { SeededRandom } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../support/fake-stores.ts';
@@ -52,7 +52,7 @@ async function makeKit(options: KitOptions = {}) {
     options.lastBytes ?? 0,
   );
   const apply = (toIndex: number): void => {
-    void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1));
+    void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1).map(unbatched));
     builder.onApplied(toIndex);
   };
   return Object.assign(kit, { builder, apply });
