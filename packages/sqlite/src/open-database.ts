@@ -3,16 +3,17 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
 import { Database } from './database/database.ts';
-import { haveAllRun, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
+import { findPending, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
+import { checkUserCode, type UserCode } from './sql/user-code.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import { after } from './system/pause.ts';
 import type { DatabaseNode } from './thread/database-node.ts';
 import { type NodeThread, startDatabaseNode } from './thread/start-node.ts';
 
 /** Options of `openDatabase`. */
-export interface DatabaseOptions extends CommonNodeOptions {
+export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   /** This node's data directory, which holds the Raft log and the database file `db`. */
   readonly directory: string;
   /**
@@ -43,7 +44,7 @@ export interface DatabaseOptions extends CommonNodeOptions {
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @param options the options of `startNode`, plus `from`, `migrations` and `rememberedMax`
+ * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax` and those of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
@@ -55,7 +56,9 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 
 /** Like `openDatabase`, with the Raft node on the given thread. */
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
-  const { from, migrations: given = {}, rememberedMax = 100_000, ...nodeOptions } = options;
+  const { from, migrations: given = {}, rememberedMax = 100_000, ...others } = options;
+  const { functions, aggregates, extensions, ...nodeOptions } = others;
+  const code = { functions, aggregates, extensions };
   const { directory, config, signal, logger = consoleLogger } = options;
   if (typeof directory !== 'string' || directory === '') {
     throw new TypeError('openDatabase requires the option `directory`');
@@ -64,8 +67,9 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
     throw new RangeError(`rememberedMax must be a positive integer, not ${rememberedMax}`);
   }
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
+  checkUserCode(code);
   checkFinished(directory);
-  const state = new SqliteStateMachine(join(directory, 'db'));
+  const state = new SqliteStateMachine(join(directory, 'db'), code);
   const node = await startDatabaseNode(nodeOptions, state, thread);
   state.connect(node);
   try {
@@ -74,13 +78,13 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
       state.condition === 'valid' &&
       !existsSync(restored) &&
       hasTables(state.view) &&
-      haveAllRun(state.view, migrations);
+      findPending(state.view, migrations).length === 0;
     const timeoutMs = 2 * resolveConfig(config).electionTimeoutMaxMs;
     if (await waitForLeader(node, isComplete, { timeoutMs, signal })) {
       await confirmFile(node, state, signal);
       const source = existsSync(restored) ? restored : from;
       if (source !== undefined) {
-        await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger });
+        await importDatabase(node, state, { source, copy: join(directory, 'db-import'), signal, logger, code });
       }
       if (source === restored) {
         checkRestored(restored, state.view);

@@ -96,11 +96,7 @@ describe('a statement', () => {
   test('is rejected without effect if it depends on connection state', async (t) => {
     const database = await openAlone(t);
     const rejected = ['BEGIN', 'commit', ' /* a */ -- b\n;ROLLBACK', 'SAVEPOINT zlayer', "ATTACH 'a' AS a", 'VACUUM'];
-    rejected.push('PRAGMA journal_mode = delete', 'pragma main.foreign_keys=off', 'CREATE TEMP TABLE a (b)');
-    rejected.push('CREATE TABLE IF NOT EXISTS "temp".a (b)', 'CREATE TABLE temp.a (b)');
-    rejected.push('CREATE /* a */ TEMP TABLE a (b)', 'CREATE TEMP-- a\nVIEW a AS SELECT 1', "CREATE TABLE'temp'.a (b)");
-    rejected.push('CREATE VIRTUAL TABLE temp.a USING fts5 (b)', 'ANALYZE temp', 'PRAGMA temp.user_version = 1');
-    rejected.push('CREATE TRIGGER temp/**/.a AFTER INSERT ON item BEGIN SELECT 1; END');
+    rejected.push('PRAGMA query_only = off', 'pragma main.foreign_keys=off', 'PRAGMA temp.user_version = 1');
     rejected.push('SAVEPOINT /* a */ zlayer', 'RELEASE  zlayer', 'EXPLAIN PRAGMA foreign_keys = off');
     for (const text of rejected) {
       const query = { ...INSERT, text };

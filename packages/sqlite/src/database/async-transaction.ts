@@ -67,7 +67,7 @@ export class AsyncTransaction extends Transaction {
       if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
         checkForeignKeys(this, this.#before, 'the transaction');
       }
-      this.#connection().release();
+      this.#connection().finish();
       await awaitWithTimeout(() => this.#open.commit(), this.#options);
     } catch (error) {
       this.rollBack();

@@ -4,13 +4,14 @@ import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/internal';
 import { writeBackup } from '../file/database-file.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
+import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
-import { START_TIMEOUT_MS } from './migrations.ts';
+import { START_TIMEOUT_MS, stripForeignKeyPragmas } from './migrations.ts';
 import { hasRunOnce, type OnceOptions, runOnceInCluster } from './once.ts';
 import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
 import { type Changes, runOnce, runOnceAsync, runTransaction, type Transaction } from './transaction.ts';
@@ -98,6 +99,24 @@ export class Database extends View {
   /** Like `run`, but resolves with the rows of the statement's RETURNING clause. */
   write<Found = Row>(query: Sql, options?: TransactionOptions): Promise<NoInfer<Found>[]> {
     return this.#runStatement(query, (transaction, copy) => transaction.all<Found>(copy), options);
+  }
+
+  /**
+   * Runs a script, such as the output of `sqlite3 .dump`, as one transaction. Its own BEGIN and COMMIT are skipped. If it
+   * contains PRAGMA foreign_keys, foreign keys are checked only at its end, as in a migration.
+   * @param script SQL statements without parameters
+   * @param options the options of `transaction`
+   * @throws TypeError if the script begins a transaction that it does not commit; the same errors as `transaction`
+   */
+  async exec(script: string, options: TransactionOptions = {}): Promise<void> {
+    checkOptions('exec', options, TRANSACTION_OPTIONS);
+    const text = stripForeignKeyPragmas(script);
+    if (text === script) {
+      await this.transaction((transaction) => transaction.execFile(text), options);
+    } else {
+      const limits = { ...options, limitMs: LIMIT_MAX_MS, enforcesForeignKeys: false };
+      await this.transactionAsync(async (transaction) => transaction.execFile(text), limits);
+    }
   }
 
   /** Like `run`, but resolves with the same result as `execute`. Intended for ORM adapters. */

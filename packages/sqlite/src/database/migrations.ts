@@ -1,4 +1,5 @@
 /** Schema migrations. Each runs once per cluster, on whichever node reaches it first. */
+import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Connection } from '../sql/connection.ts';
@@ -16,7 +17,6 @@ export interface Migrations {
 }
 
 const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL)`;
-const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_migration'`;
 
 /** One day. Indexing a large table is slow, and the cluster may still be forming. */
 export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
@@ -41,16 +41,14 @@ export async function migrate(
   { migrations, signal }: { readonly migrations: Migrations; readonly signal: AbortSignal | undefined },
 ): Promise<void> {
   const options = { signal, timeoutMs: START_TIMEOUT_MS };
-  const all = Object.entries(migrations).sort(([left], [right]) => (left < right ? -1 : 1));
-  const missing = await node.read((view) => all.filter(([name, text]) => !hasRun(view, name, text)), options);
-  for (const [name, text] of missing) {
+  for (const [name, text] of await node.read((view) => findPending(view, migrations), options)) {
     const run = (transaction: Transaction): void => {
       // Another node may have applied the migration in the meantime.
       if (hasRun(transaction, name, text)) {
         return;
       }
       transaction.run(CREATE);
-      transaction.exec(stripForeignKeyPragmas(text));
+      transaction.execFile(stripForeignKeyPragmas(text));
       transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
       checkForeignKeys(transaction, state.view, `migration ${name}`);
     };
@@ -73,13 +71,34 @@ export function stripForeignKeyPragmas(text: string): string {
   return text.replace(FOREIGN_KEYS, '');
 }
 
-/** True if every migration has been applied in `view`. */
-export function haveAllRun(view: View, migrations: Migrations): boolean {
-  return Object.entries(migrations).every(([name, text]) => hasRun(view, name, text));
+/**
+ * Returns the migrations that have yet to run, in order. An imported database may have had some applied by Prisma or
+ * Drizzle, which record them by name and by SHA-256 respectively.
+ */
+export function findPending(view: View, migrations: Migrations): readonly (readonly [name: string, text: string])[] {
+  const read = (table: string, text: string): unknown[] =>
+    hasTable(view, table) ? view.prepare(text).pluck().all() : [];
+  const names = read(
+    '_prisma_migrations',
+    'SELECT migration_name FROM _prisma_migrations WHERE finished_at IS NOT NULL AND rolled_back_at IS NULL',
+  );
+  const hashes = read('__drizzle_migrations', 'SELECT hash FROM __drizzle_migrations');
+  // Each row accounts for one migration, because a later one may have the same text.
+  const takeHash = (text: string): boolean => {
+    const index = hashes.indexOf(createHash('sha256').update(text).digest('hex'));
+    return index >= 0 && hashes.splice(index, 1).length > 0;
+  };
+  return Object.entries(migrations)
+    .sort(([left], [right]) => (left < right ? -1 : 1))
+    .filter(([name, text]) => !hasRun(view, name, text) && !names.includes(name) && !takeHash(text));
+}
+
+function hasTable(view: View, name: string): boolean {
+  return view.get(sql`SELECT 1 FROM sqlite_schema WHERE name = ${name}`) !== undefined;
 }
 
 function hasRun(view: View, name: string, text: string): boolean {
-  if (view.get(HAS_TABLE) === undefined) {
+  if (!hasTable(view, 'zlayer_migration')) {
     return false;
   }
   const found = view.get<{ text: string }>(sql`SELECT text FROM zlayer_migration WHERE name = ${name}`);

@@ -42,6 +42,14 @@ export class Transaction extends View {
   exec(text: string): void {
     this.#connection().exec(text);
   }
+
+  /**
+   * Like `exec`, for a migration file or a dump: its own BEGIN and COMMIT are skipped.
+   * @throws TypeError if it begins a transaction that it does not commit
+   */
+  execFile(text: string): void {
+    this.#connection().execFile(text);
+  }
 }
 
 /** Calls `run` inside the SQLite transaction that is open on `connection`. Its `Transaction` is unusable afterwards. */
@@ -52,7 +60,9 @@ export function runTransaction<T>(
 ): T {
   const transaction = new Transaction(connection.acquire(options));
   try {
-    return callSynchronously(run, transaction);
+    const result = callSynchronously(run, transaction);
+    connection.finish();
+    return result;
   } finally {
     connection.release();
   }

@@ -1,7 +1,8 @@
 /** The two SQLite connections of a node: one that writes and one that reads. */
-import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { Connection } from '../sql/connection.ts';
 import { withSqliteCode } from '../sql/sqlite-error.ts';
+import { connect, type UserCode } from '../sql/user-code.ts';
 import type { WalSalt } from './wal-format.ts';
 
 /** The write connection. It holds SQLite's write lock by staying in a write transaction, even an empty one. */
@@ -13,9 +14,9 @@ export class WriteLock {
   readonly #commit: StatementSync;
   readonly #rollBack: StatementSync;
 
-  constructor(path: string, busyTimeoutMs: number) {
+  constructor(path: string, busyTimeoutMs: number, code: UserCode) {
     this.#busyTimeoutMs = busyTimeoutMs;
-    this.database = new DatabaseSync(path, { timeout: busyTimeoutMs });
+    this.database = connect(path, code, { timeout: busyTimeoutMs });
     this.#connection = Connection.of(this.database);
     this.#begin = this.database.prepare('BEGIN IMMEDIATE');
     this.#commit = this.database.prepare('COMMIT');
@@ -94,8 +95,8 @@ export class ReadTransaction {
   readonly #firstRead: StatementSync;
   readonly #end: StatementSync;
 
-  constructor(path: string, busyTimeoutMs: number) {
-    this.database = new DatabaseSync(path, { timeout: busyTimeoutMs });
+  constructor(path: string, busyTimeoutMs: number, code: UserCode) {
+    this.database = connect(path, code, { timeout: busyTimeoutMs });
     this.connection = Connection.of(this.database);
     this.database.exec('PRAGMA query_only = on');
     this.#begin = this.database.prepare('BEGIN');

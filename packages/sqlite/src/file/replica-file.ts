@@ -20,6 +20,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { BusyError } from 'zlayer-consensus';
 import { CHANGED, LOCKED, ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 import type { Connection } from '../sql/connection.ts';
+import type { UserCode } from '../sql/user-code.ts';
 import { BufferArena } from './buffer-arena.ts';
 import { isBusy, ReadTransaction, SchemaVersion, WriteLock } from './connections.ts';
 import { type FileSnapshot, FileSnapshots } from './file-snapshot.ts';
@@ -39,6 +40,8 @@ import {
 export interface ReplicaFileOptions {
   /** How long to wait for a lock that another process holds. Default: 5000. */
   readonly busyTimeoutMs?: number;
+  /** Installed on every connection. Default: none. */
+  readonly code?: UserCode;
   /** Default: `node:fs`. */
   readonly fileSystem?: FileSystemCalls;
 }
@@ -103,7 +106,7 @@ export class ReplicaFile {
    * `fs.copyFile`.
    */
   static open(path: string, options: ReplicaFileOptions = {}): ReplicaFile {
-    const { busyTimeoutMs = 5000, fileSystem = nodeFs } = options;
+    const { busyTimeoutMs = 5000, fileSystem = nodeFs, code = {} } = options;
     const warning = checkPlatform(currentPlatform());
     if (warning !== null) {
       process.emitWarning(warning);
@@ -111,8 +114,8 @@ export class ReplicaFile {
     if (nodeFs.statSync(path).size === 0) {
       throw new RangeError(`${path} is empty: create it with createDatabaseFile`);
     }
-    const lock = new WriteLock(path, busyTimeoutMs);
-    const newReader = (): ReadTransaction => new ReadTransaction(path, busyTimeoutMs);
+    const lock = new WriteLock(path, busyTimeoutMs, code);
+    const newReader = (): ReadTransaction => new ReadTransaction(path, busyTimeoutMs, code);
     let reader: ReadTransaction | null = null;
     let files: OpenFiles | null = null;
     try {

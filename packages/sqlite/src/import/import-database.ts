@@ -4,7 +4,6 @@
  * once.
  */
 import { existsSync, rmSync } from 'node:fs';
-import { DatabaseSync } from 'node:sqlite';
 import type { Logger } from 'zlayer-consensus';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import type { View } from '../database/view.ts';
@@ -14,6 +13,7 @@ import type { Page, PageCommit } from '../file/wal-format.ts';
 import { movePosition, type NextPosition, NO_BATCH_ID } from '../replica/position.ts';
 import type { AddPages } from '../replica/replica.ts';
 import { sql } from '../sql/sql.ts';
+import { connect, type UserCode } from '../sql/user-code.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { pause } from '../system/pause.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
@@ -26,6 +26,8 @@ export interface ImportOptions {
   readonly copy: string;
   readonly signal: AbortSignal | undefined;
   readonly logger: Logger;
+  /** The schema may depend on it. */
+  readonly code: UserCode;
 }
 
 /** Small enough for a chunk to fit in one log entry. */
@@ -52,7 +54,7 @@ class InterruptedError extends Error {}
 export async function importDatabase(
   node: DatabaseNode,
   state: SqliteStateMachine,
-  { source, copy, signal, logger }: ImportOptions,
+  { source, copy, signal, logger, code }: ImportOptions,
 ): Promise<void> {
   const options = { signal, timeoutMs: TIMEOUT_MS };
   // Remove any copy left by a crash during an import that another node has since completed.
@@ -60,7 +62,7 @@ export async function importDatabase(
   let hasWarned = false;
   while (await node.read((view) => !hasTables(view), options)) {
     if (existsSync(source)) {
-      await send(ImportedFile.copy(source, copy), (add) => state.addPages(add, options));
+      await send(ImportedFile.copy(source, copy, code), (add) => state.addPages(add, options));
     } else {
       if (!hasWarned) {
         logger.warn(
@@ -127,9 +129,9 @@ class ImportedFile {
    * Copies the database `source`, which may be in use, to `path`. Overwrites `path`.
    * @throws TypeError if `source` has no tables or is not UTF-8; SQLite's error if it is not a database
    */
-  static copy(source: string, path: string): ImportedFile {
+  static copy(source: string, path: string, code: UserCode): ImportedFile {
     removeCopy(path);
-    const database = new DatabaseSync(source, { readOnly: true });
+    const database = connect(source, code, { readOnly: true });
     try {
       const { encoding } = database.prepare('PRAGMA encoding').get() ?? {};
       if (encoding !== 'UTF-8') {
@@ -148,7 +150,7 @@ class ImportedFile {
     } finally {
       database.close();
     }
-    const file = ReplicaFile.open(path);
+    const file = ReplicaFile.open(path, { code });
     const imported = new ImportedFile(file, path);
     try {
       file.write(writeOffset);

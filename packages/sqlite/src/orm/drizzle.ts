@@ -110,9 +110,7 @@ export async function migrate(
         toRemote(transaction.execute({ text, values, readsBigInts: false }), method),
       );
       const run = async (texts: readonly string[]): Promise<void> => {
-        for (const text of texts) {
-          transaction.exec(stripForeignKeyPragmas(text));
-        }
+        transaction.execFile(texts.map(stripForeignKeyPragmas).join('\n;\n'));
       };
       await migrateWith(db, run, config);
     },

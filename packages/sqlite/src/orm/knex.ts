@@ -8,7 +8,16 @@
 import { createRequire } from 'node:module';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
-import { checkOrmOptions, ExclusiveSession, type OrmOptions, type SessionTransaction, toObjects } from './session.ts';
+import { toSql } from '../sql/sql.ts';
+import {
+  checkOrmOptions,
+  ExclusiveSession,
+  type OrmOptions,
+  Session,
+  type SessionDefaults,
+  type SessionTransaction,
+  toObjects,
+} from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -70,6 +79,33 @@ const NESTED_CONTROL = /^(?:SAVEPOINT|RELEASE|ROLLBACK TO)\b/;
 /** Knex creates one client for each transaction, which identifies the nested transaction that a query belongs to. */
 const nestedByClient = new WeakMap<object, SessionTransaction>();
 
+/** A pooled connection. Hooks such as `pool.afterCreate` expect the methods of better-sqlite3 or sqlite3 on it. */
+class KnexConnection extends ExclusiveSession {
+  readonly #database: Database;
+
+  constructor(database: Database, options: OrmOptions, defaults: SessionDefaults) {
+    super(database, options, defaults);
+    this.#database = database;
+  }
+
+  prepare(text: string): unknown {
+    return this.#database.prepare(text);
+  }
+
+  pragma(text: string, { simple = false }: { readonly simple?: boolean } = {}): unknown {
+    const result = this.#database.execute(toSql(`PRAGMA ${text}`, [], false));
+    return simple ? result.rows[0]?.[0] : toObjects(result);
+  }
+
+  /** Runs a statement without parameters. As in sqlite3, an error without a callback ends the process. */
+  run(text: string, callback?: (error: unknown) => void): void {
+    void new Session(this.#database, {}).execute(text).then(() => callback?.(null), callback);
+  }
+}
+
+/** Passing the client's `config` to `knex` would select the real driver, which must not succeed in creating a file. */
+const NO_FILE = '/dev/null/zlayer-sqlite';
+
 /**
  * Returns a Knex configuration. Spread it into your own to add settings such as `migrations`.
  * @param database an open database, which the caller remains responsible for closing
@@ -78,9 +114,15 @@ const nestedByClient = new WeakMap<object, SessionTransaction>();
  */
 export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
   checkOrmOptions('knexConfig', options);
-  class ReplicatedClient extends Dialect {
+  return { client: clientClass(database, options), connection: { filename: NO_FILE }, useNullAsDefault: true };
+}
+
+/** Software that is built on Knex recognizes SQLite by the name of this class, or by `config.client`. */
+function clientClass(database: Database, options: OrmOptions): typeof Knex.Client {
+  const defaults = { enforcesForeignKeys: true };
+  return class Client_BetterSQLite3 extends Dialect {
     constructor(config: Knex.Config) {
-      super(config);
+      super({ ...config, client: 'better-sqlite3' });
       isMigratorByConfig.set(this.config, false);
     }
 
@@ -94,7 +136,13 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
     }
 
     override async acquireRawConnection(): Promise<ExclusiveSession> {
-      return new ExclusiveSession(database, options);
+      return new KnexConnection(database, options, defaults);
+    }
+
+    override async acquireConnection(): Promise<ExclusiveSession> {
+      const session: ExclusiveSession = await super.acquireConnection();
+      session.reset();
+      return session;
     }
 
     override async releaseConnection(session: ExclusiveSession): Promise<void> {
@@ -116,26 +164,30 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
 
     async _query(session: ExclusiveSession, query: KnexQuery): Promise<KnexQuery> {
       session.isMigration = isMigrator(this.config);
-      const control = query.method === undefined ? TRANSACTION_CONTROL.get(query.sql) : undefined;
-      if (control !== undefined) {
-        await control(session);
-        return query;
-      }
-      if (query.method === undefined && NESTED_CONTROL.test(query.sql)) {
-        await controlNested(this, session, query.sql);
-        return query;
-      }
-      const readsBigInts = query.options?.safeIntegers ?? Object(this.connectionSettings).options?.safeIntegers;
-      const executor = nestedByClient.get(this) ?? session;
-      const result = await executor.execute(query.sql, query.bindings?.map(toValue), { readsBigInts });
-      query.response = result.changes ?? toObjects(result);
-      if (result.changes !== null) {
-        query.context = { lastID: result.changes.lastInsertRowid, changes: Number(result.changes.changes) };
-      }
+      await runQuery(this, session, query);
       return query;
     }
+  };
+}
+
+/** Runs `query` and stores its result in it. */
+async function runQuery(client: Knex.Client, session: ExclusiveSession, query: KnexQuery): Promise<void> {
+  const control = query.method === undefined ? TRANSACTION_CONTROL.get(query.sql) : undefined;
+  if (control !== undefined) {
+    await control(session);
+    return;
   }
-  return { client: ReplicatedClient, connection: { filename: 'replicated' }, useNullAsDefault: true };
+  if (query.method === undefined && NESTED_CONTROL.test(query.sql)) {
+    await controlNested(client, session, query.sql);
+    return;
+  }
+  const readsBigInts = query.options?.safeIntegers ?? Object(client.connectionSettings).options?.safeIntegers;
+  const executor = nestedByClient.get(client) ?? session;
+  const result = await executor.execute(query.sql, query.bindings?.map(toValue), { readsBigInts });
+  query.response = result.changes ?? toObjects(result);
+  if (result.changes !== null) {
+    query.context = { lastID: result.changes.lastInsertRowid, changes: Number(result.changes.changes) };
+  }
 }
 
 async function controlNested(client: object, session: ExclusiveSession, text: string): Promise<void> {

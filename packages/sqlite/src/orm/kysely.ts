@@ -9,6 +9,7 @@ import {
   type CompiledQuery,
   type DatabaseConnection,
   type DatabaseIntrospector,
+  type DatabaseMetadataOptions,
   type Dialect,
   type DialectAdapter,
   type Driver,
@@ -20,6 +21,7 @@ import {
   SqliteIntrospector,
   SqliteQueryCompiler,
   sql,
+  type TableMetadata,
   type TransactionSettings,
 } from 'kysely';
 import type { Database } from '../database/database.ts';
@@ -52,7 +54,14 @@ export class ReplicatedDialect implements Dialect {
 
   // biome-ignore lint/suspicious/noExplicitAny: as Kysely declares it.
   createIntrospector(db: Kysely<any>): DatabaseIntrospector {
-    return new SqliteIntrospector(db);
+    return new ReplicatedIntrospector(db);
+  }
+}
+
+class ReplicatedIntrospector extends SqliteIntrospector {
+  /** Omits this package's own tables. */
+  override async getTables(options?: DatabaseMetadataOptions): Promise<TableMetadata[]> {
+    return (await super.getTables(options)).filter(({ name }) => !name.startsWith('zlayer_'));
   }
 }
 

@@ -11,7 +11,6 @@ import type { ReadConsistency } from 'zlayer-consensus';
 import { checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
-import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
 import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql, type SqlValue, toSql } from '../sql/sql.ts';
@@ -95,11 +94,7 @@ export class Session implements Executor {
 
   /** Runs all statements of a script in one transaction. */
   async executeScript(text: string): Promise<void> {
-    const script = stripForeignKeyPragmas(text);
-    const run = (transaction: Transaction): void => transaction.exec(script);
-    await (script === text && this.#enforcesForeignKeys
-      ? this.#database.transaction(run)
-      : this.#withoutForeignKeys(run));
+    await this.#database.exec(text);
   }
 
   async begin({ readOnly }: BeginOptions = {}): Promise<SessionTransaction> {
@@ -219,6 +214,11 @@ export class SessionTransaction implements Executor {
   }
 }
 
+/** What all sessions of one ORM instance start with. */
+export interface SessionDefaults {
+  enforcesForeignKeys: boolean;
+}
+
 /**
  * A session reserved for one caller until `release`. BEGIN and PRAGMA foreign_keys apply to that caller's next
  * statements.
@@ -226,7 +226,11 @@ export class SessionTransaction implements Executor {
 export class ExclusiveSession implements Executor {
   readonly #database: Database;
   readonly #options: OrmOptions;
-  #enforcesForeignKeys = true;
+  readonly #defaults: SessionDefaults | null;
+  /** Null unless the current caller has set it. */
+  #enforcesForeignKeys: boolean | null = null;
+  /** The number of statements and transactions of the current caller. */
+  #useCount = 0;
   /** Set it while the caller is a migrator, which then gets `migrationLimitMs`. */
   isMigration = false;
   /** `isRaw`: it was started by the statement BEGIN, not by the ORM. */
@@ -234,12 +238,15 @@ export class ExclusiveSession implements Executor {
   /** True if foreign keys were disabled and no statement has run since. */
   #hasUnusedSwitch = false;
 
-  constructor(database: Database, options: OrmOptions) {
+  /** With `defaults`, a caller whose only statement is PRAGMA foreign_keys sets it for all sessions that share them. */
+  constructor(database: Database, options: OrmOptions, defaults: SessionDefaults | null = null) {
+    this.#defaults = defaults;
     this.#database = database;
     this.#options = options;
   }
 
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
+    this.#useCount += 1;
     const [pragma, on, off] = FOREIGN_KEYS.exec(text) ?? [];
     if (this.#open === null && (on ?? off) !== undefined) {
       this.#switchForeignKeys(on !== undefined);
@@ -267,6 +274,7 @@ export class ExclusiveSession implements Executor {
       throw new TypeError('a transaction is already open');
     }
     this.#hasUnusedSwitch = false;
+    this.#useCount += 1;
     this.#open = { executor: await this.#session.begin({ readOnly }), isRaw };
   }
 
@@ -293,11 +301,22 @@ export class ExclusiveSession implements Executor {
     this.#open = null;
   }
 
+  /** Forgets the previous caller. Knex restores PRAGMA foreign_keys after a transaction without awaiting it. */
+  reset(): void {
+    this.#enforcesForeignKeys = null;
+    this.#hasUnusedSwitch = false;
+    this.#useCount = 0;
+  }
+
   /** @throws TypeError if the caller expects a transaction or pragma to outlive the session, which could lose rows */
   release(): void {
+    if (this.#defaults !== null && this.#useCount === 1 && this.#enforcesForeignKeys !== null) {
+      this.#defaults.enforcesForeignKeys = this.#enforcesForeignKeys;
+      this.#hasUnusedSwitch = false;
+    }
     const [hasTransaction, hasUnusedSwitch] = [this.#open !== null, this.#hasUnusedSwitch];
     this.rollBack();
-    this.#switchForeignKeys(true);
+    this.reset();
     if (hasTransaction) {
       throw new TypeError(
         "BEGIN applies to one connection, but the next query uses another: use the ORM's transactions",
@@ -309,13 +328,16 @@ export class ExclusiveSession implements Executor {
   }
 
   get #session(): Session {
-    const mode = { enforcesForeignKeys: this.#enforcesForeignKeys, isMigration: this.isMigration };
+    const mode = {
+      enforcesForeignKeys: this.#enforcesForeignKeys ?? this.#defaults?.enforcesForeignKeys ?? true,
+      isMigration: this.isMigration,
+    };
     return new Session(this.#database, this.#options, mode);
   }
 
   #switchForeignKeys(isOn: boolean): void {
     this.#enforcesForeignKeys = isOn;
-    this.#hasUnusedSwitch = !isOn;
+    this.#hasUnusedSwitch = !isOn && this.#defaults?.enforcesForeignKeys !== false;
   }
 }
 

@@ -6,11 +6,12 @@
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { COUNTERS_TABLE } from './change-counters.ts';
+import { findIgnored } from './ignored-statements.ts';
 import { prepareFirst } from './prepare.ts';
 
 /** An action of a statement that a rule checks. Names are in lower case. */
 type Action =
-  | { readonly type: 'transaction' | 'attach' | 'temporary' | 'counters-table' | 'total-changes' }
+  | { readonly type: 'transaction' | 'attach' | 'temporary' | 'temporary-pragma' | 'counters-table' | 'total-changes' }
   | { readonly type: 'savepoint'; readonly name: string }
   | { readonly type: 'pragma'; readonly name: string; readonly value: string | null };
 
@@ -22,8 +23,10 @@ interface Authorizable {
 
 export interface CheckedStatement {
   readonly statement: StatementSync;
-  /** Only some callers may run such a statement, so it must not be cached for the next one. */
-  readonly isSavepoint: boolean;
+  /** How much of the text the statement takes up. */
+  readonly length: number;
+  /** True for savepoints and temporary objects. Only some callers may use them, so such a statement is not cached. */
+  readonly needsTransaction: boolean;
 }
 
 /** https://sqlite.org/c3ref/c_alter_table.html */
@@ -80,7 +83,7 @@ export class StatementChecker {
   readonly #database: DatabaseSync;
   readonly #hasAuthorizer: boolean;
   /** Null unless a caller's statement is being prepared. */
-  #preparing: { readonly allowsSavepoints: boolean; isSavepoint: boolean; reason: string | null } | null = null;
+  #preparing: { readonly hasTransaction: boolean; needsTransaction: boolean; reason: string | null } | null = null;
 
   constructor(database: DatabaseSync & Authorizable) {
     this.#database = database;
@@ -95,7 +98,7 @@ export class StatementChecker {
    * Prepares the first statement of `text`, which must begin with it.
    * @throws TypeError that says why the statement is not allowed; SQLite's error if it is invalid
    */
-  prepare(text: string, allowsSavepoints: boolean): CheckedStatement {
+  prepare(text: string, hasTransaction: boolean): CheckedStatement {
     // The authorizer does not report VACUUM. It would fail anyway, since both connections are always in a transaction.
     if (/^vacuum\b/i.test(text)) {
       throw new TypeError(
@@ -105,13 +108,20 @@ export class StatementChecker {
         ),
       );
     }
-    const preparing = { allowsSavepoints, isSavepoint: false, reason: null };
+    const ignored = findIgnored(text);
+    if (ignored !== null) {
+      return { statement: this.#database.prepare(ignored.substitute), length: ignored.length, needsTransaction: false };
+    }
+    const preparing = { hasTransaction, needsTransaction: false, reason: null };
     this.#preparing = preparing;
     try {
       const statement = this.#hasAuthorizer ? prepareFirst(this.#database, text) : this.#prepareByText(text);
       // The authorizer sees the body of a view or a trigger only when it is used, and a column's default never.
       this.#require(callsTotalChanges(statement.sourceSQL) ? { type: 'total-changes' } : null);
-      return { statement, isSavepoint: preparing.isSavepoint };
+      // An index or a trigger on the internal table is reported like any other temporary object.
+      const namesCounters = preparing.needsTransaction && statement.sourceSQL.toLowerCase().includes(COUNTERS_TABLE);
+      this.#require(namesCounters ? { type: 'counters-table' } : null);
+      return { statement, length: statement.sourceSQL.length, needsTransaction: preparing.needsTransaction };
     } catch (error) {
       // SQLite reports a denied function as a generic SQLITE_ERROR, so only its message identifies a denial.
       const isDenied = error instanceof Error && error.message.startsWith('not authorized');
@@ -140,8 +150,8 @@ export class StatementChecker {
     if (action === null || this.#preparing === null) {
       return true;
     }
-    this.#preparing.isSavepoint ||= action.type === 'savepoint';
-    const reason = reasonToReject(action, this.#preparing.allowsSavepoints);
+    this.#preparing.needsTransaction ||= action.type === 'savepoint' || action.type === 'temporary';
+    const reason = reasonToReject(action, this.#preparing.hasTransaction);
     this.#preparing.reason = reason ?? this.#preparing.reason;
     return reason === null;
   }
@@ -152,7 +162,7 @@ export function skipGap(text: string): string {
   return text.slice(GAP.exec(text)?.[0].length);
 }
 
-function reasonToReject(action: Action, allowsSavepoints: boolean): string | null {
+function reasonToReject(action: Action, hasTransaction: boolean): string | null {
   switch (action.type) {
     case 'transaction':
       return unusable(
@@ -163,11 +173,13 @@ function reasonToReject(action: Action, allowsSavepoints: boolean): string | nul
       if (action.name.startsWith('zlayer')) {
         return unusable('a savepoint whose name begins with zlayer', 'the name is reserved');
       }
-      return allowsSavepoints ? null : 'savepoints need a transaction: outside of one, callers share a connection';
+      return hasTransaction ? null : 'savepoints need a transaction: outside of one, callers share a connection';
     case 'attach':
       return unusable('ATTACH or DETACH', 'only one file is replicated');
     case 'temporary':
-      return unusable('a temporary object', 'it would exist on one node only; use an ordinary table, or WITH');
+      return hasTransaction ? null : unusable('a temporary object outside a transaction', 'callers share a connection');
+    case 'temporary-pragma':
+      return unusable('a pragma of the temporary database', 'it would apply to one node only');
     case 'counters-table':
       return unusable(`a statement that changes ${COUNTERS_TABLE}`, 'the table is internal');
     case 'total-changes':
@@ -211,11 +223,13 @@ function actionOfCall(...[code, first, second, schema]: AuthorizerArguments): Ac
       // By name, because ALTER TABLE on any table also updates the schema table of `temp`.
       return schema === 'temp' && first === COUNTERS_TABLE ? { type: 'counters-table' } : null;
     case SQLITE.ALTER_TABLE:
-      return first === 'temp' ? { type: 'counters-table' } : null;
+      return first === 'temp' ? { type: 'temporary' } : null;
     case SQLITE.PRAGMA: {
       const name = first?.toLowerCase() ?? '';
       const isTemporary = schema === 'temp' && FILE_PRAGMAS.has(name);
-      return isTemporary ? { type: 'temporary' } : { type: 'pragma', name, value: second?.toLowerCase() ?? null };
+      return isTemporary
+        ? { type: 'temporary-pragma' }
+        : { type: 'pragma', name, value: second?.toLowerCase() ?? null };
     }
     default:
       return null;
@@ -242,7 +256,7 @@ const HEAD_TOKENS = 14;
 const EXPLAIN = /^explain (?:query plan )?/;
 const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: [=(]([^;]*))?/;
 const SAVEPOINT = /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?:["'[`] )?(\w*)/;
-/** Only these statements can write to the temporary database without naming its only table. */
+/** Only these statements can create something in the temporary database. */
 const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;
 /** The index of `temp` among the databases of a connection. */
 const TEMPORARY_DATABASE = 1;
@@ -276,5 +290,11 @@ function actionOnTemporary(database: DatabaseSync, text: string): Action | null 
   const namesTable = text.toLowerCase().includes(COUNTERS_TABLE) && !/^explain\b/i.test(text);
   const steps = namesTable || MAY_MAKE_TEMPORARY.test(text) ? database.prepare(`EXPLAIN ${text}`).all() : [];
   const writes = steps.some(({ opcode, p1, p2 }) => opcode === 'Transaction' && p1 === TEMPORARY_DATABASE && p2 !== 0);
-  return writes ? { type: namesTable ? 'counters-table' : 'temporary' } : null;
+  if (!writes) {
+    return null;
+  }
+  if (/^pragma\b/i.test(text)) {
+    return { type: 'temporary-pragma' };
+  }
+  return { type: namesTable ? 'counters-table' : 'temporary' };
 }

@@ -5,7 +5,7 @@
  * other: see `acquire`, check-statement.ts and change-counters.ts.
  */
 import { DatabaseSync, type StatementResultingChanges, type StatementSync } from 'node:sqlite';
-import { ChangeCounters } from './change-counters.ts';
+import { ChangeCounters, COUNTERS_TABLE } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
 import { findPlaceholders, type Placeholders, toArguments } from './parameters.ts';
 import { PreparedStatements } from './prepare.ts';
@@ -30,7 +30,7 @@ export interface StatementResult {
 }
 
 export interface AcquireOptions {
-  /** False for a single statement, whose savepoint would end before the caller could use it. */
+  /** False for a single statement, whose savepoint or temporary table would end before the caller could use it. */
   readonly allowsSavepoints: boolean;
 }
 
@@ -40,6 +40,12 @@ interface Compiled extends CheckedStatement {
 
 /** SQLite's result code for a write on a read-only connection. */
 const SQLITE_READONLY = 8;
+
+/** A statement of a script that begins or commits the script's own transaction. */
+const BEGIN_OR_COMMIT = /^(?:(begin)(?:\s+(?:deferred|immediate|exclusive))?|commit|end)(?:\s+transaction)?\s*(?:;|$)/i;
+/** Virtual tables come first, because they drop their own tables. Then the newest, which may reference older ones. */
+const TEMPORARY_OBJECTS = `SELECT type, format('"%w"', name) AS name FROM temp.sqlite_schema
+  WHERE name != '${COUNTERS_TABLE}' AND name NOT LIKE 'sqlite^_%' ESCAPE '^' ORDER BY rootpage != 0, rowid DESC`;
 
 const connections = new WeakMap<DatabaseSync, Connection>();
 
@@ -52,6 +58,8 @@ export class Connection {
   readonly counters: ChangeCounters;
   /** The transaction that has acquired the connection. */
   #owner: AcquireOptions | null = null;
+  /** False if that transaction has certainly created no temporary object. */
+  #mayHaveTemporary = false;
 
   private constructor(database: DatabaseSync) {
     connections.set(database, this);
@@ -73,12 +81,21 @@ export class Connection {
     this.counters.reset();
     const owner = { allowsSavepoints };
     this.#owner = owner;
+    this.#mayHaveTemporary = false;
     return () => {
       if (this.#owner !== owner) {
         throw new TypeError('the transaction has ended: its function must finish all work before it returns');
       }
       return connectionWithin(this);
     };
+  }
+
+  /** Like `release`, for a transaction that is about to commit. Drops its temporary objects, as a rollback would. */
+  finish(): void {
+    this.release();
+    for (const { type, name } of this.#mayHaveTemporary ? this.prepareOwn(TEMPORARY_OBJECTS).all() : []) {
+      this.database.exec(`DROP ${type} IF EXISTS temp.${name}`);
+    }
   }
 
   /** Ends the access of the current transaction, if any, and all open iterators, which would pin the current state. */
@@ -144,10 +161,38 @@ export class Connection {
   /** Runs all statements of a script. */
   exec(text: string): void {
     for (let rest = skipGap(text); rest !== ''; ) {
-      const { sourceSQL } = this.#prepareFirst(rest).statement;
-      withStatement(sourceSQL, () => this.database.exec(sourceSQL));
-      rest = skipGap(rest.slice(sourceSQL.length));
+      rest = this.#execFirst(rest);
     }
+  }
+
+  /**
+   * Like `exec`, but skips BEGIN and COMMIT, so that a migration file or a dump runs in the enclosing transaction.
+   * @throws TypeError if the script begins a transaction that it does not commit, as a truncated dump does
+   */
+  execFile(text: string): void {
+    const areBegins: boolean[] = [];
+    for (let rest = skipGap(text); rest !== ''; ) {
+      const [control, begin] = BEGIN_OR_COMMIT.exec(rest) ?? [];
+      if (control === undefined) {
+        rest = this.#execFirst(rest);
+      } else {
+        areBegins.push(begin !== undefined);
+        rest = skipGap(rest.slice(control.length));
+      }
+    }
+    // A script that starts with COMMIT leaves its migrator's transaction, and ends with BEGIN to return to it.
+    if (areBegins[0] === true && areBegins.at(-1) === true) {
+      throw new TypeError(
+        'the script ends without the COMMIT for its BEGIN, so it may be truncated; it was not applied',
+      );
+    }
+  }
+
+  /** Runs the first statement of `text`, and returns the text from the next one. */
+  #execFirst(text: string): string {
+    const { statement, length } = this.#prepareFirst(text);
+    withStatement(statement.sourceSQL, () => this.database.exec(statement.sourceSQL));
+    return skipGap(text.slice(length));
   }
 
   #run<T>(query: Sql, asArrays: boolean, action: (statement: StatementSync, values: readonly SqlValue[]) => T): T {
@@ -174,7 +219,7 @@ export class Connection {
 
   #prepareAndCache(text: string): Compiled {
     const compiled = this.#prepare(text);
-    if (!compiled.isSavepoint) {
+    if (!compiled.needsTransaction) {
       this.#prepared.offer(text, compiled);
     }
     return compiled;
@@ -183,15 +228,17 @@ export class Connection {
   #prepare(text: string): Compiled {
     const own = skipGap(text);
     const checked = this.#prepareFirst(own);
-    if (skipGap(own.slice(checked.statement.sourceSQL.length)) !== '') {
+    if (skipGap(own.slice(checked.length)) !== '') {
       throw new TypeError(`the SQL contains more than one statement, but only the first would run: ${text}`);
     }
     return { ...checked, placeholders: findPlaceholders(checked.statement.sourceSQL) };
   }
 
-  /** Prepares the first statement of `text`. Its `sourceSQL` shows how much of the text was consumed. */
+  /** Prepares the first statement of `text`. */
   #prepareFirst(text: string): CheckedStatement {
-    return withStatement(text, () => this.#checker.prepare(text, this.#owner?.allowsSavepoints === true));
+    const checked = withStatement(text, () => this.#checker.prepare(text, this.#owner?.allowsSavepoints === true));
+    this.#mayHaveTemporary ||= checked.needsTransaction;
+    return checked;
   }
 }
 

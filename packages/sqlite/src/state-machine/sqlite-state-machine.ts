@@ -39,6 +39,7 @@ import { TransactionQueue } from '../replica/transaction-queue.ts';
 import { awaitWithTimeout, checkTime } from '../replica/waiting-transaction.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import type { Connection } from '../sql/connection.ts';
+import type { UserCode } from '../sql/user-code.ts';
 import { pause } from '../system/pause.ts';
 import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
 import { DeferredFlush } from './deferred-flush.ts';
@@ -82,6 +83,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   /** Reads the local file. Unlike `read`, it does not fail if the file is behind the applied index. */
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
+  readonly #code: UserCode;
   readonly #queue: TransactionQueue;
   #codec: BatchDecoder | null = null;
   #file: ReplicaFile | null = null;
@@ -106,7 +108,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   readonly #views = new Set<Promise<void>>();
 
   /** `path` is the database file, which `open` creates if it does not exist. */
-  constructor(path: string) {
+  constructor(path: string, code: UserCode = {}) {
+    this.#code = code;
     this.#path = path;
     this.#queue = new TransactionQueue(null, {
       append: (entry) => void this.#propose(entry),
@@ -213,7 +216,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#nodeId = identity.nodeId;
     this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
     const saved = this.#metadata.position;
-    this.#file = ReplicaFile.open(this.#path);
+    this.#file = ReplicaFile.open(this.#path, { code: this.#code });
     this.#replica = Replica.recover(this.#file, saved.batchId);
     const { batchId, previousId, appliedBefore } = this.#replica.position;
     // Prefer the saved state: the log may be compacted up to it, and the writer of the next batch may have applied
@@ -360,7 +363,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       this.#flush.clearFailure();
       isVerified = true;
     } finally {
-      this.#file = ReplicaFile.open(this.#path);
+      this.#file = ReplicaFile.open(this.#path, { code: this.#code });
       this.#replica = Replica.open(this.#file, isVerified);
       if (this.#corruption === null) {
         this.#queue.attach(this.#replica);

@@ -56,6 +56,41 @@ describe('Knex', () => {
     }
   });
 
+  test('is recognized as SQLite, and offers hooks the methods of its drivers', async (t) => {
+    const database = await (await newCluster(t, 1, IN_THIS_THREAD))(1);
+    const seen: unknown[] = [];
+    interface Raw {
+      pragma(text: string, options: object): unknown;
+      prepare(text: string): { get(): unknown };
+      run(text: string, done: (error: unknown) => void): void;
+    }
+    const afterCreate = (connection: Raw, done: (error: unknown, connection: Raw) => void): void => {
+      seen.push(connection.pragma('journal_mode = WAL', { simple: true }), connection.prepare('SELECT 1 AS a').get());
+      connection.run('PRAGMA foreign_keys = ON', (error) => done(error, connection));
+    };
+    const db = knex({ ...knexConfig(database), pool: { afterCreate } });
+    t.after(() => db.destroy());
+    const namesOf = async ({ client }: Knex): Promise<unknown> => [client.config.client, client.constructor.name];
+    for (const names of [await namesOf(db), await db.transaction(namesOf)]) {
+      assert.deepEqual(names, ['better-sqlite3', 'Client_BetterSQLite3']);
+    }
+    assert.deepEqual(seen.slice(0, 2), ['wal', { a: 1 }]);
+  });
+
+  test('applies PRAGMA foreign_keys outside a transaction to the whole instance, and only to it', async (t) => {
+    const database = await (await newCluster(t, 1, IN_THIS_THREAD))(1);
+    const [db, other] = [connect(database), connect(database)];
+    t.after(() => Promise.all([db.destroy(), other.destroy()]));
+    await db.raw('PRAGMA foreign_keys = OFF');
+    // The second migration drops the table that the item references.
+    await db.migrate.latest();
+    assert.deepEqual(await other.raw('PRAGMA foreign_keys'), [{ foreign_keys: 1 }]);
+    await db.raw('PRAGMA foreign_keys = ON');
+    assert.equal((await db('item')).length, 1);
+    await db('shelf').del();
+    assert.equal((await db('item')).length, 0);
+  });
+
   test('returns write results, rolls back failed transactions and recreates tables', async (t) => {
     const open = await newCluster(t, 1, IN_THIS_THREAD);
     const db = connect(await open(1));

@@ -41,7 +41,6 @@ test('rejects statements whose effect would end with the connection', async (t) 
   }
   await assert.rejects(session.execute('PRAGMA foreign_keys = OFF'), /cannot be disabled/);
   const db = knex(knexConfig(database));
-  await assert.rejects(db.raw('PRAGMA foreign_keys = OFF'), /applies to one connection/);
   await assert.rejects(db.raw('BEGIN'), /applies to one connection/);
   assert.deepEqual(await db.raw('PRAGMA foreign_keys'), [{ foreign_keys: 1 }]);
   await db.destroy();

@@ -11,9 +11,12 @@ const REJECTED = [
   ...['PRAGMA foreign_keys = off', 'PRAGMA main."foreign_keys"(0)', 'EXPLAIN QUERY PLAN PRAGMA foreign_keys = off'],
   ...['PRAGMA defer_foreign_keys = on', 'PRAGMA case_sensitive_like = on', 'PRAGMA query_only = off'],
   ...["PRAGMA encoding = 'UTF-16'", 'PRAGMA page_size = 512', 'PRAGMA TEMP.user_version = 1'],
+  ...['SELECT TOTAL_CHANGES ( )', 'SELECT "total_changes"/**/()', 'CREATE VIEW a AS SELECT total_changes()'],
+];
+
+const TEMPORARY = [
   ...['CREATE TEMP TABLE a (b)', "CREATE TABLE'temp'.a (b)", 'CREATE TEMP VIEW a AS SELECT 1', 'ANALYZE temp'],
   ...['CREATE TRIGGER temp.a AFTER INSERT ON item BEGIN SELECT 1; END', 'CREATE VIRTUAL TABLE temp.a USING fts5 (b)'],
-  ...['SELECT TOTAL_CHANGES ( )', 'SELECT "total_changes"/**/()', 'CREATE VIEW a AS SELECT total_changes()'],
 ];
 
 const ALLOWED = [
@@ -69,9 +72,17 @@ for (const hasAuthorizer of HAS_AUTHORIZER ? [true, false] : [false]) {
     test('accepts statements that only resemble them', (t) => {
       const { checker } = open(t, hasAuthorizer);
       assert.deepEqual(
-        ALLOWED.filter((text) => checker.prepare(text, true).isSavepoint),
+        ALLOWED.filter((text) => checker.prepare(text, true).needsTransaction),
         ALLOWED.slice(0, 3),
       );
+    });
+
+    test('accepts temporary objects only in a transaction', (t) => {
+      const { checker } = open(t, hasAuthorizer);
+      for (const text of TEMPORARY) {
+        assert.equal(checker.prepare(text, true).needsTransaction, true, text);
+        assert.throws(() => checker.prepare(text, false), /outside a transaction can't be used/, text);
+      }
     });
 
     test('rejects savepoints where the caller has no transaction', (t) => {

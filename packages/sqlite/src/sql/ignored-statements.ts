@@ -1,0 +1,52 @@
+/**
+ * Statements that existing programs and tools send as a matter of course, and that are accepted without effect. They
+ * tune storage, which the node manages, and cannot change the result of a query.
+ */
+
+/** Setting one of these returns its unchanged value. */
+const TUNING_PRAGMAS: ReadonlySet<string> = new Set([
+  'analysis_limit',
+  'auto_vacuum',
+  'busy_timeout',
+  'cache_size',
+  'cache_spill',
+  'journal_mode',
+  'journal_size_limit',
+  'mmap_size',
+  'synchronous',
+  'temp_store',
+  'threads',
+  'wal_autocheckpoint',
+]);
+/** These have no value to return. */
+const MAINTENANCE_PRAGMAS: ReadonlySet<string> = new Set(['optimize', 'shrink_memory', 'wal_checkpoint']);
+
+/** A spelling that this does not match is checked like any other statement, and rejected. */
+const PRAGMA = /^pragma\s+(?:main\.)?(\w+)\s*(?:[=(]\s*['"]?([-\w]+)['"]?\s*\)?\s*)?(?:;|$)/i;
+/** Tools that drop or empty every table must not make `Database.position` go back: see position-offset.ts. */
+const CLEARS_OFFSET = /^(?:drop\s+table(?:\s+if\s+exists)?|delete\s+from)\s+["`[]?zlayer_offset["`\]]?\s*(?:;|$)/i;
+
+/** SQLite ignores a pragma that it does not know. */
+const NOTHING = 'PRAGMA zlayer_ignored';
+
+export interface IgnoredStatement {
+  /** The length of the original statement. */
+  readonly length: number;
+  /** What to run instead. */
+  readonly substitute: string;
+}
+
+/** Returns null unless `text` begins with a statement that is ignored. */
+export function findIgnored(text: string): IgnoredStatement | null {
+  const [statement, spelled = '', value] = PRAGMA.exec(text) ?? CLEARS_OFFSET.exec(text) ?? [];
+  if (statement === undefined) {
+    return null;
+  }
+  const [name, { length }] = [spelled.toLowerCase(), statement];
+  if (TUNING_PRAGMAS.has(name) || (name === 'foreign_keys' && value === undefined)) {
+    return { length, substitute: `PRAGMA ${name}` };
+  }
+  // Foreign keys are on by default. Where they are off, a transaction is open, in which SQLite ignores the pragma too.
+  const enablesForeignKeys = name === 'foreign_keys' && /^(?:on|1|true|yes)$/i.test(value ?? '');
+  return name === '' || enablesForeignKeys || MAINTENANCE_PRAGMAS.has(name) ? { length, substitute: NOTHING } : null;
+}

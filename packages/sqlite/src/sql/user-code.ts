@@ -1,0 +1,86 @@
+/**
+ * The application's SQL functions, aggregates and extensions. They run only on the node that executes a statement, and
+ * the resulting pages are replicated, so they need not be deterministic.
+ */
+import { type AggregateOptions, DatabaseSync, type DatabaseSyncOptions, type FunctionOptions } from 'node:sqlite';
+import type { SqlValue } from './sql.ts';
+
+/** A synchronous function of SQL values. It takes as many arguments as it declares, unless `varargs` is set. */
+export type SqlFunction = (...values: never[]) => SqlValue;
+
+/** The options of `openDatabase` that extend SQL. Give every node the same. */
+export interface UserCode {
+  /**
+   * SQL functions by name: a function, or the options of `DatabaseSync.function` of `node:sqlite` with the function as
+   * `call`. Only one with `deterministic: true` can be used in an index or a generated column.
+   */
+  readonly functions?:
+    | Readonly<Record<string, SqlFunction | (FunctionOptions & { readonly call: SqlFunction })>>
+    | undefined;
+  /** Aggregate and window functions by name, as for `DatabaseSync.aggregate` of `node:sqlite`. */
+  readonly aggregates?: Readonly<Record<string, SqlAggregate>> | undefined;
+  /** Paths of loadable extensions. An extension must keep its data in the database, or that is not replicated. */
+  readonly extensions?: readonly string[] | undefined;
+}
+
+/** An aggregate function. The accumulator can be any value, as long as `result` turns it into an SQL value. */
+export interface SqlAggregate extends FunctionOptions {
+  /** The initial accumulator, or a function that returns it. */
+  readonly start: unknown;
+  /** Takes the accumulator and the arguments of one row, and returns the new accumulator. */
+  readonly step: (...values: never[]) => unknown;
+  /** Undoes `step`. It makes the aggregate a window function. */
+  readonly inverse?: (...values: never[]) => unknown;
+  readonly result?: (accumulator: never) => SqlValue;
+}
+
+/** The package's own statements rely on these, for example for the IDs of batches. */
+const RESERVED = /^(?:abs|changes|hex|last_insert_rowid|lower|quote|random|randomblob|total_changes)$/i;
+
+/**
+ * Installs the code on a scratch connection, so that a mistake is reported before the node starts.
+ * @throws TypeError for a reserved name or an invalid definition; an Error if an extension cannot be loaded
+ */
+export function checkUserCode(code: UserCode): void {
+  const reserved = Object.keys({ ...code.functions, ...code.aggregates }).find((name) => RESERVED.test(name));
+  if (reserved !== undefined) {
+    throw new TypeError(`the SQL function ${reserved} cannot be replaced, because replication uses it`);
+  }
+  if (!Array.isArray(code.extensions ?? [])) {
+    throw new TypeError('the option `extensions` must be an array of paths');
+  }
+  connect(':memory:', code).close();
+}
+
+/** Opens a connection that has the application's code. */
+export function connect(path: string, code: UserCode, options: DatabaseSyncOptions = {}): DatabaseSync {
+  const { functions = {}, aggregates = {}, extensions = [] } = code;
+  const database = new DatabaseSync(path, { ...options, allowExtension: extensions.length > 0 });
+  try {
+    for (const extension of extensions) {
+      loadExtension(database, extension);
+    }
+    // Otherwise a statement might load one.
+    database.enableLoadExtension(false);
+    // The casts widen the parameter types, which the application asserts.
+    for (const [name, given] of Object.entries(functions)) {
+      const { call, ...settings } = typeof given === 'function' ? { call: given } : given;
+      database.function(name, settings, call as () => SqlValue);
+    }
+    for (const [name, aggregate] of Object.entries(aggregates)) {
+      database.aggregate(name, aggregate as AggregateOptions);
+    }
+    return database;
+  } catch (error) {
+    database.close();
+    throw error;
+  }
+}
+
+function loadExtension(database: DatabaseSync, path: string): void {
+  try {
+    database.loadExtension(path);
+  } catch (error) {
+    throw new Error(`cannot load the SQLite extension ${path}: it must be installed on every node`, { cause: error });
+  }
+}

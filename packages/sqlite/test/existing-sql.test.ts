@@ -1,0 +1,114 @@
+/** What the migrations, dumps and tools of existing applications contain. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { DatabaseSync } from 'node:sqlite';
+import { describe, test } from 'node:test';
+import { Kysely } from 'kysely';
+import type { Database } from '../src/database/database.ts';
+import { ReplicatedDialect } from '../src/orm/kysely.ts';
+import { sql } from '../src/sql/sql.ts';
+import { openAlone } from './support/databases.ts';
+import { newPath } from './support/replica.ts';
+
+const column = (database: Database, text: string): unknown[] => database.prepare(text).pluck().all();
+
+const DUMP = `PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+CREATE TABLE book (shelf REFERENCES shelf);
+INSERT INTO book VALUES(1);
+CREATE TABLE shelf (id INTEGER PRIMARY KEY AUTOINCREMENT, name);
+INSERT INTO shelf VALUES(1,'COMMIT;');
+DELETE FROM sqlite_sequence;
+INSERT INTO sqlite_sequence VALUES('shelf',5);
+CREATE TRIGGER added AFTER INSERT ON book BEGIN SELECT 1; END;
+COMMIT;
+`;
+
+describe('temporary objects', () => {
+  const USE = `CREATE TEMP TABLE kept AS SELECT 'a' AS text; CREATE INDEX by_text ON kept (text);
+    CREATE TEMP VIEW "a ""view" AS SELECT * FROM kept; CREATE VIRTUAL TABLE temp.words USING fts5 (word);
+    INSERT INTO item (text) SELECT * FROM "a ""view";
+    CREATE TEMP TRIGGER refuse BEFORE INSERT ON item BEGIN SELECT raise(ABORT, 'refused'); END`;
+
+  test('work in every kind of transaction, and are invisible to the next one, even in the same batch', async (t) => {
+    const database = await openAlone(t, { migrations: { '001': 'CREATE TABLE item (text)', '002': USE } });
+    await Promise.all([database.exec(USE), database.exec(USE)]);
+    await database.transactionAsync(async (transaction) => transaction.exec(USE));
+    await assert.rejects(database.exec(`${USE}; INSERT INTO item VALUES (1)`), /refused/);
+    const left = await database.transaction((transaction) => transaction.all(sql`SELECT name FROM temp.sqlite_schema`));
+    assert.deepEqual([left, column(database, 'SELECT count(*) FROM item')], [[{ name: 'zlayer_counters' }], [4]]);
+  });
+});
+
+describe('a script with its own transaction', () => {
+  test('loads as a migration and through exec, but not if it is truncated anywhere', async (t) => {
+    const migrated = await openAlone(t, { migrations: { '001': DUMP } });
+    const database = await openAlone(t);
+    for (const end of ['INSERT INTO book', "IT;');", 'COMMIT;\n']) {
+      await assert.rejects(database.exec(DUMP.slice(0, DUMP.indexOf(end))), /truncated|unrecognized token/);
+    }
+    await database.exec(DUMP);
+    for (const loaded of [migrated, database]) {
+      assert.deepEqual(column(loaded, 'SELECT name FROM book JOIN shelf ON shelf = id'), ['COMMIT;']);
+    }
+  });
+
+  test("may leave its migrator's transaction, and is still atomic", async (t) => {
+    const database = await openAlone(t);
+    const script = "COMMIT; BEGIN; INSERT INTO item (text) VALUES ('a'); COMMIT; BEGIN TRANSACTION;";
+    await assert.rejects(database.exec(`${script} DELETE FROM absent`), /no such table/);
+    await assert.rejects(database.exec(`${script} ROLLBACK`), /can't be used/);
+    await database.exec(script);
+    assert.deepEqual(column(database, 'SELECT text FROM item'), ['a']);
+  });
+});
+
+test('pragmas that tune storage are accepted, and change nothing', async (t) => {
+  const database = await openAlone(t);
+  await database.exec(`PRAGMA journal_mode = DELETE; pragma main.wal_autocheckpoint(1); PRAGMA optimize;
+    PRAGMA wal_checkpoint(TRUNCATE); INSERT INTO item (text) VALUES ('a'); PRAGMA cache_size=-20`);
+  assert.deepEqual(await database.write(sql`PRAGMA wal_autocheckpoint`), [{ wal_autocheckpoint: 0 }]);
+  assert.deepEqual(database.get(sql`PRAGMA journal_mode = 'off'`), { journal_mode: 'wal' });
+  assert.deepEqual(column(database, 'SELECT text FROM item'), ['a']);
+});
+
+describe('an imported database', () => {
+  const [CREATE, ADD] = ['CREATE TABLE item (text);', "INSERT INTO item VALUES ('a');"];
+  const hash = (text: string): string => createHash('sha256').update(text).digest('hex');
+  const HISTORIES = {
+    Prisma: `CREATE TABLE _prisma_migrations (migration_name, finished_at, rolled_back_at);
+      INSERT INTO _prisma_migrations VALUES ('1_create', 1, NULL), ('2_add', 1, NULL), ('3_add', NULL, 1)`,
+    Drizzle: `CREATE TABLE __drizzle_migrations (hash);
+      INSERT INTO __drizzle_migrations VALUES ('${hash(CREATE)}'), ('${hash(ADD)}')`,
+  };
+
+  for (const [orm, history] of Object.entries(HISTORIES)) {
+    test(`runs only the migrations that ${orm} has not applied`, async (t) => {
+      const from = newPath(t);
+      const old = new DatabaseSync(from);
+      old.exec(`${CREATE} ${ADD} ${history}`);
+      old.close();
+      const database = await openAlone(t, { from, migrations: { '1_create': CREATE, '2_add': ADD, '3_add': ADD } });
+      assert.deepEqual(column(database, 'SELECT text FROM item'), ['a', 'a']);
+    });
+  }
+
+  test('hides its internal tables from Kysely, and survives a tool that drops every table', async (t) => {
+    const from = newPath(t);
+    const old = new DatabaseSync(from);
+    old.exec(CREATE);
+    old.close();
+    const database = await openAlone(t, { from, migrations: { '001': ADD } });
+    const tables = await new Kysely({ dialect: new ReplicatedDialect(database) }).introspection.getTables();
+    assert.deepEqual(
+      tables.map(({ name }) => name),
+      ['item'],
+    );
+    const { position } = database;
+    for (const name of column(database, "SELECT name FROM sqlite_schema WHERE type = 'table'")) {
+      await database.exec(`DELETE FROM "${name}"; DROP TABLE IF EXISTS \`${name}\``);
+    }
+    await database.exec(`${CREATE} ${ADD}`);
+    assert.deepEqual([column(database, 'SELECT text FROM item'), database.position > position], [['a'], true]);
+  });
+});
