@@ -10,7 +10,7 @@ import {
   type LogIndex,
   StorageError,
 } from 'zlayer-consensus';
-import { withLossMark } from 'zlayer-consensus/core';
+import { canFollow, lastIndexOf, lastLogIdOf, withLossMark } from 'zlayer-consensus/core';
 import type {
   Entry,
   HardState,
@@ -166,12 +166,17 @@ export class OwnLogStore implements LogStore {
   }
 
   get #last(): LogId {
-    return this.#entries.at(-1)?.logId ?? this.#lastPurged;
+    const last = this.#entries.at(-1);
+    return last === undefined ? this.#lastPurged : lastLogIdOf(last);
   }
 
   #follows(entries: readonly Entry[]): boolean {
-    const { index } = this.#last;
-    return entries.every(({ logId }, position) => logId.index === index + 1 + position);
+    let last = this.#last;
+    for (const entry of entries) {
+      if (!canFollow(entry, last, last === this.#lastPurged)) return false;
+      last = lastLogIdOf(entry);
+    }
+    return true;
   }
 
   /** Applies a write to the in-memory copy of the log. */
@@ -180,9 +185,9 @@ export class OwnLogStore implements LogStore {
     this.#hardState = hardState ?? this.#hardState;
     this.#committed = committed ?? this.#committed;
     if (append !== undefined) this.#entries.push(...append);
-    if (truncateFrom !== undefined) this.#entries = this.#entries.filter(({ logId }) => logId.index < truncateFrom);
+    if (truncateFrom !== undefined) this.#entries = this.#entries.filter((entry) => lastIndexOf(entry) < truncateFrom);
     if (purgeTo !== undefined && purgeTo.index > this.#lastPurged.index) {
-      this.#entries = this.#entries.filter(({ logId }) => logId.index > purgeTo.index);
+      this.#entries = this.#entries.filter((entry) => lastIndexOf(entry) > purgeTo.index);
       this.#lastPurged = purgeTo;
     }
   }
@@ -215,7 +220,9 @@ export class OwnLogStore implements LogStore {
 
   async read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
     if (this.#file === null || this.#closing !== null) throw new StorageError('read: the log store is closed');
-    const range = this.#entries.filter(({ logId: { index } }) => index >= fromIndex && index < toIndex);
+    const firstIndex = Math.max(fromIndex, this.#lastPurged.index + 1);
+    if (firstIndex >= toIndex) return [];
+    const range = this.#entries.filter((entry) => lastIndexOf(entry) >= firstIndex && entry.logId.index < toIndex);
     let bytes = 0;
     const end = range.findIndex(({ payload }, position) => {
       bytes += payload.byteLength;

@@ -30,7 +30,7 @@ export interface ConsensusConfig {
   readonly snapshotLogBytesSinceLast: number;
   /** The number of entries before a snapshot that are retained for slightly lagging followers. Default 1000. */
   readonly maxInSnapshotLogToKeep: number;
-  /** Maximum entries per append. Default 300. */
+  /** Maximum log indexes per append; a larger batch of requests is sent alone. Default 300. */
   readonly maxPayloadEntries: number;
   /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
   readonly maxPayloadBytes: number;

@@ -1,5 +1,5 @@
 /** The writes of the log workload. The killed process and the checker both derive them from the seed. */
-import { normalEntry } from '../../../packages/consensus/src/core/entry.ts';
+import { lastIndexOf, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../../packages/consensus/src/core/ids.ts';
 import { sampleBytes } from '../../../packages/testing/src/conformance/expect.ts';
 import type { LogModel, LogWrite } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
@@ -56,17 +56,20 @@ export class LogPlan {
 
   #append({ lastLogId, hardState }: LogModel, count: number, payloadBytes: number): LogWrite {
     const term = Math.max(lastLogId.term, hardState.term, 1);
+    const requests = this.#random.pick([1, 1, 2, 64]);
     const entries = Array.from({ length: count }, (_, offset) => {
       this.#payloadCount += 1;
       const payload = sampleBytes(payloadBytes, this.#payloadCount);
-      return normalEntry(logId(term, lastLogId.index + 1 + offset), 1_600_000_000_000 + this.#payloadCount, payload);
+      const id = logId(term, lastLogId.index + 1 + offset * requests);
+      return normalEntry(id, 1_600_000_000_000 + this.#payloadCount, payload, requests);
     });
     return { type: 'append', entries };
   }
 
   #purge({ lastLogId, lastPurged, entries }: LogModel): LogWrite {
     const index = this.#random.integer(lastLogId.index - 3, lastLogId.index);
-    const upTo = entries.find((entry) => entry.logId.index === index)?.logId ?? lastPurged;
+    const entry = entries.find((each) => each.logId.index <= index && index <= lastIndexOf(each));
+    const upTo = entry === undefined ? lastPurged : logId(entry.logId.term, index);
     return { type: 'purge', upTo };
   }
 }

@@ -1,4 +1,5 @@
 /** Opens and reads a log store on real files. */
+import { lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
 import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import {
   type FoundLog,
@@ -22,11 +23,12 @@ export async function readLog({ store, state }: OpenedLog): Promise<FoundLog> {
   let index = state.lastPurged.index + 1;
   while (index <= state.lastLogId.index) {
     const read = await store.read(index, state.lastLogId.index + 1, READ_BYTES);
-    if (read.length === 0) {
+    const last = read.at(-1);
+    if (last === undefined) {
       throw new Error(`entry ${index} is missing`);
     }
     entries.push(...read);
-    index += read.length;
+    index = lastIndexOf(last) + 1;
   }
   return { state, entries };
 }

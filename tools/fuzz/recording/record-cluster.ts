@@ -100,7 +100,8 @@ async function writeSome(cluster: VirtualCluster, nodes: readonly SampleNode[], 
   for (let left = WRITES; left > 0; left -= 1) {
     const node = random.pick(nodes);
     // Some requests fail on purpose, so that error responses are recorded too.
-    await cluster.wait(node.propose(sampleRequest(random)).catch(() => undefined));
+    const requests = Array.from({ length: random.pick([1, 1, 1, 3]) }, () => sampleRequest(random));
+    await cluster.wait(Promise.allSettled(requests.map((request) => node.propose(request))));
     if (random.chance(0.1)) {
       await cluster.wait(node.ensureLinearizable());
     }

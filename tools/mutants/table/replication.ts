@@ -51,7 +51,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: APPEND,
-        search: 'const matchIndex = prevLogId.index + entries.length;',
+        search: 'const matchIndex = last === undefined ? prevLogId.index : lastIndexOf(last);',
         replace: 'const matchIndex = state.log.lastIndex;',
       },
     ],
@@ -64,9 +64,10 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: APPEND,
-        search: '!log.has(entry.logId)',
-        replace: '!log.has(entry.logId) || log.lastIndex > 0',
+        search: '!core.state.log.has(lastLogIdOf(entry))',
+        replace: 'entry.count > 0',
       },
+      { file: APPEND, search: 'log.has(entry.logId) || ', replace: '' },
     ],
     pinned: [18],
   },

@@ -1,5 +1,5 @@
 /** Compares entries, and remembers every entry seen in a run. */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
 
@@ -8,7 +8,11 @@ export function isSameEntry(a: Entry, b: Entry): boolean {
     return true;
   }
   const isSameHead =
-    a.logId.index === b.logId.index && a.logId.term === b.logId.term && a.kind === b.kind && a.timeMs === b.timeMs;
+    a.logId.index === b.logId.index &&
+    a.logId.term === b.logId.term &&
+    a.count === b.count &&
+    a.kind === b.kind &&
+    a.timeMs === b.timeMs;
   return isSameHead && isSameBytes(a.payload, b.payload) && isSameMembership(a.membership, b.membership);
 }
 
@@ -40,7 +44,7 @@ function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** Every entry that was ever written or sent, by index and term. */
+/** Every entry that was ever written or sent, by each of its indexes and its term. */
 export class KnownEntries {
   readonly #known: Map<Term, Entry>[] = [];
 
@@ -48,15 +52,21 @@ export class KnownEntries {
     return term === null ? undefined : this.#known[index]?.get(term);
   }
 
-  /** Records an entry. Returns false if a different entry with the same LogId was seen before. */
+  /** Records an entry. Returns false if a different entry of the same term was seen at one of its indexes. */
   see(entry: Entry): boolean {
-    const { index, term } = entry.logId;
-    const terms = this.#known[index] ?? new Map<Term, Entry>();
-    this.#known[index] = terms;
-    const known = terms.get(term);
-    if (known === undefined) {
+    const { index: firstIndex, term } = entry.logId;
+    const known = this.get(firstIndex, term);
+    if (known !== undefined) {
+      return isSameEntry(known, entry);
+    }
+    for (let index = firstIndex; index <= lastIndexOf(entry); index += 1) {
+      const terms = this.#known[index] ?? new Map<Term, Entry>();
+      this.#known[index] = terms;
+      if (terms.has(term)) {
+        return false;
+      }
       terms.set(term, entry);
     }
-    return known === undefined || isSameEntry(known, entry);
+    return true;
   }
 }

@@ -1,5 +1,5 @@
 /** A model of a log store's contents, built from the writes to it. */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf, lastLogIdOf } from '../../../packages/consensus/src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
 import { isSameLogId, type LogId, type LogIndex, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
@@ -13,6 +13,7 @@ export type LogWrite =
 export class LogImage {
   #hardState: HardState = INITIAL_HARD_STATE;
   #purged: LogId = NO_LOG_ID;
+  /** For each index after `purged`, the entry that contains it. */
   readonly #entries: Entry[] = [];
 
   static of(parts: {
@@ -23,7 +24,7 @@ export class LogImage {
     const image = new LogImage();
     image.#hardState = parts.hardState;
     image.#purged = parts.purged;
-    image.#entries.push(...parts.entries);
+    image.apply({ type: 'append', entries: parts.entries });
     return image;
   }
 
@@ -35,15 +36,17 @@ export class LogImage {
     return this.#purged;
   }
 
-  /** The entries, starting at `purged.index + 1`. */
+  /** The entries, starting with the one that contains `purged.index + 1`. */
   get entries(): readonly Entry[] {
-    return this.#entries;
+    return [...new Set(this.#entries)];
   }
 
   get lastLogId(): LogId {
-    return this.#entries.at(-1)?.logId ?? this.#purged;
+    const last = this.#entries.at(-1);
+    return last === undefined ? this.#purged : lastLogIdOf(last);
   }
 
+  /** Returns the entry that contains `index`. */
   at(index: LogIndex): Entry | undefined {
     return this.#entries[index - this.#purged.index - 1];
   }
@@ -56,7 +59,10 @@ export class LogImage {
   apply(write: LogWrite): void {
     switch (write.type) {
       case 'append':
-        this.#entries.push(...write.entries);
+        for (const entry of write.entries) {
+          const count = Math.min(entry.count, lastIndexOf(entry) - this.#purged.index);
+          this.#entries.push(...new Array<Entry>(Math.max(count, 0)).fill(entry));
+        }
         break;
       case 'truncate':
         this.#entries.length = Math.min(this.#entries.length, Math.max(0, write.fromIndex - this.#purged.index - 1));
@@ -75,7 +81,9 @@ export class LogImage {
   }
 
   copy(): LogImage {
-    return LogImage.of({ hardState: this.#hardState, purged: this.#purged, entries: this.#entries });
+    const copy = LogImage.of({ hardState: this.#hardState, purged: this.#purged, entries: [] });
+    copy.#entries.push(...this.#entries);
+    return copy;
   }
 
   /** True if both have the same hard state and the same LogIds. */

@@ -1,5 +1,5 @@
 /** A log store wrapper that reports all writes and their completion to an observer. */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
 import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type {
@@ -78,13 +78,14 @@ export class WatchedLogStore implements LogStore {
   async #readAll({ hardState, lastPurged: purged, lastLogId }: LogStoreState): Promise<LogImage | null> {
     const entries: Entry[] = [];
     try {
-      while (purged.index + entries.length < lastLogId.index) {
-        const fromIndex = purged.index + 1 + entries.length;
+      for (let fromIndex = purged.index + 1; fromIndex <= lastLogId.index; ) {
         const found = await this.#inner.read(fromIndex, lastLogId.index + 1, Number.MAX_SAFE_INTEGER);
-        if (found.length === 0) {
+        const last = found.at(-1);
+        if (last === undefined) {
           return null;
         }
         entries.push(...found);
+        fromIndex = lastIndexOf(last) + 1;
       }
     } catch {
       return null;

@@ -33,7 +33,8 @@ export class LogMatching implements Oracle {
       return;
     }
     const first = write.entries[0]?.logId.index ?? 0;
-    this.#seeAll(id, write.entries, log.at(first - 1)?.logId ?? log.purged);
+    const term = log.at(first - 1)?.logId.term;
+    this.#seeAll(id, write.entries, term === undefined ? log.purged : { term, index: first - 1 });
   }
 
   /** Recovered entries must match the entries that were written. */
@@ -45,15 +46,20 @@ export class LogMatching implements Oracle {
     let previous = before;
     for (const entry of entries) {
       this.#see(id, entry, previous);
-      previous = entry.logId;
+      previous = { term: entry.logId.term, index: entry.logId.index + entry.count - 1 };
     }
   }
 
   #see(id: NodeId, entry: Entry, before: LogId): void {
     const { term, index } = entry.logId;
-    const isNext = before.index === index - 1 && before.term <= term;
+    // A purge position or the start of an append may lie within an entry.
+    const isWithin = before.term === term && before.index >= index && before.index < index + entry.count - 1;
+    const isNext = isWithin || (before.index === index - 1 && before.term <= term);
     check(isNext, PROPERTY, () => `node ${id} has ${term}:${index} after ${before.term}:${before.index}`);
     check(this.#known.see(entry), PROPERTY, () => `node ${id} has a different entry at ${term}:${index}`);
+    if (isWithin) {
+      return;
+    }
     const terms = this.#prevTerms[index] ?? new Map<Term, Term>();
     this.#prevTerms[index] = terms;
     const prevTerm = terms.get(term) ?? before.term;

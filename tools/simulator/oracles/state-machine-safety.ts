@@ -2,7 +2,7 @@
  * State machine safety (§5.4.3, figure 3): no two nodes commit or apply different entries at the same index. Entries
  * are committed in order, and only once they are durable on a quorum (§5.3, §5.4.2).
  */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { CommittedLog } from '../observation/committed-log.ts';
@@ -146,6 +146,8 @@ export class StateMachineSafety implements Oracle {
     if (entry === undefined || node.core === null) {
       return;
     }
+    const isWhole = entry.logId.index === index && lastIndexOf(entry) <= node.core.commitIndex;
+    check(isWhole, PROPERTY, () => `node ${node.id} commits only a part of ${describe(entry)}`);
     const { committed, effective } = node.core.membership;
     // The configuration may have changed in the same step that committed the entry.
     const isDurable = [effective, committed].some(({ membership }) =>

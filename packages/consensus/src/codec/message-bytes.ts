@@ -3,7 +3,7 @@
  * a fixed order. The entries of an append use the log's record format. Each record has its own checksum, so the message
  * checksum does not cover the entries.
  */
-import type { Entry } from '../core/entry.ts';
+import { canFollow, type Entry, lastLogIdOf } from '../core/entry.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
 import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
@@ -232,14 +232,15 @@ const invalidEntries: MakeError = protocolErrorIn('entries in append request');
 /** Checks that the entries follow `prevLogId` without gaps, and that terms never decrease or exceed the leader's. */
 function requireContiguous(term: number, prevLogId: LogId, entries: readonly Entry[]): void {
   let previous = prevLogId;
-  for (const { logId, timeMs } of entries) {
+  for (const entry of entries) {
+    const { logId, timeMs } = entry;
     if (timeMs > COUNTER_MAX) {
       throw invalidEntries(`the timestamp of entry ${show(logId)} exceeds ${COUNTER_MAX}`);
     }
-    if (logId.index !== previous.index + 1 || logId.term < previous.term || logId.term > term) {
+    if (!canFollow(entry, previous, previous === prevLogId) || logId.term > term) {
       throw invalidEntries(`entry ${show(logId)} cannot follow ${show(previous)} in an append of term ${term}`);
     }
-    previous = logId;
+    previous = lastLogIdOf(entry);
   }
 }
 

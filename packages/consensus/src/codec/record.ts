@@ -3,16 +3,24 @@
  *
  * ```text
  *    0  CRC-32 of all that follows : u32
- *    4  format version : u8 | kind : u8 | group : u16 (0)
+ *    4  format version : u8 | kind : u8 | count - 1 : u16
  *    8  payload bytes : u32
- *   12  term : u64 | index : u64 | timeMs : u64
- *   36  payload: the request, or the membership
+ *   12  term : u64 | first index : u64 | timeMs : u64
+ *   36  payload: the batch of requests, or the membership
  * ```
  *
  * The layout of the first five bytes must never change. The checksum comes first so that it covers one contiguous
  * range.
  */
-import { blankEntry, type Entry, type EntryKind, membershipEntry, normalEntry, sourceListsOf } from '../core/entry.ts';
+import {
+  blankEntry,
+  type Entry,
+  type EntryKind,
+  MAX_ENTRY_COUNT,
+  membershipEntry,
+  normalEntry,
+  sourceListsOf,
+} from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
@@ -131,6 +139,11 @@ export function crcOfRecords(bytes: Uint8Array, count: number, previous = 0): nu
   return crcIn(bytes, at, bytes.length, crc);
 }
 
+/** Returns the `count` of the entry whose record starts at `offset`, without verifying the record. */
+export function entryCountAt(bytes: Uint8Array, offset: number): number {
+  return (u32At(bytes, offset + 4) >>> 16) + 1;
+}
+
 function knownBytes(entries: Entries): Uint8Array | undefined {
   return entries[ENCODED];
 }
@@ -148,12 +161,15 @@ function allocate(size: number): Uint8Array {
 }
 
 function payloadOf(entry: Entry): Uint8Array {
-  const { kind, membership } = entry;
+  const { kind, count, membership } = entry;
   if ((membership !== null) !== (kind === 'membership')) {
     throw new RangeError(`a ${kind} entry ${membership === null ? 'must' : 'must not'} have a membership`);
   }
   if (kind !== 'normal' && entry.payload.byteLength > 0) {
     throw new RangeError(`a ${kind} entry must not have a payload`);
+  }
+  if (!Number.isInteger(count) || count < 1 || count > (kind === 'normal' ? MAX_ENTRY_COUNT : 1)) {
+    throw new RangeError(`a ${kind} entry cannot occupy ${count} indexes`);
   }
   const payload = membership === null ? entry.payload : encodeMembership(membership);
   if (payload.byteLength > MAX_RECORD_BYTES - RECORD_HEADER_BYTES) {
@@ -170,8 +186,8 @@ function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Ar
   }
   bytes[at + 4] = RECORD_FORMAT_VERSION;
   bytes[at + 5] = KIND_NUMBERS[entry.kind];
-  bytes[at + 6] = 0;
-  bytes[at + 7] = 0;
+  bytes[at + 6] = (entry.count - 1) & 0xff;
+  bytes[at + 7] = (entry.count - 1) >>> 8;
   putU32(bytes, at + 8, payload.byteLength);
   putCounter(bytes, at + 12, term);
   putCounter(bytes, at + 20, index);
@@ -232,23 +248,23 @@ class RecordCursor {
   #entry(payloadBytes: number): Entry {
     const at = this.offset;
     const kind = this.#bytes[at + 5];
-    const group = u32At(this.#bytes, at + 4) >>> 16;
+    const count = entryCountAt(this.#bytes, at);
     const id = logId(this.#counter(at + 12), this.#counter(at + 20));
     const timeMs = this.#counter(at + 28);
     const payload = new Uint8Array(this.#buffer, this.#bytes.byteOffset + at + RECORD_HEADER_BYTES, payloadBytes);
-    if (group === 0 && id.index > 0) {
+    if (id.index > 0 && count - 1 <= Number.MAX_SAFE_INTEGER - id.index) {
       if (kind === KIND_NUMBERS.normal) {
-        return normalEntry(id, timeMs, payload);
+        return normalEntry(id, timeMs, payload, count);
       }
-      if (kind === KIND_NUMBERS.blank && payloadBytes === 0) {
+      if (kind === KIND_NUMBERS.blank && count === 1 && payloadBytes === 0) {
         return blankEntry(id, timeMs);
       }
-      if (kind === KIND_NUMBERS.membership) {
+      if (kind === KIND_NUMBERS.membership && count === 1) {
         return membershipEntry(id, timeMs, decodeMembership(payload, this.#problem));
       }
     }
     throw this.#problem(
-      `invalid header: kind ${kind}, group ${group}, index ${id.index}, ${payloadBytes} payload bytes`,
+      `invalid header: kind ${kind}, count ${count}, index ${id.index}, ${payloadBytes} payload bytes`,
     );
   }
 

@@ -30,8 +30,8 @@ export interface PersistEffect {
 }
 
 /**
- * Sends an AppendEntries request for `[fromIndex, toIndex)` (§5.3). The runtime reads the entries, and must include at
- * least one unless the range is empty.
+ * Sends an AppendEntries request for `[fromIndex, toIndex)` (§5.3). The runtime reads the entries that overlap
+ * the range, and must include at least one unless the range is empty.
  */
 export interface ReplicateEffect {
   readonly type: 'replicate';
@@ -44,8 +44,8 @@ export interface ReplicateEffect {
   readonly toIndex: LogIndex;
   readonly commitIndex: LogIndex;
   /**
-   * True if the core does not know the size of these entries. The runtime may then send fewer, and reports where the
-   * request ended with a `replicated` input.
+   * True if the core does not know the size of these entries. The request may then end before or after `toIndex`, and
+   * the runtime reports where with a `replicated` input.
    */
   readonly isUnsized: boolean;
 }
@@ -68,13 +68,8 @@ export type Effect =
   | { readonly type: 'send'; readonly to: NodeId; readonly message: Message; readonly replyId: number }
   /** The entries up to `logId` are committed and can be applied. */
   | { readonly type: 'commit'; readonly logId: LogId }
-  /** The result of one `propose`: the first `accepted` payloads were appended from `firstLogId`, the rest rejected. */
-  | {
-      readonly type: 'proposed';
-      readonly accepted: number;
-      readonly firstLogId: LogId;
-      readonly rejection: ProposalRejection | null;
-    }
+  /** The result of one `propose`: the whole batch was appended from `firstLogId` on, unless there is a `rejection`. */
+  | { readonly type: 'proposed'; readonly firstLogId: LogId; readonly rejection: ProposalRejection | null }
   /**
    * The read may run once `readLogId` is applied. `leaseUntilMs` is the monotonic time at which the lease of a lease
    * read expires, and `null` for ReadIndex.

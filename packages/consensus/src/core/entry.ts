@@ -1,17 +1,20 @@
 /** Log entries and their factories. */
-import type { LogId, LogIndex } from './ids.ts';
+import { type LogId, type LogIndex, logId } from './ids.ts';
 import type { Membership } from './membership/membership.ts';
 
 /**
  * The type of a log entry.
  *
- * - `normal`: an encoded application request.
+ * - `normal`: a batch of encoded application requests.
  * - `membership`: a cluster configuration, which takes effect as soon as it is appended (§6).
  * - `blank`: the no-op entry that a new leader appends so that it can commit entries of earlier terms (§8).
  */
 export type EntryKind = 'normal' | 'membership' | 'blank';
 
-/** A log entry. The log cache, store, network and applier share it, so `payload` must never be modified. */
+/**
+ * A log entry. It occupies one index for each of its requests, and is appended, sent, committed and truncated as a
+ * whole. The log cache, store, network and applier share it, so `payload` must never be modified.
+ */
 export interface Entry {
   /** The term, and the first index that the entry occupies. */
   readonly logId: LogId;
@@ -23,11 +26,14 @@ export interface Entry {
    * decreases along the log.
    */
   readonly timeMs: number;
-  /** The encoded request of a `normal` entry; empty for other kinds. */
+  /** The encoded requests of a `normal` entry; empty for other kinds. */
   readonly payload: Uint8Array;
   /** The configuration of a `membership` entry; `null` for other kinds. */
   readonly membership: Membership | null;
 }
+
+/** The maximum `count` of an entry. */
+export const MAX_ENTRY_COUNT = 65_536;
 
 const NO_PAYLOAD = new Uint8Array(0);
 
@@ -37,7 +43,7 @@ export const ENTRY_OVERHEAD_BYTES = 48;
 /** The bytes that size limits count for each node in a membership entry. */
 const MEMBER_BYTES = 128;
 
-/** Creates an entry for an encoded request. Takes ownership of `payload`, which must not be modified afterwards. */
+/** Creates an entry for `count` requests. Takes ownership of `payload`, which must not be modified afterwards. */
 export function normalEntry(id: LogId, timeMs: number, payload: Uint8Array, count: number = 1): Entry {
   return { logId: id, count, kind: 'normal', timeMs, payload, membership: null };
 }
@@ -55,6 +61,24 @@ export function membershipEntry(id: LogId, timeMs: number, membership: Membershi
 /** Returns the last index that an entry occupies. */
 export function lastIndexOf(entry: Entry): LogIndex {
   return entry.logId.index + entry.count - 1;
+}
+
+/** Returns the term and the last index of an entry. */
+export function lastLogIdOf(entry: Entry): LogId {
+  return entry.count === 1 ? entry.logId : logId(entry.logId.term, lastIndexOf(entry));
+}
+
+/**
+ * True if `entry` can come after `previous`: it begins at the next index, and its term is not older. With `mayOverlap`,
+ * `previous` may also lie within the entry, before its last index. That applies to the first entry of a log or of a
+ * message, because the position that precedes it, such as the purge position, need not be the end of an entry.
+ */
+export function canFollow(entry: Pick<Entry, 'logId' | 'count'>, previous: LogId, mayOverlap: boolean): boolean {
+  const { term, index } = entry.logId;
+  if (index > previous.index) {
+    return index === previous.index + 1 && term >= previous.term;
+  }
+  return mayOverlap && term === previous.term && index + entry.count > previous.index + 1;
 }
 
 /** Returns the size of an entry for flow control and other size limits. */

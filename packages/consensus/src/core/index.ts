@@ -13,7 +13,7 @@ export type {
   SnapshotDecision,
 } from './effect.ts';
 export type { Entry, EntryKind } from './entry.ts';
-export { blankEntry, membershipEntry, normalEntry } from './entry.ts';
+export { blankEntry, canFollow, lastIndexOf, lastLogIdOf, membershipEntry, normalEntry } from './entry.ts';
 export type { HardState, LossMark } from './hard-state.ts';
 export { INITIAL_HARD_STATE, withLossMark } from './hard-state.ts';
 export type { LogId, LogIndex, NodeId, Term } from './ids.ts';

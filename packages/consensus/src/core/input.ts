@@ -21,8 +21,8 @@ export type Input =
   | { readonly type: 'tick' }
   /** A message from a peer. `replyId` is copied to the response; 0 means none. */
   | { readonly type: 'message'; readonly from: NodeId; readonly message: Message; readonly replyId: number }
-  /** Requests to append, in order. Produces exactly one `proposed` effect. */
-  | { readonly type: 'propose'; readonly payloads: readonly Uint8Array[] }
+  /** Appends a batch of 1 to `MAX_ENTRY_COUNT` requests as one entry. Produces exactly one `proposed` effect. */
+  | { readonly type: 'propose'; readonly payload: Uint8Array; readonly count: number }
   /**
    * Requests a read index. Produces `read-granted` or `read-rejected` with this ID. `requestedBy` is the peer that
    * forwarded the request; it must have known this node as the leader of the current term after its reads began.

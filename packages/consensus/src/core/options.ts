@@ -13,7 +13,7 @@ export interface CoreOptions {
   readonly preVote: boolean;
   /** Makes a leader step down if no quorum responds for an election timeout (thesis §6.2). */
   readonly checkQuorum: boolean;
-  /** Maximum entries per append. */
+  /** Maximum indexes per append; an entry with more is sent alone. */
   readonly maxPayloadEntries: number;
   /** Maximum bytes per append; a larger entry is sent alone. */
   readonly maxPayloadBytes: number;

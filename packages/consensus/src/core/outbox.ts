@@ -1,6 +1,6 @@
 /** Collects the effects of one batch of inputs. The writes come first, coalesced; the other effects follow in order. */
 import type { Effect, OutgoingMessage } from './effect.ts';
-import { type Entry, joinEntries } from './entry.ts';
+import { type Entry, joinEntries, lastIndexOf } from './entry.ts';
 import type { HardState } from './hard-state.ts';
 import type { LogIndex, NodeId } from './ids.ts';
 import type { Message, SnapshotMeta } from './message.ts';
@@ -61,7 +61,8 @@ export class Outbox {
   append(entries: readonly Entry[]): void {
     this.#dirty = true;
     this.#entries.push(entries);
-    this.#lastIndex = entries.at(-1)?.logId.index ?? this.#lastIndex;
+    const last = entries.at(-1);
+    this.#lastIndex = last === undefined ? this.#lastIndex : lastIndexOf(last);
   }
 
   /** Returns the sequence number of the collected write, and ensures that the write is issued even if it is empty. */

@@ -264,7 +264,7 @@ export class RaftCore {
         handleMessage(core, input.from, input.message, input.replyId);
         break;
       case 'propose':
-        handlePropose(core, input.payloads);
+        handlePropose(core, input.payload, input.count);
         break;
       case 'read':
         handleRead(core, input);

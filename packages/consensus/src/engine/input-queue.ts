@@ -23,7 +23,7 @@ const PRIORITY_INPUTS: ReadonlySet<Input['type']> = new Set([
 ]);
 
 export class InputQueue {
-  /** Consecutive proposals are grouped into one input. */
+  /** Consecutive proposals are grouped. */
   #queue: (Input | Proposal[])[] = [];
   /** The group that the next proposal joins; `null` if that proposal must start a new group. */
   #openGroup: Proposal[] | null = null;
@@ -47,7 +47,7 @@ export class InputQueue {
   }
 
   /**
-   * Removes and returns the inputs for one step. Each group of proposals becomes one `propose` input, without the
+   * Removes and returns the inputs for one step. Each proposal becomes a `propose` input, except for the
    * proposals that `proposals.submit` drops because they have ended or timed out.
    */
   take(proposals: Pick<Proposals, 'submit'>, { nowMs }: StepTime): Input[] {
@@ -71,7 +71,9 @@ export class InputQueue {
           this.#queue.push(item.splice(count));
         }
         if (count > 0) {
-          inputs.push({ type: 'propose', payloads: proposals.submit(item, nowMs) });
+          for (const payload of proposals.submit(item, nowMs)) {
+            inputs.push({ type: 'propose', payload, count: 1 });
+          }
         }
       } else if (!this.hasPending || (mayOvertake && PRIORITY_INPUTS.has(item.type))) {
         inputs.push(item);

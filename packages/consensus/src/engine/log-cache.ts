@@ -2,7 +2,8 @@
  * The newest log entries, held in memory for the persister, the replicators and the applier. Repeated requests for the
  * same range return the same array, so that it is encoded only once however often it is sent or written.
  */
-import { type Entry, entryBytes } from '../core/entry.ts';
+import { EntryList } from '../base/entry-list.ts';
+import { type Entry, entryBytes, lastIndexOf } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 
 /** The memory that an entry's objects use in addition to its encoded size. */
@@ -14,32 +15,26 @@ const OBJECTS_BYTES = 208;
  */
 const TAIL_BYTES = 256 * 1024;
 
-/** The array is compacted once it has at least this many evicted slots. */
-const COMPACT_AT = 4096;
-
 export class LogCache {
   readonly #maxBytes: number;
-  #entries: (Entry | undefined)[] = [];
-  /** The number of evicted slots at the front of the array. */
-  #head = 0;
-  /** The log index of slot 0. */
-  #base: LogIndex;
+  #entries = new EntryList();
+  #lastIndex: LogIndex;
   #bytes = 0;
   /** Separate from `#lastSlice`, because the applier requests older entries between the write and replication. */
   #lastAppended: readonly Entry[] = [];
   #lastSlice: readonly Entry[] = [];
 
   constructor(lastIndex: LogIndex, maxBytes: number) {
-    this.#base = lastIndex + 1;
+    this.#lastIndex = lastIndex;
     this.#maxBytes = maxBytes;
   }
 
   get firstIndex(): LogIndex {
-    return this.#base + this.#head;
+    return this.#entries.first?.logId.index ?? this.#lastIndex + 1;
   }
 
   get lastIndex(): LogIndex {
-    return this.#base + this.#entries.length - 1;
+    return this.#lastIndex;
   }
 
   get bytes(): number {
@@ -52,36 +47,35 @@ export class LogCache {
     }
     for (const entry of entries) {
       this.#entries.push(entry);
+      this.#lastIndex = lastIndexOf(entry);
       this.#bytes += memoryBytes(entry);
     }
     this.#lastAppended = entries;
   }
 
+  /** @throws RangeError if `fromIndex` lies within a cached entry */
   truncate(fromIndex: LogIndex): void {
     this.#lastAppended = [];
     this.#lastSlice = [];
-    const length = Math.max(fromIndex - this.#base, this.#head);
-    for (const entry of this.#entries.splice(length)) {
-      if (entry !== undefined) {
-        this.#bytes -= memoryBytes(entry);
+    this.#lastIndex = Math.min(this.#lastIndex, fromIndex - 1);
+    for (const entry of this.#entries.removeFrom(fromIndex)) {
+      if (entry.logId.index < fromIndex) {
+        throw new RangeError(`cannot truncate from ${fromIndex}, within the entry at ${entry.logId.index}`);
       }
-    }
-    if (fromIndex < this.firstIndex) {
-      this.reset(fromIndex - 1);
+      this.#bytes -= memoryBytes(entry);
     }
   }
 
-  /** Empties the cache. The next entry to be appended is `lastIndex + 1`. */
+  /** Empties the cache. The next entry to be appended contains `lastIndex + 1`. */
   reset(lastIndex: LogIndex): void {
-    this.#entries = [];
-    this.#head = 0;
-    this.#base = lastIndex + 1;
+    this.#entries = new EntryList();
+    this.#lastIndex = lastIndex;
     this.#bytes = 0;
     this.#lastAppended = [];
     this.#lastSlice = [];
   }
 
-  /** Returns the entries in `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
+  /** Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
   slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
@@ -90,8 +84,7 @@ export class LogCache {
       return this.#lastAppended;
     }
     if (!isRange(this.#lastSlice, fromIndex, toIndex)) {
-      // Safe: the range starts after the evicted slots.
-      this.#lastSlice = this.#entries.slice(fromIndex - this.#base, toIndex - this.#base) as Entry[];
+      this.#lastSlice = this.#entries.slice(fromIndex, toIndex);
     }
     return this.#lastSlice;
   }
@@ -112,31 +105,25 @@ export class LogCache {
     this.#evict(index, TAIL_BYTES);
   }
 
-  /** Evicts all entries up to `index`, which were purged from the log. */
+  /** Evicts all entries that end at or before `index`, which were purged from the log. */
   purgeTo(index: LogIndex): void {
     this.#evict(index, 0);
   }
 
   #evict(index: LogIndex, maxBytes: number): void {
-    while (this.#bytes > maxBytes && this.firstIndex <= index && this.#head < this.#entries.length) {
-      const entry = this.#entries[this.#head];
-      if (entry !== undefined) {
-        this.#bytes -= memoryBytes(entry);
+    while (this.#bytes > maxBytes) {
+      const entry = this.#entries.shiftUpTo(index);
+      if (entry === undefined) {
+        return;
       }
-      this.#entries[this.#head] = undefined;
-      this.#head += 1;
+      this.#bytes -= memoryBytes(entry);
     }
-    if (this.#head < COMPACT_AT || this.#head * 2 < this.#entries.length) {
-      return;
-    }
-    this.#entries = this.#entries.slice(this.#head);
-    this.#base += this.#head;
-    this.#head = 0;
   }
 }
 
 function isRange(entries: readonly Entry[], fromIndex: LogIndex, toIndex: LogIndex): boolean {
-  return entries.length === toIndex - fromIndex && entries[0]?.logId.index === fromIndex;
+  const last = entries.at(-1);
+  return last !== undefined && entries[0]?.logId.index === fromIndex && lastIndexOf(last) === toIndex - 1;
 }
 
 function memoryBytes(entry: Entry): number {

@@ -3,7 +3,6 @@
  * leader. It then waits under its log ID until this node applies the entry at that index. If that entry has the same
  * term, the caller gets its response; otherwise the proposal was overwritten and certainly not applied.
  */
-
 import type { BatchReceiver } from '../apply/applier.ts';
 import type { TimeLimit } from '../base/deadline.ts';
 import { NotLeaderError } from '../base/errors.ts';
@@ -11,7 +10,7 @@ import { SerialMap } from '../base/serial-map.ts';
 import { encodeBatch, NO_TAG } from '../codec/batch.ts';
 import type { Effect } from '../core/effect.ts';
 import type { Entry } from '../core/entry.ts';
-import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../core/ids.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
 import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
 import type { Call, CallKind, Calls } from './calls.ts';
 import { type LeaderHint, rejectionError } from './rejection-error.ts';
@@ -71,8 +70,8 @@ const ignore = (): void => undefined;
 
 export class Proposals {
   readonly #deps: ProposalsDeps;
-  /** The batches passed to the core, oldest first. The core emits one `proposed` effect for each. */
-  readonly #submitted: Proposal[][] = [];
+  /** The proposals passed to the core, oldest first. The core emits one `proposed` effect for each. */
+  readonly #submitted: Proposal[] = [];
   /** Appended proposals, by log index. */
   readonly #appended = new SerialMap<Proposal>();
   readonly #unclaimed = new UnclaimedResults();
@@ -199,25 +198,24 @@ export class Proposals {
     for (const proposal of batch) {
       if (calls.markSubmitted(proposal.call.id, nowMs)) {
         wanted.push(proposal);
+        this.#submitted.push(proposal);
       }
     }
-    this.#submitted.push(wanted);
     return wanted.map(({ payload }) => encodeBatch(NO_TAG, [payload]));
   }
 
-  onProposed({ accepted, firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
+  onProposed({ firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
     const { calls, hint } = this.#deps;
-    let { index } = firstLogId;
-    const endIndex = index + accepted;
-    for (const proposal of this.#submitted.shift() ?? []) {
-      if (index < endIndex) {
-        proposal.call.logId = logId(firstLogId.term, index);
-        proposal.onAppended?.(proposal.call.logId);
-        this.#await(proposal, index);
-      } else if (rejection !== null) {
-        calls.reject(proposal.call.id, rejectionError(rejection, hint().nodeId));
-      }
-      index += 1;
+    const proposal = this.#submitted.shift();
+    if (proposal === undefined) {
+      return;
+    }
+    if (rejection === null) {
+      proposal.call.logId = firstLogId;
+      proposal.onAppended?.(firstLogId);
+      this.#await(proposal, firstLogId.index);
+    } else {
+      calls.reject(proposal.call.id, rejectionError(rejection, hint().nodeId));
     }
   }
 

@@ -3,13 +3,14 @@
 import { ConsensusError, CorruptionError, fatalError } from '../base/errors.ts';
 import { Slices } from '../base/slices.ts';
 import { bumpIndexIn } from '../codec/session-bytes.ts';
-import { blankEntry, type Entry } from '../core/entry.ts';
-import { isSameLogId, type LogId, type LogIndex } from '../core/ids.ts';
+import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../core/entry.ts';
+import { isSameLogId, type LogId, type LogIndex, logId } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { InitialState } from '../core/state.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../ports/log-store.ts';
 import type { StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
+import { discardLogTo } from '../storage/discard-log.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../storage/recovery-plan.ts';
 import { checkNewStore } from '../storage/store-identity.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
@@ -85,10 +86,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   }
   if (plan.bumpTo !== null || plan.discardLog) {
     purged = plan.bumpTo ?? plan.applied;
-    if (last.index >= purged.index) {
-      await logStore.truncate(purged.index + 1);
-    }
-    await logStore.purge(purged);
+    await discardLogTo(logStore, purged);
     last = purged;
   }
 
@@ -176,15 +174,16 @@ async function createPlan(deps: RecoveryDeps, snapshot: StoredSnapshot | null): 
     index > lastPurged.index && index <= lastLogId.index ? await readEntry(logStore, index) : null;
   const applied = stateMachine.applied().lastApplied;
   const committedEntry = committed.index > applied.index ? await entryAt(committed.index) : null;
+  const appliedEntry = await entryAt(applied.index);
   const lastEntry = await entryAt(lastLogId.index);
   return planRecovery({
     hardState,
     lastPurged,
     lastLogId,
     committed,
-    hasCommittedEntry: committedEntry !== null && isSameLogId(committedEntry.logId, committed),
+    hasCommittedEntry: committedEntry?.logId.term === committed.term,
     applied,
-    entryAtApplied: (await entryAt(applied.index))?.logId ?? null,
+    entryAtApplied: appliedEntry === null ? null : lastLogIdOf(appliedEntry),
     snapshot: snapshot?.meta.lastLogId ?? null,
     isStateDurable: stateMachine.isDurable,
     bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry),
@@ -246,10 +245,10 @@ async function scanTail(
       throw missingEntry(index);
     }
     for (const entry of entries) {
-      if (entry.logId.index !== index) {
+      if (!contains(entry, index)) {
         throw missingEntry(index);
       }
-      index += 1;
+      index = lastIndexOf(entry) + 1;
       if (entry.membership !== null) {
         memberships.push({ logId: entry.logId, membership: entry.membership });
       }
@@ -273,22 +272,31 @@ export async function findBoundaries(logStore: LogStore, purged: LogId, last: Lo
       boundaries.push(to);
       return;
     }
-    const middle = (await readEntry(logStore, Math.floor((from.index + to.index) / 2))).logId;
+    const middle = await readLogId(logStore, Math.floor((from.index + to.index) / 2));
     await search(from, middle);
     await search(middle, to);
   };
   if (last.index > purged.index) {
-    await search((await readEntry(logStore, purged.index + 1)).logId, last);
+    await search(await readLogId(logStore, purged.index + 1), last);
   }
   return boundaries;
 }
 
+async function readLogId(logStore: LogStore, index: LogIndex): Promise<LogId> {
+  return logId((await readEntry(logStore, index)).logId.term, index);
+}
+
+/** Returns the entry that contains `index`. */
 async function readEntry(logStore: LogStore, index: LogIndex): Promise<Entry> {
   const [entry] = await logStore.read(index, index + 1, 1);
-  if (entry === undefined) {
+  if (entry === undefined || !contains(entry, index)) {
     throw missingEntry(index);
   }
   return entry;
+}
+
+function contains(entry: Entry, index: LogIndex): boolean {
+  return entry.logId.index <= index && index <= lastIndexOf(entry);
 }
 
 function missingEntry(index: LogIndex): CorruptionError {

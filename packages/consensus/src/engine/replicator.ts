@@ -2,7 +2,7 @@
 
 import type { ConsensusConfig } from '../config.ts';
 import type { ReplicateEffect } from '../core/effect.ts';
-import { ENTRY_OVERHEAD_BYTES, type Entry } from '../core/entry.ts';
+import { ENTRY_OVERHEAD_BYTES, type Entry, lastLogIdOf } from '../core/entry.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
@@ -17,7 +17,7 @@ export interface ReplicatorDeps {
   readonly config: Pick<ConsensusConfig, 'maxPayloadBytes'>;
   /** True if this node is still the leader of the effect's term. */
   readonly isCurrent: (effect: ReplicateEffect) => boolean;
-  /** The entries before `toIndex` were sent. That may be fewer than the effect requested. */
+  /** The entries before `toIndex` were sent. For an unsized effect, that may differ from its `toIndex`. */
   readonly onSent: (effect: ReplicateEffect, toIndex: LogIndex) => void;
   /** Reading from this node's log store failed. */
   readonly onReadFailure: (error: unknown) => void;
@@ -83,7 +83,7 @@ export class Replicator {
       return;
     }
     // The entries were purged or truncated in the meantime. The core will probe the peer again.
-    if (cached === null && entries[0]?.logId.index !== fromIndex) {
+    if (cached === null && (entries[0]?.logId.index ?? Number.POSITIVE_INFINITY) > fromIndex) {
       onLost(this.peer);
     } else {
       this.#sendAppend(effect, entries);
@@ -91,18 +91,19 @@ export class Replicator {
   }
 
   #sendAppend(effect: ReplicateEffect, entries: readonly Entry[]): void {
-    const { term, epoch, round, commitIndex, fromIndex } = effect;
+    const { term, epoch, round, commitIndex } = effect;
     let { prevLogId } = effect;
     const maxBytes = this.#maxEntryBytes;
     for (const part of this.#fitting(entries, maxBytes)) {
       this.send({ type: 'append-request', term, epoch, round, prevLogId, entries: part, commitIndex });
-      prevLogId = part.at(-1)?.logId ?? prevLogId;
+      const last = part.at(-1);
+      prevLogId = last === undefined ? prevLogId : lastLogIdOf(last);
       // The oversized message is sent anyway, so that the network reports an error that names the limit.
       if (part.some(({ payload }) => payload.byteLength > maxBytes)) {
         this.#deps.onTooLarge(prevLogId.index);
       }
     }
-    this.#deps.onSent(effect, fromIndex + entries.length);
+    this.#deps.onSent(effect, prevLogId.index + 1);
   }
 
   get #maxEntryBytes(): number {

@@ -46,7 +46,7 @@ export interface BackupHeader {
   readonly lastLogId: LogId;
   /** `null` if the backup contains the complete log instead. */
   readonly snapshot: StoredSnapshot | null;
-  /** The number of entries after the snapshot. */
+  /** The number of log indexes after the snapshot. */
   readonly entryCount: number;
 }
 

@@ -7,7 +7,7 @@ import type { MakeError } from '../codec/bytes.ts';
 import { hex } from '../codec/checksummed-bytes.ts';
 import { crcOf } from '../codec/crc.ts';
 import { decodeEntries } from '../codec/record.ts';
-import type { Entry } from '../core/entry.ts';
+import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID } from '../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
@@ -170,13 +170,14 @@ class PartValidator {
     if (firstIndex !== this.#last.index + 1) {
       throw corrupt(`entry ${firstIndex} after entry ${this.#last.index}`);
     }
-    for (const { logId } of entries) {
-      if (logId.index !== this.#last.index + 1 || logId.term < this.#last.term) {
+    for (const entry of entries) {
+      const { logId } = entry;
+      if (!canFollow(entry, this.#last, this.#entryCount === 0)) {
         throw corrupt(`entry ${logId.term}:${logId.index} after ${this.#last.term}:${this.#last.index}`);
       }
-      this.#last = logId;
+      this.#entryCount += lastIndexOf(entry) - this.#last.index;
+      this.#last = lastLogIdOf(entry);
     }
-    this.#entryCount += count;
     return entries;
   }
 }

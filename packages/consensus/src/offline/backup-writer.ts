@@ -3,6 +3,7 @@
 import { dirname } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import { crcOf } from '../codec/crc.ts';
+import { type Entry, lastIndexOf } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { storageFailure } from '../system/file-io.ts';
@@ -19,7 +20,9 @@ export class BackupWriter {
   readonly #file: OpenFile;
   #position = 0;
   #checksum = 0;
-  #entryCount = 0;
+  /** The last index that the snapshot covers, and the last index that was written. */
+  #coveredIndex: LogIndex = 0;
+  #lastIndex: LogIndex = 0;
   #snapshotBytes = 0;
   #records: Uint8Array[] = [];
   #recordsBytes = 0;
@@ -53,18 +56,21 @@ export class BackupWriter {
   }
 
   async writeHeader(header: BackupHeader): Promise<void> {
+    this.#coveredIndex = header.snapshot?.meta.lastLogId.index ?? 0;
+    this.#lastIndex = this.#coveredIndex;
     await this.#write([BACKUP_MAGIC]);
     await this.#writeFrame({ type: 'header', header });
   }
 
-  /** Indexes must be consecutive. `bytes` is buffered without a copy, and must not be modified afterwards. */
-  async writeRecord(index: LogIndex, bytes: Uint8Array): Promise<void> {
+  /** Entries must be consecutive. `bytes` is buffered without a copy, and must not be modified afterwards. */
+  async writeRecord(entry: Entry, bytes: Uint8Array): Promise<void> {
     if (this.#recordsBytes > 0 && this.#recordsBytes + bytes.byteLength > ENTRIES_BYTES) {
       await this.#flush();
     }
     if (this.#records.length === 0) {
-      this.#firstIndex = index;
+      this.#firstIndex = this.#lastIndex + 1;
     }
+    this.#lastIndex = lastIndexOf(entry);
     this.#records.push(bytes);
     this.#recordsBytes += bytes.byteLength;
   }
@@ -78,7 +84,8 @@ export class BackupWriter {
   /** Writes the end frame, syncs the file and gives it its final name. */
   async publish(): Promise<void> {
     await this.#flush();
-    const end = { entryCount: this.#entryCount, snapshotBytes: this.#snapshotBytes, checksum: this.#checksum };
+    const entryCount = this.#lastIndex - this.#coveredIndex;
+    const end = { entryCount, snapshotBytes: this.#snapshotBytes, checksum: this.#checksum };
     await this.#writeFrame({ type: 'end', end });
     try {
       await this.#file.sync();
@@ -103,7 +110,6 @@ export class BackupWriter {
     }
     this.#records = [];
     this.#recordsBytes = 0;
-    this.#entryCount += records.length;
     const bytes = Buffer.concat(records);
     await this.#writeFrame({ type: 'entries', firstIndex: this.#firstIndex, count: records.length, bytes });
   }

@@ -245,9 +245,9 @@ class Backup {
       fromIndex: toIndex - entryCount,
       toIndex,
       progress: this.#progress,
-      onEntry: ({ logId }, record) => {
+      onEntry: (entry, record) => {
         bytes += record.byteLength;
-        return writer?.writeRecord(logId.index, record);
+        return writer?.writeRecord(entry, record);
       },
       onIssue: (issue) => {
         throw corruptLogError(issue);

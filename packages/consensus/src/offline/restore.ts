@@ -18,6 +18,7 @@ import { systemFileSystem } from '../system/system-file-system.ts';
 import { systemRandom } from '../system/system-ports.ts';
 import type { BackupHeader } from './backup-format.ts';
 import { type BackupPart, BackupReader } from './backup-reader.ts';
+import { entryPart } from './entry-part.ts';
 import {
   type BumpOptions,
   checkNode,
@@ -182,9 +183,12 @@ class Restore {
     if (stores !== null) {
       await this.#begin(stores);
     }
+    const coveredIndex = this.#reader.header.snapshot?.meta.lastLogId.index ?? 0;
     let part = await parts.next();
     while (part.done !== true && part.value.type === 'entries') {
-      const wanted = part.value.entries.filter(({ logId }) => logId.index <= this.#target.lastIndex);
+      const wanted = part.value.entries.flatMap((entry) =>
+        entryPart(entry, coveredIndex + 1, this.#target.lastIndex + 1),
+      );
       const entries = wanted.map((entry) => this.#convert(entry));
       if (entries.length > 0) {
         await stores?.logStore.append(entries);

@@ -71,7 +71,7 @@ interface WalkOptions {
   readonly onIssue: OnIssue;
 }
 
-/** Reads and checks a range of the log. */
+/** Reads and checks the entries that overlap a range of the log. */
 export async function walkLog(options: WalkOptions): Promise<void> {
   const { view, fromIndex, toIndex = Number.MAX_SAFE_INTEGER, progress, onEntry, onIssue } = options;
   for await (const records of view.from(fromIndex)) {
@@ -85,7 +85,8 @@ export async function walkLog(options: WalkOptions): Promise<void> {
       } else {
         await onEntry(decoded.entry, decoded.bytes);
       }
-      await progress.advance(1, record.type === 'record' ? record.bytes.byteLength : 0);
+      const count = Math.min(record.toIndex, toIndex) - Math.max(record.index, fromIndex);
+      await progress.advance(count, record.type === 'record' ? record.bytes.byteLength : 0);
     }
   }
 }

@@ -1,8 +1,9 @@
 /** Reads a data directory without changing it, and derives what a node would do with it at its next start. */
+
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import { bumpIndexIn } from '../codec/session-bytes.ts';
-import type { Entry } from '../core/entry.ts';
+import { type Entry, lastIndexOf, lastLogIdOf } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../core/membership/membership.ts';
@@ -130,7 +131,10 @@ export async function readStorage(scan: ScanOptions, options: OfflineOptions): P
 
   const neededIndex = scan.fromIndex ?? findBase({ snapshots, state, lastPurged }).lastApplied.index;
   const fromIndex = Math.max(lastPurged.index + 1, Math.min(neededIndex, last.index));
-  const log = new LogSummary(lastPurged);
+  const log = new LogSummary(lastPurged, [
+    state?.applied.lastApplied.index ?? 0,
+    ...snapshots.map(({ snapshot }) => snapshot.meta.lastLogId.index),
+  ]);
   const progress = new ProgressTracker(options);
   progress.begin('log', Math.max(0, last.index + 1 - fromIndex), 'entries');
   await walkLog({ view, fromIndex, progress, onEntry: (entry) => log.add(entry), onIssue });
@@ -165,7 +169,7 @@ export function analyze(content: StorageContent): StorageScan {
     committed: savedCommitted,
     hasCommittedEntry: entryAtCommitted !== null && isSameLogId(entryAtCommitted, savedCommitted),
     applied: base.lastApplied,
-    entryAtApplied: log.logIdAt(base.lastApplied.index),
+    entryAtApplied: log.entryEndAt(base.lastApplied.index),
     snapshot: snapshots[0]?.snapshot.meta.lastLogId ?? null,
     // A running node's state was read after its log, and may have moved past it in the meantime.
     isStateDurable: state !== null && !isInUse,
@@ -262,29 +266,46 @@ class LogSummary {
   /** The last readable entry, or the last purged one if there is none. */
   lastLogId: LogId;
   lastTimeMs = 0;
+  /** The number of indexes after the purge position that the entries occupy. */
   entryCount = 0;
   /** The index in the last entry, if that is a recovery entry. */
   bumpIndex: LogIndex | null = null;
   readonly memberships: StoredMembership[] = [];
   /** The first entry of each term. */
   readonly #boundaries: LogId[] = [];
+  readonly #purgedIndex: LogIndex;
+  /** For each position of a snapshot or the state, the last index of the entry that contains it. */
+  readonly #entryEnds: Map<LogIndex, LogIndex>;
 
-  constructor(lastPurged: LogId) {
+  constructor(lastPurged: LogId, baseIndexes: readonly LogIndex[]) {
     this.lastLogId = lastPurged;
+    this.#purgedIndex = lastPurged.index;
+    this.#entryEnds = new Map(baseIndexes.map((index) => [index, index]));
   }
 
   add(entry: Entry): void {
     const { logId: id, timeMs, membership } = entry;
+    const lastIndex = lastIndexOf(entry);
+    for (const index of this.#entryEnds.keys()) {
+      if (id.index <= index && index <= lastIndex) {
+        this.#entryEnds.set(index, lastIndex);
+      }
+    }
     if (this.#boundaries.at(-1)?.term !== id.term) {
       this.#boundaries.push(id);
     }
-    this.lastLogId = id;
+    this.lastLogId = lastLogIdOf(entry);
     this.lastTimeMs = timeMs;
-    this.entryCount += 1;
+    this.entryCount += Math.min(entry.count, lastIndex - this.#purgedIndex);
     this.bumpIndex = bumpIndexIn(entry);
     if (membership !== null) {
       this.memberships.push({ logId: id, membership });
     }
+  }
+
+  /** Like `logIdAt`, for the last index of the entry that contains the position of a snapshot or the state. */
+  entryEndAt(baseIndex: LogIndex): LogId | null {
+    return this.logIdAt(this.#entryEnds.get(baseIndex) ?? baseIndex);
   }
 
   /** Returns `null` if the index is outside the range that was read. */

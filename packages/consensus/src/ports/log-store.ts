@@ -40,14 +40,16 @@ export interface LogStoreState {
   /** The last LogId passed to `saveCommitted` that was stored; `NO_LOG_ID` if there is none. */
   readonly committed: LogId;
   readonly lastPurged: LogId;
-  /** The last entry; equals `lastPurged` when the log is empty. */
+  /** The term and the last index of the last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
   /** A non-fatal problem to report to the operator. */
   readonly warning?: string;
 }
 
 /**
- * Stores a contiguous range of entries, `(lastPurged, lastLogId]`, and the hard state (openraft's `RaftLogStorage`).
+ * Stores a contiguous range of indexes, `(lastPurged, lastLogId]`, and the hard state (openraft's `RaftLogStorage`).
+ *
+ * An entry occupies `count` indexes, and is stored and returned whole. `lastPurged` may lie within the first entry.
  *
  * Writes take effect in call order, even if the caller does not await them. A write resolves once it and all earlier
  * writes are durable. After a write fails, all later writes must fail too. Reads return entries exactly as written.
@@ -72,17 +74,23 @@ export interface LogStore {
   saveHardState(hardState: HardState): Promise<void>;
   /** Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. */
   saveCommitted(committed: LogId): Promise<void>;
-  /** Appends entries atomically, directly after the last entry. The caller does not modify the array or its entries. */
+  /**
+   * Appends entries atomically, directly after the last entry. If the log is empty, `lastPurged` may lie within the
+   * first of them (see `canFollow`). The caller does not modify the array or its entries.
+   */
   append(entries: readonly Entry[]): Promise<void>;
-  /** Removes `fromIndex` and all later entries. Does nothing if `fromIndex` is beyond the end. */
+  /**
+   * Removes the entries from `fromIndex` on, which is the first index of an entry or of the log. Does nothing if
+   * `fromIndex` is beyond the end.
+   */
   truncate(fromIndex: LogIndex): Promise<void>;
   /**
-   * Removes all entries up to and including `upTo`, which becomes `lastPurged` and may be beyond the end of the log.
+   * Removes the entries that end at or before `upTo`, which becomes `lastPurged` and may be beyond the end of the log.
    * Does nothing if `upTo` is at or before `lastPurged`.
    */
   purge(upTo: LogId): Promise<void>;
   /**
-   * Reads a prefix of `[fromIndex, toIndex)` of at most `maxBytes`, but at least one entry if the range has any.
+   * Reads the entries that overlap `[fromIndex, toIndex)`, up to `maxBytes`, but at least one if there is any.
    * Indexes outside the log are skipped.
    */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;

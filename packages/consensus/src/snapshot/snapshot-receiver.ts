@@ -2,6 +2,7 @@
  * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
+
 import type { Applier } from '../apply/applier.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
@@ -16,6 +17,7 @@ import type { LogStore } from '../ports/log-store.ts';
 import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
+import { discardLogTo } from '../storage/discard-log.ts';
 import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
@@ -112,10 +114,7 @@ export class SnapshotReceiver {
     const { logStore, applier, onInstalled } = this.#deps;
     await applier.whenIdle();
     const snapshot = await this.#restoreAndPublish(transfer);
-    if (discardLog) {
-      await logStore.truncate(meta.lastLogId.index + 1);
-    }
-    await logStore.purge(meta.lastLogId);
+    await (discardLog ? discardLogTo(logStore, meta.lastLogId) : logStore.purge(meta.lastLogId));
     onInstalled(snapshot, transfer.from);
     transfer.lease.unpin();
     applier.resume(meta.lastLogId);

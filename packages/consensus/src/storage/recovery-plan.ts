@@ -32,7 +32,7 @@ export interface RecoveryInput {
   readonly hasCommittedEntry: boolean;
   /** The last entry that the state machine has applied. */
   readonly applied: LogId;
-  /** The ID of the log's entry at the index of `applied`; `null` if the log has no such entry. */
+  /** The term and the last index of the log's entry that contains the index of `applied`; `null` if the log has no such entry. */
   readonly entryAtApplied: LogId | null;
   /** The last entry of the newest intact snapshot. */
   readonly snapshot: LogId | null;
@@ -86,7 +86,9 @@ export function planRecovery(input: RecoveryInput): RecoveryPlan {
   // A recovery commits the whole log.
   const saved = bumped === null ? input.committed : lastLogId;
   const isKnown = bumped !== null || input.hasCommittedEntry;
-  const committed = isKnown && saved.index > applied.index ? saved : applied;
+  // A state can stop within an entry, but entries are committed whole.
+  const appliedEnd = input.entryAtApplied?.term === applied.term ? input.entryAtApplied : applied;
+  const committed = isKnown && saved.index > appliedEnd.index ? saved : appliedEnd;
   return { problems, applied, discardLog, committed, bumpTo: bumped };
 }
 
@@ -115,7 +117,7 @@ function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | Recover
   const isPurged = applied.index === lastPurged.index;
   const found = isPurged ? lastPurged : entryAtApplied;
   // `found` is null only for an unreadable entry, which the caller has already reported.
-  if (found === null || isSameLogId(found, applied)) {
+  if (found === null || found.term === applied.term) {
     return 'keep';
   }
   if (mayDiscard && !isPurged) {
@@ -124,7 +126,7 @@ function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | Recover
   return {
     type: 'mismatch',
     index: applied.index,
-    message: `the state is at ${format(applied)}, but the log has ${format(found)} at that index: they do not belong to the same node`,
+    message: `the state is at ${format(applied)}, but the log has ${found.term}:${applied.index} at that index: they do not belong to the same node`,
     remedy: CORRUPTION_HINT,
   };
 }

@@ -1,7 +1,7 @@
 /** Generators of arbitrary values for every binary format, covering all fields and all integer sizes. */
 
 import { fc } from '../../../../test/support/fast-check.ts';
-import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { blankEntry, type Entry, MAX_ENTRY_COUNT, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
 import type { AppendRequest, Message, SnapshotMeta } from '../../src/core/message.ts';
@@ -62,7 +62,11 @@ export const entries: fc.Arbitrary<Entry> = fc
   .record({ logId: record({ term: counters, index: nodeIds }), timeMs: counters })
   .chain(({ logId, timeMs }) =>
     fc.oneof(
-      payloads.map((payload) => normalEntry(logId, timeMs, payload)),
+      fc
+        .tuple(payloads, fc.constantFrom(1, 1, 2, 256, 257, MAX_ENTRY_COUNT))
+        .map(([payload, count]) =>
+          normalEntry(logId, timeMs, payload, Math.min(count, Number.MAX_SAFE_INTEGER - logId.index + 1)),
+        ),
       fc.constant(blankEntry(logId, timeMs)),
       memberships.map((membership) => membershipEntry(logId, timeMs, membership)),
     ),
@@ -73,13 +77,13 @@ function succession(prevLogId: LogId, made: readonly { entry: Entry; newTerm: bo
   let { term, index } = prevLogId;
   return made.map(({ entry, newTerm }) => {
     term += newTerm ? 1 : 0;
-    index += 1;
-    return { ...entry, logId: { term, index } };
+    index += entry.count;
+    return { ...entry, logId: { term, index: index + 1 - entry.count } };
   });
 }
 
 /** Small enough that more entries and terms can follow. */
-const beforeTheEnd = counters.map((n) => Math.min(n, COUNTER_MAX - 20));
+const beforeTheEnd = counters.map((n) => Math.min(n, COUNTER_MAX - 20 * MAX_ENTRY_COUNT));
 
 const appendRequests: fc.Arbitrary<AppendRequest> = fc
   .record({

@@ -217,7 +217,7 @@ describe('leader changes and slow disks', () => {
     node.receive(2, voteRequest(2, node.core.state.log.lastLogId(), true));
     assert.equal(node.core.state.role.name, 'follower');
     node.becomeLeader();
-    assert.equal(onlyEffect(node.propose('x'), 'proposed').accepted, 1);
+    assert.equal(onlyEffect(node.propose('x'), 'proposed').rejection, null);
   });
 });
 

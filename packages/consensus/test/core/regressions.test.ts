@@ -7,7 +7,6 @@ import type { AppendResponse } from '../../src/core/message.ts';
 import { CoreCluster } from '../support/core-cluster.ts';
 import {
   appendResponse,
-  bytesOf,
   ELECTION_MAX_MS,
   ELECTION_MIN_MS,
   effectsOf,
@@ -182,29 +181,28 @@ describe('every request gets a result', () => {
     assert.deepEqual(onlyEffect(effects, 'commit').logId, logId(1, 2));
   });
 
-  test('each batch of proposals gets one result, even if only a part is accepted', () => {
+  test('each proposal gets one result, even if only some are accepted', () => {
     const node = new SoloCore({ voters: VOTERS }, { maxUncommittedBytes: 200 });
     node.becomeSettledLeader();
-    const payloads = ['a', 'b', 'c', 'd', 'e'].map(bytesOf);
-    const answer = onlyEffect(node.step({ type: 'propose', payloads }), 'proposed');
-    assert.equal(answer.accepted, 4, '49 bytes each');
-    assert.deepEqual(answer.rejection, { code: 'too-many-uncommitted-bytes', limitBytes: 200, uncommittedBytes: 196 });
-    assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 0);
+    const rejections = effectsOf(node.propose('a', 'b', 'c', 'd', 'e'), 'proposed').map(({ rejection }) => rejection);
+    const overLimit = { code: 'too-many-uncommitted-bytes', limitBytes: 200, uncommittedBytes: 196 };
+    assert.deepEqual(rejections, [null, null, null, null, overLimit], '49 bytes each');
+    assert.equal(onlyEffect(node.propose('f'), 'proposed').rejection?.code, 'too-many-uncommitted-bytes');
     node.acknowledge(2);
-    assert.equal(onlyEffect(node.propose('f'), 'proposed').accepted, 1, 'capacity is available again');
+    assert.equal(onlyEffect(node.propose('f'), 'proposed').rejection, null, 'capacity is available again');
   });
 
   test('one request larger than the limit is accepted when nothing else is uncommitted', () => {
     const node = new SoloCore({ voters: VOTERS }, { maxUncommittedBytes: 10 });
     node.becomeSettledLeader();
-    assert.equal(onlyEffect(node.propose('larger than the limit'), 'proposed').accepted, 1);
-    assert.equal(onlyEffect(node.propose('x'), 'proposed').accepted, 0);
+    assert.equal(onlyEffect(node.propose('larger than the limit'), 'proposed').rejection, null);
+    assert.equal(onlyEffect(node.propose('x'), 'proposed').rejection?.code, 'too-many-uncommitted-bytes');
   });
 
   test('a new leader with an uncommitted log of unknown size accepts proposals', () => {
     const node = new SoloCore({ voters: VOTERS, logTerms: [1, 1, 1] });
     node.becomeLeader();
-    assert.equal(onlyEffect(node.propose('x'), 'proposed').accepted, 1);
+    assert.equal(onlyEffect(node.propose('x'), 'proposed').rejection, null);
   });
 });
 

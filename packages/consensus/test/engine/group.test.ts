@@ -76,7 +76,7 @@ test('reports corruption when the stores contradict each other', async () => {
   }
 });
 
-test('steps the inputs of one iteration in order, and merges consecutive proposals', async () => {
+test('steps the inputs of one iteration in order', async () => {
   const { time, group, batches, kit } = await makeKit();
   const ask = (signal?: AbortSignal): Promise<unknown> =>
     group.proposals.add(encodeText('a'), { timeoutMs: 1000, signal }, () => null);
@@ -89,7 +89,7 @@ test('steps the inputs of one iteration in order, and merges consecutive proposa
   void ask();
   assert.deepEqual(batches, []);
   await time.runTurns();
-  assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'transfer', 'step-down', 'propose']], 1]);
+  assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'propose', 'transfer', 'step-down', 'propose']], 1]);
 });
 
 test('lets protocol events, but no calls, bypass deferred proposals and reads', async () => {

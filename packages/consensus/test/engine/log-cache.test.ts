@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { normalEntry } from '../../src/core/entry.ts';
+import { logId } from '../../src/core/ids.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
 import { entries } from '../support/fake-node.ts';
 
@@ -137,4 +139,15 @@ test('accounts for the memory overhead of small entries', () => {
   const takenBytes = usedBytes() - beforeBytes;
   const share = takenBytes / cache.bytes;
   assert.ok(share > 0.5 && share < 1.5, `${takenBytes} bytes are taken, ${cache.bytes} counted`);
+});
+
+test('returns, evicts and truncates batches only whole', () => {
+  const cache = new LogCache(0, 1_000_000);
+  cache.append([1, 6, 11].map((index) => normalEntry(logId(1, index), 0, new Uint8Array(1), 5)));
+  assert.deepEqual(indexes(cache.slice(5, 7)), [1, 6]);
+  cache.purgeTo(7);
+  assert.deepEqual([cache.firstIndex, cache.lastIndex], [6, 15]);
+  cache.truncate(11);
+  assert.equal(cache.slice(10, 12), null);
+  assert.throws(() => cache.truncate(9), RangeError);
 });

@@ -20,12 +20,9 @@ function makeKit(maxUncommittedBytes: number = 100_000) {
 /** Appends the whole batch in term 3, starting at `firstIndex`. */
 function appended(waiting: WaitingRequests, firstIndex: number): string[] {
   const texts = waiting.submit().map(decodeText);
-  waiting.proposals.onProposed({
-    type: 'proposed',
-    accepted: texts.length,
-    firstLogId: logId(3, firstIndex),
-    rejection: null,
-  });
+  for (const position of texts.keys()) {
+    waiting.proposals.onProposed({ type: 'proposed', firstLogId: logId(3, firstIndex + position), rejection: null });
+  }
   return texts;
 }
 
@@ -50,7 +47,8 @@ test('rejects only the part of a batch that the core did not accept', async () =
   const [first, second] = ['a', 'b'].map((text) => waiting.add(encodeText(text), OPTIONS));
   waiting.submit();
   const rejection = { code: 'not-leader', leaderId: 2, leaderNode: basicNode(2) } as const;
-  proposals.onProposed({ type: 'proposed', accepted: 1, firstLogId: logId(3, 7), rejection });
+  proposals.onProposed({ type: 'proposed', firstLogId: logId(3, 7), rejection: null });
+  proposals.onProposed({ type: 'proposed', firstLogId: logId(0, 0), rejection });
   await assert.rejects(second ?? Promise.resolve(), (error) => {
     assert.ok(error instanceof NotLeaderError);
     assert.deepEqual([error.leaderId, error.retry], [2, 'safe']);

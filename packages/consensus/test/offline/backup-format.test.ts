@@ -73,7 +73,7 @@ describe('BackupWriter and BackupReader', () => {
     const writer = await BackupWriter.create(systemFileSystem, path);
     await writer.writeHeader({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
     for (const index of [1, 2]) {
-      await writer.writeRecord(index, encodeEntries([blankEntry(logId(2, index), 0)]));
+      await writer.writeRecord(blankEntry(logId(2, index), 0), encodeEntries([blankEntry(logId(2, index), 0)]));
     }
     await writer.publish();
     const reader = await BackupReader.open(systemFileSystem, path);
@@ -97,7 +97,7 @@ describe('BackupWriter and BackupReader', () => {
       const writer = await BackupWriter.create(systemFileSystem, path);
       await writer.writeHeader({ ...HEADER, lastLogId: logId(2, 2), entryCount: 2 });
       for (const index of indexes) {
-        await writer.writeRecord(index, encodeEntries([blankEntry(logId(2, index), 0)]));
+        await writer.writeRecord(blankEntry(logId(2, index), 0), encodeEntries([blankEntry(logId(2, index), 0)]));
       }
       await writer.publish();
       const reader = await BackupReader.open(systemFileSystem, path);

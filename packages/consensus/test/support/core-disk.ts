@@ -1,6 +1,6 @@
 /** The disk of a test node: the data that survives a crash, and the queue of pending writes. */
 import type { InstallSnapshotEffect, PersistEffect } from '../../src/core/effect.ts';
-import type { Entry } from '../../src/core/entry.ts';
+import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../../src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP, type StoredMembership } from '../../src/core/membership/membership.ts';
@@ -17,6 +17,7 @@ export interface TestSnapshot {
 /** A log with random access by index. A node has one on disk and one in memory. */
 export class TestLog {
   purged: LogId;
+  /** For each index after `purged`, the entry that contains it. */
   entries: Entry[];
 
   constructor(purged: LogId = NO_LOG_ID, entries: readonly Entry[] = []) {
@@ -25,7 +26,8 @@ export class TestLog {
   }
 
   get lastLogId(): LogId {
-    return this.entries.at(-1)?.logId ?? this.purged;
+    const last = this.entries.at(-1);
+    return last === undefined ? this.purged : lastLogIdOf(last);
   }
 
   has({ term, index }: LogId): boolean {
@@ -35,7 +37,7 @@ export class TestLog {
     return this.entries[index - this.purged.index - 1]?.logId.term === term;
   }
 
-  /** Returns `[fromIndex, toIndex)`. Throws if any of the entries is missing. */
+  /** Returns the entry at each index of `[fromIndex, toIndex)`. Throws if any of the entries is missing. */
   range(fromIndex: LogIndex, toIndex: LogIndex): Entry[] {
     const found = this.entries.slice(fromIndex - this.purged.index - 1, toIndex - this.purged.index - 1);
     if (fromIndex <= this.purged.index || found.length !== toIndex - fromIndex) {
@@ -50,13 +52,16 @@ export class TestLog {
         throw new Error(`truncating purged entries from ${truncateFrom}`);
       }
       this.entries = this.entries.slice(0, truncateFrom - this.purged.index - 1);
+      if (this.lastLogId.index >= truncateFrom) {
+        throw new Error(`truncating from ${truncateFrom}, within an entry`);
+      }
     }
     for (const entry of entries) {
       const expected = this.lastLogId.index + 1;
-      if (entry.logId.index !== expected) {
+      if (!canFollow(entry, this.lastLogId, this.entries.length === 0)) {
         throw new Error(`wrote entry ${entry.logId.index}, expected ${expected}`);
       }
-      this.entries.push(entry);
+      this.entries.push(...new Array<Entry>(lastIndexOf(entry) + 1 - expected).fill(entry));
     }
   }
 
@@ -64,7 +69,7 @@ export class TestLog {
     if (upTo.index <= this.purged.index) {
       return;
     }
-    this.entries = this.entries.filter((entry) => entry.logId.index > upTo.index);
+    this.entries = this.entries.slice(upTo.index - this.purged.index);
     this.purged = upTo;
   }
 

@@ -6,7 +6,7 @@ import type { Effect } from '../../src/core/effect.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
-import type { StepTime } from '../../src/core/input.ts';
+import type { Input, StepTime } from '../../src/core/input.ts';
 import type { BasicNode, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
 import type {
   AppendRequest,
@@ -315,4 +315,9 @@ export function snapshotMeta(
     lastTimeMs: WALL_OFFSET_MS,
     membership: { logId: NO_LOG_ID, membership: membershipOf(voters, learners) },
   };
+}
+
+/** Returns a `propose` input for one entry with `count` requests. */
+export function proposal(text: string, count = 1): Input {
+  return { type: 'propose', payload: bytesOf(text), count };
 }

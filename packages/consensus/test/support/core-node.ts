@@ -1,23 +1,26 @@
 /**
  * One core with a minimal runtime, which executes effects immediately unless a test holds its disk or state machine.
  */
+
 import type { Effect, InstallSnapshotEffect, PersistEffect, ReplicateEffect } from '../../src/core/effect.ts';
-import type { Entry } from '../../src/core/entry.ts';
+import { type Entry, lastLogIdOf } from '../../src/core/entry.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { MembershipChange } from '../../src/core/membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
+import type { ProposalRejection } from '../../src/core/rejection.ts';
 import type { RoleName } from '../../src/core/role/role.ts';
 import { TestDisk, TestLog, type TestSnapshot } from './core-disk.ts';
 import {
   at,
-  bytesOf,
   coreOptions,
+  effectsOf,
   entriesOf,
   type InitialStateInit,
   initialState,
   onlyEffect,
+  proposal,
   textOf,
 } from './core-kit.ts';
 import { OpenCore } from './open-core.ts';
@@ -54,7 +57,7 @@ export class TestNode {
   readonly clock: TestClock;
   readonly options: CoreOptions;
   readonly disk: TestDisk;
-  /** All applied entries since the start of the log, including those restored from snapshots. */
+  /** The entry at each applied index since the start of the log, including those restored from snapshots. */
   applied: Entry[] = [];
   /** All effects so far, across restarts. */
   readonly history: Effect[] = [];
@@ -97,7 +100,7 @@ export class TestNode {
     return this.core.state.log.lastLogId();
   }
 
-  /** The log in memory, which may be ahead of the disk. */
+  /** The entry at each index of the log in memory, which may be ahead of the disk. */
   get entries(): readonly Entry[] {
     return this.#log.entries;
   }
@@ -144,9 +147,11 @@ export class TestNode {
     return this.step({ type: 'elect' });
   }
 
-  /** Proposes one batch, and returns the `proposed` effect. */
-  propose(...texts: readonly string[]): Extract<Effect, { type: 'proposed' }> {
-    return onlyEffect(this.step({ type: 'propose', payloads: texts.map(bytesOf) }), 'proposed');
+  /** Proposes one entry per text in one step. Returns the number of accepted entries, and the first rejection. */
+  propose(...texts: readonly string[]): { readonly accepted: number; readonly rejection: ProposalRejection | null } {
+    const results = effectsOf(this.stepAll(texts.map((text) => proposal(text))), 'proposed');
+    const rejections = results.flatMap(({ rejection }) => rejection ?? []);
+    return { accepted: results.length - rejections.length, rejection: rejections[0] ?? null };
   }
 
   change(id: number, change: MembershipChange, retain = false): Effect[] {
@@ -353,7 +358,7 @@ export class TestNode {
       return;
     }
     this.applied.push(...this.#log.range(this.appliedIndex + 1, this.#commitIndex + 1));
-    const last = this.applied.at(-1)?.logId ?? NO_LOG_ID;
+    const last = logId(this.applied.at(-1)?.logId.term ?? 0, this.appliedIndex);
     this.#execute(this.core.step({ type: 'applied', logId: last }, at(this.clock.nowMs)));
   }
 
@@ -362,7 +367,7 @@ export class TestNode {
   }
 
   #fill({ term, epoch, round, prevLogId, fromIndex, toIndex, commitIndex }: ReplicateEffect): Message {
-    const entries = this.#log.range(fromIndex, toIndex);
+    const entries = [...new Set(this.#log.range(fromIndex, toIndex))];
     return { type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex };
   }
 
@@ -386,7 +391,7 @@ export class TestNode {
       }
     }
     const id = `snapshot-${this.id}-${last.logId.term}-${last.logId.index}`;
-    return { id, lastLogId: last.logId, lastTimeMs: last.timeMs, membership };
+    return { id, lastLogId: lastLogIdOf(last), lastTimeMs: last.timeMs, membership };
   }
 }
 

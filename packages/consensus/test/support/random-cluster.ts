@@ -9,7 +9,7 @@ import type { NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { Message } from '../../src/core/message.ts';
 import type { CoreOptions } from '../../src/core/options.ts';
-import { ELECTION_MAX_MS, nodesOf } from './core-kit.ts';
+import { ELECTION_MAX_MS, nodesOf, proposal } from './core-kit.ts';
 import { type Envelope, TestNode } from './core-node.ts';
 import { brokenProgressRules } from './progress-rules.ts';
 import { RequestLedger } from './request-ledger.ts';
@@ -324,7 +324,7 @@ export class RandomCluster {
         return false;
       }
       if (proposedBy === null) {
-        this.act(leader.id, () => this.ledger.propose(leader, text));
+        this.act(leader.id, () => this.ledger.propose(leader, proposal(text)));
       }
       proposedBy = leader;
       return this.#members(leader).every((node) => node.appliedTexts.at(-1) === text);

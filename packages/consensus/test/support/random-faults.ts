@@ -2,7 +2,7 @@
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { MembershipChange } from '../../src/core/membership/membership.ts';
-import { bytesOf, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, nodesOf } from './core-kit.ts';
+import { ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, nodesOf, proposal } from './core-kit.ts';
 import type { TestNode } from './core-node.ts';
 import { RandomCluster } from './random-cluster.ts';
 
@@ -32,7 +32,7 @@ const ACTIONS: readonly WeightedAction[] = [
   ['deliver-batch', 30, deliverBatch],
   ['deliver-all', 3, (cluster) => cluster.deliverAll()],
   ['time', 20, passTime],
-  ['propose', 12, (cluster) => onLeader(cluster, (node) => cluster.ledger.propose(node, ...texts(cluster)))],
+  ['propose', 12, (cluster) => onLeader(cluster, (node) => cluster.ledger.propose(node, ...randomProposals(cluster)))],
   ['read', 5, (cluster) => onLeader(cluster, (node) => cluster.ledger.read(node, cluster.pick(POLICIES)))],
   ['change', 3, (cluster) => onLeader(cluster, (node) => changeMembership(cluster, node))],
   ['transfer', 1, (cluster) => onLeader(cluster, (node) => cluster.ledger.transfer(node, anyTarget(cluster)))],
@@ -101,9 +101,12 @@ function onLeader(cluster: RandomCluster, action: (node: TestNode) => void): voi
   cluster.act(node.id, () => action(node));
 }
 
-function texts(cluster: RandomCluster): string[] {
-  const count = 1 + cluster.below(3);
-  return Array.from({ length: count }, () => `${cluster.below(1_000_000)}`);
+function randomProposals(cluster: RandomCluster): Input[] {
+  return Array.from({ length: 1 + cluster.below(3) }, () => randomProposal(cluster));
+}
+
+function randomProposal(cluster: RandomCluster): Input {
+  return proposal(`${cluster.below(1_000_000)}`, cluster.pick([1, 1, 2, 3, 7]));
 }
 
 function deliver(cluster: RandomCluster): void {
@@ -125,7 +128,7 @@ function deliverBatch(cluster: RandomCluster): void {
       mix([{ type: 'tick' }]);
     }
     if (cluster.chance(0.2)) {
-      mix([{ type: 'propose', payloads: [bytesOf(`${cluster.below(1_000_000)}`)] }]);
+      mix([randomProposal(cluster)]);
     }
     // Write completions stay in order.
     let position = 0;

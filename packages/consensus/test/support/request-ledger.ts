@@ -27,9 +27,9 @@ export class RequestLedger {
     this.#oracle = oracle;
   }
 
-  propose(node: TestNode, ...texts: string[]): void {
-    const { accepted, rejection } = node.propose(...texts);
-    assert.equal(rejection === null, accepted === texts.length, 'every payload that is not accepted is rejected');
+  propose(node: TestNode, ...proposals: Input[]): void {
+    const results = node.stepAll(proposals).filter(({ type }) => type === 'proposed');
+    assert.equal(results.length, proposals.length, 'every proposal has one result');
   }
 
   read(node: TestNode, policy: ReadPolicy): void {

@@ -1,5 +1,5 @@
 /** Observes a cluster of test nodes, and throws as soon as one of Raft's safety properties is violated (figure 3). */
-import type { Entry } from '../../src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../src/core/entry.ts';
 import type { LogId, LogIndex, NodeId, Term } from '../../src/core/ids.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
 import { isQuorum } from '../../src/core/quorum.ts';
@@ -120,7 +120,7 @@ export class SafetyOracle {
     }
     // In a later term the entries may already be replaced, and the acknowledgement no longer counts.
     if (message.type === 'append-response' && message.success && disk.hardState.term <= message.term) {
-      const last = disk.log.entries.at(-1)?.logId.index ?? disk.log.purged.index;
+      const last = disk.log.purged.index + disk.log.entries.length;
       check(
         message.matchIndex <= last,
         'durable appends',
@@ -165,7 +165,8 @@ export class SafetyOracle {
     for (const [position, entry] of entries.entries()) {
       const isChecked = view.entries[position + shift] === entry && (position > 0 || shift === 0);
       if (!isChecked) {
-        this.#checkEntry(node.id, entry, entries[position - 1]?.logId ?? purged);
+        const before = { term: (entries[position - 1]?.logId ?? purged).term, index: purged.index + position };
+        this.#checkEntry(node.id, entry, before);
       }
     }
     view.entries = [...entries];
@@ -173,8 +174,9 @@ export class SafetyOracle {
   }
 
   #checkEntry(id: NodeId, entry: Entry, before: LogId): void {
-    const { term, index } = entry.logId;
-    const isNext = before.index === index - 1 && before.term <= term;
+    const { term } = entry.logId;
+    const index = before.index + 1;
+    const isNext = entry.logId.index <= index && index <= lastIndexOf(entry) && before.term <= term;
     check(isNext, 'log matching', () => `${id} has ${term}:${index} after ${before.term}:${before.index}`);
     const terms = this.#known[index] ?? new Map<Term, KnownEntry>();
     this.#known[index] = terms;
@@ -224,7 +226,7 @@ export class SafetyOracle {
 
   #holds({ core, entries }: ObservedNode, entry: Entry): boolean {
     const { index } = core.state.log.purged;
-    return entry.logId.index <= index || entries[entry.logId.index - index - 1] === entry;
+    return lastIndexOf(entry) <= index || entries[lastIndexOf(entry) - index - 1] === entry;
   }
 
   /** Checks State Machine Safety (§5.4.3) when an index is committed, and that commit indexes never decrease. */
@@ -249,6 +251,8 @@ export class SafetyOracle {
     if (entry === undefined || this.#committed.length !== index - 1) {
       throw new SafetyViolation('state machine safety', `${node.id} commits ${index} after ${this.#committed.length}`);
     }
+    const isWhole = lastIndexOf(entry) <= node.commitIndex;
+    check(isWhole, 'state machine safety', () => `${node.id} commits only a part of the entry at ${index}`);
     const { committed, effective } = node.core.state.membership;
     // The config may have changed in the same step as the commit.
     const isDurable = [committed, effective].some(({ membership }) =>
@@ -264,7 +268,7 @@ export class SafetyOracle {
     if (disk === undefined) {
       return false;
     }
-    const { index } = entry.logId;
+    const index = lastIndexOf(entry);
     if (index <= (disk.snapshot?.meta.lastLogId.index ?? 0)) {
       return true;
     }

@@ -9,12 +9,12 @@ import type { Message, SnapshotMeta, SnapshotOffer } from '../../src/core/messag
 import type { CoreOptions } from '../../src/core/options.ts';
 import {
   at,
-  bytesOf,
   ELECTION_MIN_MS,
   effectsOf,
   heartbeatResponse,
   type InitialStateInit,
   makeCore,
+  proposal,
   voteResponse,
 } from './core-kit.ts';
 import type { OpenCore } from './open-core.ts';
@@ -63,7 +63,7 @@ export class SoloCore {
   }
 
   propose(...texts: string[]): Effect[] {
-    return this.step({ type: 'propose', payloads: texts.map(bytesOf) });
+    return this.step(...texts.map((text) => proposal(text)));
   }
 
   /** Reports all committed entries as applied. */

@@ -62,8 +62,8 @@ export function isSameEntry(actual: Entry, expected: Entry): boolean {
   );
 }
 
-function describeEntry({ logId, kind, timeMs, payload, membership }: Entry): object {
-  return { logId: { ...logId }, kind, timeMs, payloadBytes: payload.byteLength, membership };
+function describeEntry({ logId, count, kind, timeMs, payload, membership }: Entry): object {
+  return { logId: { ...logId }, count, kind, timeMs, payloadBytes: payload.byteLength, membership };
 }
 
 /** Returns pseudo-random bytes determined by `seed`. */

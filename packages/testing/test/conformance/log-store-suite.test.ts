@@ -97,10 +97,8 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
   },
   'purges one entry too few': {
     Store: class extends PlainLogStore {
-      override async purge(upTo: LogId): Promise<void> {
-        const entry = this.entries.find(({ logId: { index } }) => index === upTo.index);
-        await super.purge(upTo);
-        this.entries.unshift(...(entry === undefined ? [] : [entry]));
+      override purge({ term, index }: LogId): Promise<void> {
+        return super.purge({ term, index: index - 1 });
       }
     },
     caughtBy: ['D-21 purges up to and including the given LogId', 'D-21 purges the first entry'],

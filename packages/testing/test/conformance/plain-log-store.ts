@@ -1,7 +1,7 @@
 /** A minimal correct log store. Tests override individual steps to inject bugs. */
 
 import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
-import type { Entry } from '../../../consensus/src/core/entry.ts';
+import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../../../consensus/src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
 import type {
@@ -56,13 +56,13 @@ export class PlainLogStore implements LogStore {
 
   async truncate(fromIndex: LogIndex): Promise<void> {
     this.checkWritable();
-    this.entries = this.entries.filter((entry) => entry.logId.index < fromIndex);
+    this.entries = this.entries.filter((entry) => lastIndexOf(entry) < fromIndex);
   }
 
   async purge(upTo: LogId): Promise<void> {
     this.checkWritable();
     if (upTo.index > this.lastPurged.index) {
-      this.entries = this.entries.filter((entry) => entry.logId.index > upTo.index);
+      this.entries = this.entries.filter((entry) => lastIndexOf(entry) > upTo.index);
       this.lastPurged = upTo;
     }
   }
@@ -74,8 +74,8 @@ export class PlainLogStore implements LogStore {
     const page: Entry[] = [];
     let bytes = 0;
     for (const entry of this.entries) {
-      const { index } = entry.logId;
-      if (index < fromIndex || index >= toIndex) {
+      const firstIndex = Math.max(fromIndex, entry.logId.index, this.lastPurged.index + 1);
+      if (firstIndex > lastIndexOf(entry) || firstIndex >= toIndex) {
         continue;
       }
       bytes += entry.payload.byteLength;
@@ -92,7 +92,8 @@ export class PlainLogStore implements LogStore {
   }
 
   lastLogId(): LogId {
-    return this.entries.at(-1)?.logId ?? this.lastPurged;
+    const last = this.entries.at(-1);
+    return last === undefined ? this.lastPurged : lastLogIdOf(last);
   }
 
   checkWritable(): void {
@@ -102,13 +103,13 @@ export class PlainLogStore implements LogStore {
   }
 
   checkFollows(entries: readonly Entry[]): void {
-    let { index } = this.lastLogId();
-    for (const { logId } of entries) {
-      index += 1;
-      if (logId.index !== index) {
+    let last = this.lastLogId();
+    for (const entry of entries) {
+      if (!canFollow(entry, last, last === this.lastPurged)) {
         this.hasFailed = true;
         throw new StorageError('the entries leave a gap');
       }
+      last = lastLogIdOf(entry);
     }
   }
 }

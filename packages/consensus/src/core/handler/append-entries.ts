@@ -1,6 +1,6 @@
 /** AppendEntries, on the follower and on the leader (§5.3, figure 2). */
 
-import type { Entry } from '../entry.ts';
+import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../entry.ts';
 import { type LogId, type LogIndex, logId, type NodeId } from '../ids.ts';
 import { usableCommit } from '../leader/heartbeat-round.ts';
 import type { Leader } from '../leader/leader.ts';
@@ -29,15 +29,15 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
   noteLeaderCommit(core, request.commitIndex);
   const { prevLogId, entries } = sinceCommit(core, request);
   if (!state.log.has(prevLogId)) {
-    const response = conflict(core, request, prevLogId);
-    if (prevLogId.index <= state.log.lastIndex) {
-      truncateLog(core, prevLogId.index);
-    }
-    out.send(from, response, replyId);
+    // The conflicting entry stays until another one replaces it, because `prevLogId` may lie within it.
+    out.send(from, conflict(core, request, prevLogId), replyId);
     return;
   }
-  appendNew(core, entries);
-  const matchIndex = prevLogId.index + entries.length;
+  if (!appendNew(core, entries)) {
+    return;
+  }
+  const last = entries.at(-1);
+  const matchIndex = last === undefined ? prevLogId.index : lastIndexOf(last);
   state.verifiedIndex = Math.max(state.verifiedIndex, matchIndex);
   out.sendWhenDurable(from, { ...responseTo(core, request), success: true, matchIndex }, replyId);
   commitTo(core, Math.min(request.commitIndex, state.verifiedIndex));
@@ -46,11 +46,11 @@ export function handleAppendRequest(core: Core, from: NodeId, request: AppendReq
 /** The decoder already checks this. The second check keeps a faulty peer from creating a gap in the log. */
 function isContiguous({ prevLogId, entries, term }: AppendRequest): boolean {
   let previous: LogId = prevLogId;
-  for (const { logId: next } of entries) {
-    if (next.index !== previous.index + 1 || next.term < previous.term || next.term > term) {
+  for (const entry of entries) {
+    if (!canFollow(entry, previous, previous === prevLogId) || entry.logId.term > term) {
       return false;
     }
-    previous = next;
+    previous = lastLogIdOf(entry);
   }
   return true;
 }
@@ -60,8 +60,8 @@ function isContiguous({ prevLogId, entries, term }: AppendRequest): boolean {
  * that entry matches the local log, so do all earlier ones (Log Matching, §5.3).
  */
 function newestUpToCommit({ state }: Core, { prevLogId, entries }: AppendRequest): LogId {
-  const known = Math.min(state.commitIndex - prevLogId.index, entries.length);
-  return (known > 0 ? entries[known - 1]?.logId : null) ?? prevLogId;
+  const entry = entries.findLast(({ logId: { index } }) => index <= state.commitIndex);
+  return entry === undefined ? prevLogId : logId(entry.logId.term, Math.min(lastIndexOf(entry), state.commitIndex));
 }
 
 /**
@@ -82,26 +82,41 @@ export function contradictsCommitted({ state, out }: Core, by: NodeId, received:
 function sinceCommit(core: Core, request: AppendRequest): { prevLogId: LogId; entries: readonly Entry[] } {
   const { prevLogId, entries } = request;
   const { commitIndex, log } = core.state;
-  const known = commitIndex - prevLogId.index;
-  if (known <= 0) {
+  if (commitIndex <= prevLogId.index) {
     return { prevLogId, entries };
   }
-  return { prevLogId: logId(log.termAt(commitIndex) ?? 0, commitIndex), entries: entries.slice(known) };
+  const uncommitted = entries.filter((entry) => lastIndexOf(entry) > commitIndex);
+  return { prevLogId: logId(log.termAt(commitIndex) ?? 0, commitIndex), entries: uncommitted };
 }
 
 /**
  * Appends the entries that the log lacks, and truncates only at a real conflict (figure 2, steps 3 and 4). A delayed,
- * shorter request must not remove newer entries.
+ * shorter request must not remove newer entries. Returns false, without a change, if that would split an entry.
  */
-function appendNew(core: Core, entries: readonly Entry[]): void {
-  const { log } = core.state;
-  const knownCount = entries.findIndex((entry) => !log.has(entry.logId));
+function appendNew(core: Core, entries: readonly Entry[]): boolean {
+  const knownCount = entries.findIndex((entry) => !core.state.log.has(lastLogIdOf(entry)));
   const first = entries[knownCount];
   if (first === undefined) {
-    return;
+    return true;
   }
-  truncateLog(core, first.logId.index);
+  if (splitsEntry(core, first)) {
+    return false;
+  }
+  truncateLog(core, Math.max(first.logId.index, core.state.log.firstIndex));
   appendToLog(core, knownCount === 0 ? entries : entries.slice(knownCount));
+  return true;
+}
+
+/**
+ * True if a new entry overlaps a local entry that it does not replace entirely. Only a faulty peer sends one: logs that
+ * match up to an index also have the same entry boundaries up to there (§5.3).
+ */
+function splitsEntry({ state: { log, sizes, commitIndex } }: Core, entry: Entry): boolean {
+  const { index } = entry.logId;
+  if (log.lastIndex === log.purged.index) {
+    return false;
+  }
+  return index <= commitIndex || log.has(entry.logId) || sizes.isWithinEntry(index);
 }
 
 function responseTo(core: Core, request: AppendRequest): AppendResponse {

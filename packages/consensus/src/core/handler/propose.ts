@@ -1,6 +1,6 @@
 /** Appends application requests to the leader's log (§5.3). */
 
-import { ENTRY_OVERHEAD_BYTES, type Entry, normalEntry } from '../entry.ts';
+import { entryBytes, MAX_ENTRY_COUNT, normalEntry } from '../entry.ts';
 import { logId, NO_LOG_ID } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { ProposalRejection } from '../rejection.ts';
@@ -9,37 +9,27 @@ import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
-/** Appends the payloads in order until `maxUncommittedBytes` is reached, and rejects the rest. */
-export function handlePropose(core: Core, payloads: readonly Uint8Array[]): void {
+/** Appends a batch as one entry, or rejects all of it. A batch of any size is accepted if nothing is uncommitted. */
+export function handlePropose(core: Core, payload: Uint8Array, count: number): void {
   const { state, out } = core;
+  if (!Number.isInteger(count) || count < 1 || count > MAX_ENTRY_COUNT) {
+    throw new RangeError(`a batch must have 1 to ${MAX_ENTRY_COUNT} requests, not ${count}`);
+  }
   const rejection = checkAcceptsProposals(core);
   if (rejection !== null || state.role.name !== 'leader') {
-    out.add({ type: 'proposed', accepted: 0, firstLogId: NO_LOG_ID, rejection: rejection ?? notLeader(core) });
+    out.add({ type: 'proposed', firstLogId: NO_LOG_ID, rejection: rejection ?? notLeader(core) });
     return;
   }
   const { leader } = state.role;
   const firstLogId = logId(leader.term, state.log.lastIndex + 1);
-  const timeMs = nextTimeMs(core, leader);
-  let uncommittedBytes = uncommitted(core, leader);
-  const entries: Entry[] = [];
-  for (const payload of payloads) {
-    const bytes = payload.byteLength + ENTRY_OVERHEAD_BYTES;
-    if (uncommittedBytes > 0 && uncommittedBytes + bytes > core.options.maxUncommittedBytes) {
-      break;
-    }
-    uncommittedBytes += bytes;
-    entries.push(normalEntry(logId(leader.term, firstLogId.index + entries.length), timeMs, payload));
+  const entry = normalEntry(firstLogId, nextTimeMs(core, leader), payload, count);
+  const uncommittedBytes = uncommitted(core, leader);
+  if (uncommittedBytes > 0 && uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes) {
+    out.add({ type: 'proposed', firstLogId: NO_LOG_ID, rejection: overLimit(core, uncommittedBytes) });
+    return;
   }
-  if (entries.length > 0) {
-    appendToLog(core, entries);
-  }
-  const accepted = entries.length;
-  out.add({
-    type: 'proposed',
-    accepted,
-    firstLogId,
-    rejection: accepted === payloads.length ? null : overLimit(core, uncommittedBytes),
-  });
+  appendToLog(core, [entry]);
+  out.add({ type: 'proposed', firstLogId, rejection: null });
 }
 
 function checkAcceptsProposals(core: Core): ProposalRejection | null {

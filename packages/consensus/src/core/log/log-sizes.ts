@@ -1,6 +1,6 @@
 /**
- * The sizes of the most recent entries, so that the core can limit appends and windows by bytes without reading
- * entries. The sizes are stored as prefix sums, so the size of any range is one subtraction.
+ * The sizes and boundaries of the most recent entries, so that the core can limit appends and windows by bytes without
+ * reading entries. The sizes are stored as prefix sums, so the size of any range is one subtraction.
  */
 import { isCounter, type LogIndex } from '../ids.ts';
 
@@ -9,19 +9,22 @@ const INITIAL_SLOTS = 256;
 
 /**
  * ```text
- *   index        base | first known ... last
+ *   position     base | first known ... last
+ *   last index   e0   | e1 e2 e3 ...    en
  *   sum          s0   | s1 s2 s3 ...    sn       bytes of (a, b] = sum(b) - sum(a)
  * ```
  *
- * The sums are stored in a ring buffer that evicts the oldest. A sum is exact up to 2^53 bytes.
+ * Positions number the entries. An entry belongs to a range of indexes if its last index does. The values are stored in
+ * ring buffers that evict the oldest. A sum is exact up to 2^53 bytes.
  */
 export class LogSizes {
   readonly #capacity: number;
-  /** The sum up to index i is in slot i modulo the length. Valid from `#baseIndex` to `#lastIndex`. */
+  /** The values of position p are in slot p modulo the length. Valid from `#base` to `#last`. */
   #sums: Float64Array;
-  /** The index before the first entry of known size. */
-  #baseIndex: LogIndex;
-  #lastIndex: LogIndex;
+  #lastIndexes: Float64Array;
+  /** The position before the first entry of known size. */
+  #base = 0;
+  #last = 0;
 
   /** Starts empty, expecting the entry after `lastIndex`. `capacity` is the number of sizes to retain, at least 1. */
   constructor(lastIndex: LogIndex, capacity: number = DEFAULT_CAPACITY) {
@@ -30,45 +33,48 @@ export class LogSizes {
     }
     this.#capacity = capacity;
     this.#sums = new Float64Array(Math.min(capacity + 1, INITIAL_SLOTS));
-    this.#baseIndex = lastIndex;
-    this.#lastIndex = lastIndex;
+    this.#lastIndexes = new Float64Array(this.#sums.length);
+    this.resetTo(lastIndex);
   }
 
   /** The index of the oldest entry of known size; the last index plus one if no size is known. */
   get firstKnownIndex(): LogIndex {
-    return this.#baseIndex + 1;
+    return this.#lastIndexAt(this.#base) + 1;
   }
 
-  /** Records the size of the next entry. */
-  append(bytes: number): void {
+  /** Records the size of the next entry, which occupies `count` indexes. */
+  append(bytes: number, count = 1): void {
     if (!isCounter(bytes)) {
       throw new RangeError(`entry size must be a non-negative integer, not ${bytes}`);
     }
-    const sum = this.#sumAt(this.#lastIndex) + bytes;
-    if (this.#lastIndex + 1 - this.#baseIndex === this.#sums.length) {
+    const sum = this.#sumAt(this.#last) + bytes;
+    const lastIndex = this.#lastIndexAt(this.#last) + count;
+    if (this.#last + 1 - this.#base === this.#sums.length) {
       this.#growOrEvict();
     }
-    this.#lastIndex += 1;
-    this.#setSum(this.#lastIndex, sum);
+    this.#last += 1;
+    this.#set(this.#last, lastIndex, sum);
   }
 
-  /** Removes the sizes from `index` on. Does nothing if `index` is beyond the end. */
+  /** Removes the sizes from `index` on, where an entry must begin. Does nothing if `index` is beyond the end. */
   truncateFrom(index: LogIndex): void {
-    if (index > this.#lastIndex) {
-      return;
-    }
-    if (index <= this.#baseIndex) {
+    if (index < this.firstKnownIndex) {
       this.resetTo(index - 1);
     } else {
-      this.#lastIndex = index - 1;
+      this.#last = this.#positionBefore(index);
     }
   }
 
   /** Removes all sizes. The log continues after `lastIndex`. */
   resetTo(lastIndex: LogIndex): void {
-    this.#baseIndex = lastIndex;
-    this.#lastIndex = lastIndex;
-    this.#setSum(lastIndex, 0);
+    this.#base = 0;
+    this.#last = 0;
+    this.#set(0, lastIndex, 0);
+  }
+
+  /** True if `index` is known to belong to an entry that begins before it. */
+  isWithinEntry(index: LogIndex): boolean {
+    return this.#knows(index, index + 1) && this.#lastIndexAt(this.#positionBefore(index)) !== index - 1;
   }
 
   /** Returns the total size of `[fromIndex, toIndexExclusive)`; `null` if any of the sizes is unknown. */
@@ -79,7 +85,7 @@ export class LogSizes {
     if (!this.#knows(fromIndex, toIndexExclusive)) {
       return null;
     }
-    return this.#sumAt(toIndexExclusive - 1) - this.#sumAt(fromIndex - 1);
+    return this.#sumAt(this.#positionBefore(toIndexExclusive)) - this.#sumAt(this.#positionBefore(fromIndex));
   }
 
   /** Like `bytesBetween`, but ignores the older entries whose size is unknown. */
@@ -88,24 +94,55 @@ export class LogSizes {
   }
 
   /**
-   * Returns the exclusive end of the longest range from `fromIndex` that has at most `maxEntries` entries and
-   * `maxBytes` bytes. The range always has at least one entry, so that an oversized entry can be sent. Returns
-   * `fromIndex` if the given range is empty, and `null` if any of its sizes is unknown.
+   * Returns the exclusive end of the longest range from `fromIndex` that ends with a whole entry, and has at most
+   * `maxIndexes` indexes and `maxBytes` bytes. The range always has at least one entry, so that an oversized entry can
+   * be sent. Returns `fromIndex` if the given range is empty, and `null` if any of its sizes is unknown.
    */
-  endWithin(fromIndex: LogIndex, toIndexExclusive: LogIndex, maxEntries: number, maxBytes: number): LogIndex | null {
+  endWithin(fromIndex: LogIndex, toIndexExclusive: LogIndex, maxIndexes: number, maxBytes: number): LogIndex | null {
     if (fromIndex >= toIndexExclusive) {
       return fromIndex;
     }
     if (!this.#knows(fromIndex, toIndexExclusive)) {
       return null;
     }
-    const maxSum = this.#sumAt(fromIndex - 1) + maxBytes;
-    let low = fromIndex + 1;
-    let high = Math.max(low, Math.min(toIndexExclusive, fromIndex + maxEntries));
-    // Invariant: `low` is a valid end, and no end above `high` is.
+    const before = this.#positionBefore(fromIndex);
+    const byIndexes = this.#positionBefore(Math.min(toIndexExclusive, fromIndex + maxIndexes));
+    const byBytes = this.#lastBelow(this.#sums, this.#sumAt(before) + maxBytes + 1);
+    return this.#lastIndexAt(Math.max(before + 1, Math.min(byIndexes, byBytes))) + 1;
+  }
+
+  /**
+   * Returns the start of the longest range before `toIndexExclusive` that has at most `maxIndexes` indexes and
+   * `maxBytes` bytes. It may lie within an entry. Entries of unknown size count as 0 bytes.
+   */
+  startWithin(toIndexExclusive: LogIndex, maxIndexes: number, maxBytes: number): LogIndex {
+    const first = toIndexExclusive - maxIndexes;
+    if (!this.#knows(toIndexExclusive - 1, toIndexExclusive)) {
+      return first;
+    }
+    const minSum = this.#sumAt(this.#positionBefore(toIndexExclusive)) - maxBytes;
+    if (this.#sumAt(this.#base) >= minSum) {
+      return first;
+    }
+    return Math.max(first, this.#lastIndexAt(this.#lastBelow(this.#sums, minSum) + 1) + 1);
+  }
+
+  #knows(fromIndex: LogIndex, toIndexExclusive: LogIndex): boolean {
+    return fromIndex >= this.firstKnownIndex && toIndexExclusive <= this.#lastIndexAt(this.#last) + 1;
+  }
+
+  /** Returns the position of the last entry that ends before `index`. */
+  #positionBefore(index: LogIndex): number {
+    return this.#lastBelow(this.#lastIndexes, index);
+  }
+
+  /** Returns the last position whose value is less than `limit`, or `#base` if there is none, by binary search. */
+  #lastBelow(ring: Float64Array, limit: number): number {
+    let low = this.#base;
+    let high = this.#last;
     while (low < high) {
       const middle = low + Math.ceil((high - low) / 2);
-      if (this.#sumAt(middle - 1) <= maxSum) {
+      if ((ring[middle % ring.length] ?? 0) < limit) {
         low = middle;
       } else {
         high = middle - 1;
@@ -114,56 +151,31 @@ export class LogSizes {
     return low;
   }
 
-  /**
-   * Returns the start of the longest range before `toIndexExclusive` that has at most `maxEntries` entries and
-   * `maxBytes` bytes. Entries of unknown size count as 0 bytes.
-   */
-  startWithin(toIndexExclusive: LogIndex, maxEntries: number, maxBytes: number): LogIndex {
-    const first = toIndexExclusive - maxEntries;
-    if (!this.#knows(toIndexExclusive - 1, toIndexExclusive)) {
-      return first;
-    }
-    const minSum = this.#sumAt(toIndexExclusive - 1) - maxBytes;
-    let low = Math.max(first, this.firstKnownIndex);
-    if (this.#sumAt(low - 1) >= minSum) {
-      return first;
-    }
-    let high = toIndexExclusive;
-    // Invariant: `high` is a valid start, and no start below `low` is.
-    while (low < high) {
-      const middle = low + Math.floor((high - low) / 2);
-      if (this.#sumAt(middle - 1) >= minSum) {
-        high = middle;
-      } else {
-        low = middle + 1;
-      }
-    }
-    return high;
-  }
-
-  #knows(fromIndex: LogIndex, toIndexExclusive: LogIndex): boolean {
-    return fromIndex > this.#baseIndex && toIndexExclusive <= this.#lastIndex + 1;
-  }
-
-  /** Frees a slot in a full ring: grows the ring up to its capacity, and after that evicts the oldest sum. */
+  /** Frees a slot in a full ring: grows the ring up to its capacity, and after that evicts the oldest entry. */
   #growOrEvict(): void {
     const slots = Math.min(this.#capacity + 1, this.#sums.length * 2);
     if (slots === this.#sums.length) {
-      this.#baseIndex += 1;
+      this.#base += 1;
       return;
     }
-    const old = this.#sums;
+    const [sums, lastIndexes] = [this.#sums, this.#lastIndexes];
     this.#sums = new Float64Array(slots);
-    for (let index = this.#baseIndex; index <= this.#lastIndex; index += 1) {
-      this.#setSum(index, old[index % old.length] ?? 0);
+    this.#lastIndexes = new Float64Array(slots);
+    for (let position = this.#base; position <= this.#last; position += 1) {
+      this.#set(position, lastIndexes[position % sums.length] ?? 0, sums[position % sums.length] ?? 0);
     }
   }
 
-  #sumAt(index: LogIndex): number {
-    return this.#sums[index % this.#sums.length] ?? 0;
+  #sumAt(position: number): number {
+    return this.#sums[position % this.#sums.length] ?? 0;
   }
 
-  #setSum(index: LogIndex, sum: number): void {
-    this.#sums[index % this.#sums.length] = sum;
+  #lastIndexAt(position: number): LogIndex {
+    return this.#lastIndexes[position % this.#sums.length] ?? 0;
+  }
+
+  #set(position: number, lastIndex: LogIndex, sum: number): void {
+    this.#lastIndexes[position % this.#sums.length] = lastIndex;
+    this.#sums[position % this.#sums.length] = sum;
   }
 }

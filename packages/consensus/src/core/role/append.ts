@@ -1,6 +1,6 @@
 /** Appending to and truncating the local log, including the effect on the membership. */
 
-import { type Entry, entryBytes } from '../entry.ts';
+import { type Entry, entryBytes, lastIndexOf } from '../entry.ts';
 import type { LogIndex } from '../ids.ts';
 import { invariant } from '../invariants.ts';
 import type { Core } from '../state.ts';
@@ -11,8 +11,10 @@ export function appendToLog(core: Core, entries: readonly Entry[]): void {
   const { state, out } = core;
   out.append(entries);
   for (const entry of entries) {
-    state.log.append(entry.logId.term, 1);
-    state.sizes.append(entryBytes(entry));
+    // Less than the entry's count if the log is empty and was purged up to an index within the entry.
+    const count = lastIndexOf(entry) - state.log.lastIndex;
+    state.log.append(entry.logId.term, count);
+    state.sizes.append(entryBytes(entry), count);
     state.lastTimeMs = Math.max(state.lastTimeMs, entry.timeMs);
     if (entry.membership !== null) {
       state.membership.append({ logId: entry.logId, membership: entry.membership });

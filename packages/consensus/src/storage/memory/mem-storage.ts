@@ -1,7 +1,9 @@
 /** In-memory log and snapshot stores, for tests, benchmarks and clusters that need no durability. */
+
 import { crc32 } from 'node:zlib';
+import { EntryList } from '../../base/entry-list.ts';
 import { SnapshotError, StorageError } from '../../base/errors.ts';
-import { type Entry, entryBytes } from '../../core/entry.ts';
+import { canFollow, type Entry, entryBytes, lastLogIdOf } from '../../core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
@@ -31,7 +33,7 @@ const DONE: Promise<void> = Promise.resolve();
  */
 export class MemLogStore implements LogStore {
   readonly isDurable = false;
-  readonly #entries = new EntryChunks();
+  readonly #entries = new EntryList();
   #identity: StoreIdentity | null = null;
   #hardState: HardState = INITIAL_HARD_STATE;
   #committed: LogId = NO_LOG_ID;
@@ -102,34 +104,43 @@ export class MemLogStore implements LogStore {
     if (!this.#isWritable()) {
       return this.#rejectWrite('append');
     }
-    let { term, index } = this.#lastLogId();
-    for (const { logId: id } of entries) {
-      if (id.index !== index + 1 || id.term < term) {
+    let last = this.#lastLogId();
+    for (const entry of entries) {
+      if (!canFollow(entry, last, last === this.#lastPurged)) {
+        const { term, index } = entry.logId;
         return this.#fail(
-          new StorageError(`cannot append ${id.term}:${id.index} to a log that ends with ${term}:${index}`),
+          new StorageError(`cannot append ${term}:${index} to a log that ends with ${last.term}:${last.index}`),
         );
       }
-      ({ term, index } = id);
+      last = lastLogIdOf(entry);
     }
-    this.#entries.push(entries);
+    for (const entry of entries) {
+      this.#entries.push(entry);
+    }
     return DONE;
   }
 
+  /** @throws StorageError (`STORAGE`) if `fromIndex` lies within an entry. Nothing is removed. */
   truncate(fromIndex: LogIndex): Promise<void> {
     if (!this.#isWritable()) {
       return this.#rejectWrite('truncate');
+    }
+    const [first] = this.#entries.slice(fromIndex, fromIndex + 1);
+    if (first !== undefined && fromIndex > Math.max(first.logId.index, this.#lastPurged.index + 1)) {
+      return this.#fail(
+        new StorageError(`cannot truncate from ${fromIndex}, within the entry at ${first.logId.index}`),
+      );
     }
     this.#entries.removeFrom(fromIndex);
     return DONE;
   }
 
-  /** Removes the entries up to and including `upTo`, a chunk at a time. */
   purge(upTo: LogId): Promise<void> {
     if (!this.#isWritable()) {
       return this.#rejectWrite('purge');
     }
     if (upTo.index > this.#lastPurged.index) {
-      this.#entries.removeBefore(upTo.index + 1);
+      while (this.#entries.shiftUpTo(upTo.index) !== undefined) {}
       this.#lastPurged = upTo;
     }
     return DONE;
@@ -139,7 +150,12 @@ export class MemLogStore implements LogStore {
     if (!this.#isOpen) {
       throw new StorageError('read: the log store is closed');
     }
-    return this.#entries.read(fromIndex, toIndex, maxBytes);
+    let bytes = 0;
+    return this.#entries.slice(Math.max(fromIndex, this.#lastPurged.index + 1), toIndex, (entry) => {
+      const isFirst = bytes === 0;
+      bytes += entryBytes(entry);
+      return isFirst || bytes <= maxBytes;
+    });
   }
 
   close(): Promise<void> {
@@ -148,7 +164,8 @@ export class MemLogStore implements LogStore {
   }
 
   #lastLogId(): LogId {
-    return this.#entries.last?.logId ?? this.#lastPurged;
+    const { last } = this.#entries;
+    return last === undefined ? this.#lastPurged : lastLogIdOf(last);
   }
 
   #isWritable(): boolean {
@@ -164,112 +181,6 @@ export class MemLogStore implements LogStore {
   #fail(error: unknown): Promise<never> {
     this.#failure = error;
     return Promise.reject(error);
-  }
-}
-
-/** Entries per chunk. A purge clears at most one chunk slot by slot, and drops the earlier chunks entirely. */
-const CHUNK_ENTRIES = 1024;
-
-/**
- * The entries `[firstIndex, nextIndex)`, stored in chunks so that appending, removing at either end and random access
- * are cheap. Removed entries are no longer referenced and can be garbage-collected.
- *
- * ```text
- *   base                firstIndex                                   nextIndex
- *    | removed, cleared      | entries ...        |        ...           |
- *    [ ------ chunk 0 ------ ][ ----- chunk 1 ----- ][ ----- chunk 2 ---- ]
- * ```
- */
-class EntryChunks {
-  #chunks: (Entry | undefined)[][] = [];
-  /** The index of the first slot of the first chunk. */
-  #base: LogIndex = 1;
-  #firstIndex: LogIndex = 1;
-  #nextIndex: LogIndex = 1;
-
-  /** The last entry, or `null` if there are no entries. */
-  get last(): Entry | null {
-    return this.#nextIndex === this.#firstIndex ? null : this.#at(this.#nextIndex - 1);
-  }
-
-  /** Appends entries. The caller must have checked that they follow the last entry. */
-  push(entries: readonly Entry[]): void {
-    let chunk = this.#chunks.at(-1);
-    for (const entry of entries) {
-      if (chunk === undefined || chunk.length === CHUNK_ENTRIES) {
-        chunk = [];
-        this.#chunks.push(chunk);
-      }
-      chunk.push(entry);
-    }
-    this.#nextIndex += entries.length;
-  }
-
-  /** Removes the entries from `fromIndex` on. */
-  removeFrom(fromIndex: LogIndex): void {
-    if (fromIndex >= this.#nextIndex) {
-      return;
-    }
-    if (fromIndex <= this.#firstIndex) {
-      this.#clear(this.#firstIndex);
-      return;
-    }
-    const kept = fromIndex - this.#base;
-    this.#chunks.length = Math.ceil(kept / CHUNK_ENTRIES);
-    const tail = this.#chunks.at(-1);
-    if (tail !== undefined) {
-      tail.length = kept - (this.#chunks.length - 1) * CHUNK_ENTRIES;
-    }
-    this.#nextIndex = fromIndex;
-  }
-
-  /** Removes the entries before `firstIndex`. If that is past the end, the next entry will have index `firstIndex`. */
-  removeBefore(firstIndex: LogIndex): void {
-    if (firstIndex <= this.#firstIndex) {
-      return;
-    }
-    if (firstIndex >= this.#nextIndex) {
-      this.#clear(firstIndex);
-      return;
-    }
-    const dropped = Math.floor((firstIndex - this.#base) / CHUNK_ENTRIES);
-    this.#chunks.splice(0, dropped);
-    this.#base += dropped * CHUNK_ENTRIES;
-    const head = this.#chunks[0];
-    head?.fill(undefined, Math.max(this.#firstIndex - this.#base, 0), firstIndex - this.#base);
-    this.#firstIndex = firstIndex;
-  }
-
-  /** Returns a prefix of `[fromIndex, toIndex)` that fits in `maxBytes`, but at least one entry if any exists. */
-  read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): readonly Entry[] {
-    const end = Math.min(toIndex, this.#nextIndex);
-    const entries: Entry[] = [];
-    let bytes = 0;
-    for (let index = Math.max(fromIndex, this.#firstIndex); index < end; index += 1) {
-      const entry = this.#at(index);
-      bytes += entryBytes(entry);
-      if (bytes > maxBytes && entries.length > 0) {
-        break;
-      }
-      entries.push(entry);
-    }
-    return entries;
-  }
-
-  #at(index: LogIndex): Entry {
-    const slot = index - this.#base;
-    const entry = this.#chunks[Math.floor(slot / CHUNK_ENTRIES)]?.[slot % CHUNK_ENTRIES];
-    if (entry === undefined) {
-      throw new RangeError(`no entry ${index} in [${this.#firstIndex}, ${this.#nextIndex})`);
-    }
-    return entry;
-  }
-
-  #clear(firstIndex: LogIndex): void {
-    this.#chunks = [];
-    this.#base = firstIndex;
-    this.#firstIndex = firstIndex;
-    this.#nextIndex = firstIndex;
   }
 }
 

@@ -167,11 +167,11 @@ export class FileLogStore implements LogStore {
     const log = this.#writable('append');
     // Encode first, so that an entry that cannot be encoded throws before the bounds change.
     encodeEntryChunks(entries);
-    for (const { logId } of entries) {
+    for (const entry of entries) {
       const { term, index } = this.#bounds.last;
-      if (!this.#bounds.tryAdd(logId)) {
+      if (!this.#bounds.tryAdd(entry)) {
         this.#failure = new StorageError(
-          `cannot append ${logId.term}:${logId.index} to a log that ends with ${term}:${index}`,
+          `cannot append ${entry.logId.term}:${entry.logId.index} to a log that ends with ${term}:${index}`,
         );
         throw this.#failure;
       }

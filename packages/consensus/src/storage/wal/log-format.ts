@@ -5,12 +5,12 @@
 import { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putCounter, putU32 } from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
 import { crcIn, crcOf } from '../../codec/crc.ts';
-import { MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
+import { entryCountAt, MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
 import { type LogId, logId } from '../../core/ids.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
 import { storeName } from '../store-identity.ts';
-import { type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
+import { type EntryExtent, type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
 
 /** The format version of batches, end markers and change frames. Entry records have their own version. */
 export const FRAME_VERSION = 1;
@@ -494,9 +494,10 @@ export class FrameCursor {
     return this.end <= this.#bytes.byteLength;
   }
 
-  /** The LogId of the current frame, which must be an entry record. */
-  logId(): LogId {
-    return logId(this.#counter(this.start + 12), this.#counter(this.start + 20));
+  /** The term and the indexes of the current frame, which must be an entry record. */
+  extent(): EntryExtent {
+    const id = logId(this.#counter(this.start + 12), this.#counter(this.start + 20));
+    return { logId: id, count: entryCountAt(this.#bytes, this.start) };
   }
 
   #frameBytes(): number {

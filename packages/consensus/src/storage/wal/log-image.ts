@@ -1,4 +1,5 @@
 /** The in-memory metadata of a log on disk: everything except the entries themselves. */
+import { canFollow, type Entry } from '../../core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID } from '../../core/ids.ts';
 import type { StoreIdentity } from '../../ports/log-store.ts';
@@ -17,6 +18,9 @@ export type LogChange =
   /** Records a clean close, which proves that all earlier writes completed. */
   | { readonly type: 'closed' };
 
+/** The indexes and the term of an entry. */
+export type EntryExtent = Pick<Entry, 'logId' | 'count'>;
+
 /** Mirrors the durable log. The writer and recovery update it through the same methods, so they cannot disagree. */
 export class LogImage {
   identity: StoreIdentity | null = null;
@@ -30,12 +34,12 @@ export class LogImage {
   removalCount = 0;
 
   /** Records an appended entry. Returns false if the entry does not follow the last one. */
-  tryAdd(logId: LogId, segment: number, offset: number): boolean {
+  tryAdd(entry: EntryExtent, segment: number, offset: number): boolean {
     this.isClosed = false;
-    if (!this.bounds.tryAdd(logId)) {
+    if (!this.bounds.tryAdd(entry)) {
       return false;
     }
-    this.positions.add(logId.index, segment, offset);
+    this.positions.add(entry.logId.index, segment, offset);
     return true;
   }
 
@@ -117,16 +121,16 @@ export class LogBounds {
     return new LogBounds(this.#lastPurged, this.#last, this.#terms);
   }
 
-  /** Appends a LogId. Returns false if its index is not the next index or its term decreases. */
-  tryAdd(next: LogId): boolean {
-    const { term, index } = this.#last;
-    if (next.index !== index + 1 || next.term < term) {
+  /** Appends an entry. Returns false if it does not continue the log. */
+  tryAdd(entry: EntryExtent): boolean {
+    if (!canFollow(entry, this.#last, this.#last.index === this.#lastPurged.index)) {
       return false;
     }
+    const next = entry.logId;
     if (next.term !== this.#terms.at(-1)?.term) {
       this.#terms.push(next);
     }
-    this.#last = next;
+    this.#last = logId(next.term, next.index + entry.count - 1);
     return true;
   }
 
@@ -166,6 +170,7 @@ export class LogBounds {
 
 /** The location of an entry record on disk. */
 export interface EntryPosition {
+  /** The first index of the entry. */
   readonly index: LogIndex;
   /** The segment number. */
   readonly segment: number;

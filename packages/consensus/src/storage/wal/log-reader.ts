@@ -34,8 +34,8 @@ export class LogReader {
   }
 
   /**
-   * Reads a prefix of `range`, which must be within the log: at least one entry, and more while the records fit in
-   * `maxBytes`.
+   * Reads the entries that overlap `range`, which must be within the log: at least one, and more while the records fit
+   * in `maxBytes`.
    * @throws CorruptionError if an entry is missing or corrupt
    */
   async read(positions: LogPositions, range: Range, maxBytes: number): Promise<readonly Entry[]> {
@@ -100,18 +100,18 @@ export class LogReader {
         if (cursor.type !== 'entry') {
           continue;
         }
-        const { index: foundIndex } = cursor.logId();
-        if (foundIndex !== index) {
-          throw corrupt(`found the record of entry ${foundIndex} instead`);
+        const { logId, count } = cursor.extent();
+        if (logId.index !== index) {
+          throw corrupt(`found the record of entry ${logId.index} instead`);
         }
-        if (found.isChecked && index === found.nextIndex) {
-          checkRecord(
-            bytes.subarray(cursor.start, cursor.end),
-            `${path}: entry ${index}, at byte ${from + cursor.start}`,
-          );
+        if (found.wants(index, count)) {
+          if (found.isChecked) {
+            const where = `${path}: entry ${index}, at byte ${from + cursor.start}`;
+            checkRecord(bytes.subarray(cursor.start, cursor.end), where);
+          }
+          found.add(index + count, bytes, cursor);
         }
-        found.add(index, bytes, cursor);
-        index += 1;
+        index += count;
       }
       if (index < toIndex && !found.isFull && bytes.byteLength < length) {
         throw corrupt('unexpected end of file');
@@ -159,11 +159,13 @@ class RecordCollector {
     this.#maxBytes = maxBytes;
   }
 
-  /** Adds the record if it has the next index and fits within the limit. */
-  add(index: LogIndex, bytes: Uint8Array, { start, end }: { readonly start: number; readonly end: number }): void {
-    if (index !== this.nextIndex) {
-      return;
-    }
+  /** True if the entry that occupies these indexes is the next one. Only the first may begin before `nextIndex`. */
+  wants(index: LogIndex, count: number): boolean {
+    return index === this.nextIndex || (this.count === 0 && index < this.nextIndex && this.nextIndex < index + count);
+  }
+
+  /** Adds the record of the next entry, which ends before `toIndex`, if it fits within the limit. */
+  add(toIndex: LogIndex, bytes: Uint8Array, { start, end }: { readonly start: number; readonly end: number }): void {
     if (this.count > 0 && this.#bytes + end - start > this.#maxBytes) {
       this.isFull = true;
       return;
@@ -181,7 +183,7 @@ class RecordCollector {
     }
     this.#bytes += end - start;
     this.count += 1;
-    this.nextIndex += 1;
+    this.nextIndex = toIndex;
   }
 
   /** The records as one buffer. A small slice of a large read is copied, so that it does not pin the read buffer. */

@@ -16,12 +16,13 @@ const CHUNK_BYTES: number = 1024 * 1024;
 
 const fileSystem = checkedFileSystem(systemFileSystem);
 
-/** The result of scanning for one entry. */
-export type ScannedRecord =
-  /** The entry's record. Its checksum has not been verified. */
-  | { readonly type: 'record'; readonly index: LogIndex; readonly bytes: Uint8Array; readonly position: EntryPosition }
-  /** The entries in `[index, toIndex)` cannot be located. */
-  | { readonly type: 'corrupt'; readonly index: LogIndex; readonly toIndex: LogIndex; readonly problem: string };
+/** The result of scanning for the entry that occupies `[index, toIndex)`. */
+export type ScannedRecord = { readonly index: LogIndex; readonly toIndex: LogIndex } & (
+  | /** The entry's record. Its checksum has not been verified. */
+  { readonly type: 'record'; readonly bytes: Uint8Array; readonly position: EntryPosition }
+  /** The entries in this range cannot be located. */
+  | { readonly type: 'corrupt'; readonly problem: string }
+);
 
 /** The running node dropped or recycled a segment while the view was reading it. */
 class SegmentDroppedError extends StorageError {}
@@ -60,14 +61,14 @@ export class LogView {
     }
   }
 
-  /** Yields the records from `index` on, in batches. After corruption, it resumes at the next indexed position. */
+  /** Yields the records from the one that contains `index` on. After corruption, it resumes at an indexed position. */
   async *from(index: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
     const { bounds, positions } = this.log.image;
     const runs = positions.all.slice(positions.slotOf(index));
     for (const [slot, position] of runs.entries()) {
       const toIndex = runs[slot + 1]?.index ?? bounds.last.index + 1;
       for await (const found of this.#run(position, toIndex)) {
-        yield found.filter((each) => each.index >= index);
+        yield found.filter((each) => each.toIndex > index);
       }
     }
   }
@@ -82,10 +83,11 @@ export class LogView {
       try {
         while (index < toIndex && cursor.next()) {
           if (cursor.type === 'entry') {
-            checkIndex(cursor, index);
             const at = { index, segment: position.segment, offset: offset + cursor.start };
-            found.push({ type: 'record', index, bytes: bytes.subarray(cursor.start, cursor.end), position: at });
-            index += 1;
+            const record = bytes.subarray(cursor.start, cursor.end);
+            const nextIndex = checkedEnd(cursor, index, toIndex);
+            found.push({ type: 'record', index, toIndex: nextIndex, bytes: record, position: at });
+            index = nextIndex;
           }
         }
         if (index < toIndex && bytes.byteLength < length) {
@@ -159,9 +161,14 @@ async function headerOf(file: OpenFile): Promise<Uint8Array> {
   return (await file.read(0, SEGMENT_HEADER_BYTES)).subarray(0, SUCCESSOR_AT);
 }
 
-function checkIndex(cursor: FrameCursor, index: LogIndex): void {
-  const found = cursor.logId().index;
-  if (found !== index) {
-    throw new CorruptionError(`found the record of entry ${found} instead`);
+/** Returns the index after the cursor's entry, which must begin at `index` and end before `toIndex`. */
+function checkedEnd(cursor: FrameCursor, index: LogIndex, toIndex: LogIndex): LogIndex {
+  const { logId, count } = cursor.extent();
+  if (logId.index !== index) {
+    throw new CorruptionError(`found the record of entry ${logId.index} instead`);
   }
+  if (index + count > toIndex) {
+    throw new CorruptionError(`the record extends beyond index ${toIndex - 1}`);
+  }
+  return index + count;
 }

@@ -2,7 +2,7 @@
 
 import { u32At } from '../../codec/bytes.ts';
 import { encodeEntryChunks, RECORD_HEADER_BYTES } from '../../codec/record.ts';
-import type { Entry } from '../../core/entry.ts';
+import { type Entry, lastLogIdOf } from '../../core/entry.ts';
 import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';
 import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
 import { batchBytes, encodeChange, storeCrcOf } from './log-format.ts';
@@ -205,9 +205,9 @@ export class LogWriter {
     for (const frame of frames) {
       for (let at = 0; at < frame.byteLength; at += RECORD_HEADER_BYTES + u32At(frame, at + 8)) {
         // Safe: the frames contain exactly one record per entry.
-        const { logId } = write.entries[count++] as Entry;
-        if (!this.#image.tryAdd(logId, this.#segments.number, start + at)) {
-          throw new Error(`entry ${logId.index} was written but does not follow the last entry of the log`);
+        const entry = write.entries[count++] as Entry;
+        if (!this.#image.tryAdd(entry, this.#segments.number, start + at)) {
+          throw new Error(`entry ${entry.logId.index} was written but does not follow the last entry of the log`);
         }
       }
       start += frame.byteLength;
@@ -234,7 +234,8 @@ function highestLogId(before: LogId, write: LogWrite): LogId {
   if (write?.type === 'atomic') {
     return write.writes.reduce(highestLogId, before);
   }
-  const added = write?.type === 'append' ? write.entries.at(-1)?.logId : write?.type === 'purge' ? write.upTo : null;
+  const last = write?.type === 'append' ? write.entries.at(-1) : undefined;
+  const added = write?.type === 'purge' ? write.upTo : last && lastLogIdOf(last);
   return added && compareLogIds(added, before) > 0 ? added : before;
 }
 

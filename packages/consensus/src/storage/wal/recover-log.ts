@@ -189,7 +189,7 @@ export class LogRecovery {
       }
       if (cursor.type === 'change') {
         image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
-      } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.logId(), number, cursor.start)) {
+      } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.extent(), number, cursor.start)) {
         throw corrupt(`entry ${image.bounds.last.index} is not followed by the next entry`);
       }
     }

@@ -9,12 +9,7 @@ describe('appends', () => {
   test('of one batch are coalesced into few messages', () => {
     const node = new SoloCore({ voters: [1, 2] });
     node.becomeSettledLeader();
-    const payloads = [new Uint8Array(1)];
-    const effects = node.step(
-      { type: 'propose', payloads },
-      { type: 'propose', payloads },
-      { type: 'propose', payloads },
-    );
+    const effects = node.propose('a', 'b', 'c');
     assert.deepEqual(appendsTo(effects, 2), [{ prev: 1, toIndex: 5 }]);
   });
 

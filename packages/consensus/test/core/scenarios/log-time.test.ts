@@ -26,7 +26,7 @@ function leaderOf(init: InitialStateInit): SoloCore {
 }
 
 function stamp({ core }: SoloCore, time: StepTime): number | undefined {
-  const effects = core.step({ type: 'propose', payloads: [bytesOf('x')] }, time);
+  const effects = core.step({ type: 'propose', payload: bytesOf('x'), count: 1 }, time);
   return effectsOf(effects, 'persist')[0]?.entries[0]?.timeMs;
 }
 

@@ -1,7 +1,9 @@
 /** Scenarios for proposals and their rejections. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Effect } from '../../../src/core/effect.ts';
+import { blankEntry } from '../../../src/core/entry.ts';
 import { logId, type NodeId } from '../../../src/core/ids.ts';
 import type { NotLeader } from '../../../src/core/rejection.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
@@ -67,8 +69,10 @@ test('A-06 a write that a new leader overwrites is reported as lost, with a lead
   const cluster = new CoreCluster({ voters: [1, 2] });
   const node = cluster.elect(1);
   cluster.isolate(2);
-  const { firstLogId } = node.propose('lost');
-  const request = appendRequest(10, { prevLogId: logId(10, firstLogId.index) });
+  const prevLogId = node.lastLogId;
+  node.propose('lost');
+  const firstLogId = node.lastLogId;
+  const request = appendRequest(10, { prevLogId, entries: [blankEntry(logId(10, firstLogId.index), 0)] });
   const effects = node.receive(2, request);
   assert.equal(onlyEffect(effects, 'persist').truncateFrom, firstLogId.index);
   const roles = effectsOf(effects, 'role-changed');

@@ -57,7 +57,7 @@ describe('a follower that receives appends', () => {
       [logId(1, 2), [1], true, [0, 1, 1, 1, 1]],
       [logId(1, 3), [2], true, [0, 1, 1, 2]],
       [logId(1, 2001), [], false, [0, 1, 1, 2]],
-      [logId(3, 4), [], false, [0, 1, 1]],
+      [logId(3, 4), [], false, [0, 1, 1, 2]],
       [logId(1, 3), [2, 2, 2], true, [0, 1, 1, 2, 2, 2]],
       [logId(2, 4), [3], true, [0, 1, 1, 2, 3]],
       [logId(1, 201), [], false, [0, 1, 1, 2, 3]],

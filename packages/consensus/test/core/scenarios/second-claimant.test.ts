@@ -47,7 +47,7 @@ describe("a non-voter's claim to lead the current term", () => {
       node.becomeSettledLeader();
       onlyEffect(node.receive(NON_MEMBER, message), 'claim-rejected');
       assert.equal(node.core.state.role.name, 'leader');
-      assert.equal(effectsOf(node.propose('x'), 'proposed')[0]?.accepted, 1);
+      assert.equal(effectsOf(node.propose('x'), 'proposed')[0]?.rejection, null);
     });
   }
 

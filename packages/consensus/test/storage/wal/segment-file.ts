@@ -37,7 +37,7 @@ export function framesOf(bytes: Uint8Array): readonly FoundFrame[] {
       const { start, end } = cursor;
       const isEntry = cursor.type === 'entry';
       const type = isEntry ? 'entry' : decodeChange(bytes.subarray(start, end), makeError).type;
-      frames.push({ type, index: isEntry ? cursor.logId().index : 0, start, end, batch: range });
+      frames.push({ type, index: isEntry ? cursor.extent().logId.index : 0, start, end, batch: range });
     }
   }
   return frames;

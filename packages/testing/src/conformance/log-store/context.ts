@@ -1,7 +1,7 @@
 /** The fixture interface of the log store suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
 import type { LogIndex } from 'zlayer-consensus';
-import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
+import { INITIAL_HARD_STATE, lastIndexOf, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Entry, LogStore, LogStoreOpenOptions, LogStoreState } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
@@ -207,11 +207,11 @@ export async function readAll(
       break;
     }
     assert.ok(
-      last.logId.index >= nextIndex && last.logId.index < toIndex,
+      lastIndexOf(last) >= nextIndex && last.logId.index < toIndex,
       'read returned an entry outside the requested range',
     );
     entries.push(...page);
-    nextIndex = last.logId.index + 1;
+    nextIndex = lastIndexOf(last) + 1;
   }
   return entries;
 }

@@ -1,6 +1,6 @@
 /** The reference model that log stores are compared with: a log held in an array. */
 import type { LogId, LogIndex } from 'zlayer-consensus';
-import { INITIAL_HARD_STATE, isSameLogId, NO_LOG_ID } from 'zlayer-consensus/core';
+import { INITIAL_HARD_STATE, isSameLogId, lastIndexOf, lastLogIdOf, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Entry, HardState, LogStore, LogStoreState } from 'zlayer-consensus/ports';
 import { isSameEntry } from '../expect.ts';
 
@@ -101,7 +101,8 @@ export class LogModel {
   }
 
   get lastLogId(): LogId {
-    return this.#state.entries.at(-1)?.logId ?? this.#state.lastPurged;
+    const last = this.#state.entries.at(-1);
+    return last === undefined ? this.#state.lastPurged : lastLogIdOf(last);
   }
 
   /** The highest LogId that was saved as committed. */
@@ -113,9 +114,12 @@ export class LogModel {
     return new LogModel({ ...this.#state, ...this.#changesOf(write) });
   }
 
-  /** Returns the entries in `[fromIndex, toIndex)`. */
+  /** Returns the entries that overlap `[fromIndex, toIndex)`. */
   range(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] {
-    return this.#state.entries.filter(({ logId: { index } }) => index >= fromIndex && index < toIndex);
+    const firstIndex = Math.max(fromIndex, this.lastPurged.index + 1);
+    return this.entries.filter(
+      (entry) => Math.max(firstIndex, entry.logId.index) <= Math.min(toIndex - 1, lastIndexOf(entry)),
+    );
   }
 
   matches({ state, entries }: FoundLog): boolean {
@@ -144,11 +148,11 @@ export class LogModel {
       case 'append':
         return { entries: [...entries, ...write.entries] };
       case 'truncate':
-        return { entries: entries.filter(({ logId: { index } }) => index < write.fromIndex) };
+        return { entries: entries.filter((entry) => lastIndexOf(entry) < write.fromIndex) };
       case 'purge':
         return write.upTo.index <= lastPurged.index
           ? {}
-          : { lastPurged: write.upTo, entries: entries.filter(({ logId: { index } }) => index > write.upTo.index) };
+          : { lastPurged: write.upTo, entries: entries.filter((entry) => lastIndexOf(entry) > write.upTo.index) };
       case 'save-hard-state':
         return { hardState: write.hardState };
       case 'save-identity':
@@ -198,12 +202,13 @@ function areSameEntries(actual: readonly Entry[], expected: readonly Entry[]): b
 /** Formats entries as runs of equal terms: `1:1-1:4 3:5`. */
 export function describeEntries(entries: readonly Entry[]): string {
   const runs: { first: LogId; last: LogId }[] = [];
-  for (const { logId } of entries) {
+  for (const entry of entries) {
+    const { logId } = entry;
     const run = runs.at(-1);
     if (run !== undefined && run.last.term === logId.term && run.last.index + 1 === logId.index) {
-      run.last = logId;
+      run.last = lastLogIdOf(entry);
     } else {
-      runs.push({ first: logId, last: logId });
+      runs.push({ first: logId, last: lastLogIdOf(entry) });
     }
   }
   const texts = runs.map(({ first, last }) =>

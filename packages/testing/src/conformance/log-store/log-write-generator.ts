@@ -1,6 +1,6 @@
 /** Generates random log writes of the kind that a node issues. */
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
-import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
+import { blankEntry, lastIndexOf, lastLogIdOf, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../seeded-random.ts';
 import { sampleBytes } from '../expect.ts';
@@ -17,6 +17,8 @@ const WEIGHTS: Readonly<Record<LogWrite['type'], number>> = {
 };
 
 const PAYLOAD_BYTES: readonly number[] = [0, 1, 16, 16, 100, 100, 1000, 20_000];
+
+const REQUEST_COUNTS: readonly number[] = [1, 1, 1, 2, 3, 5, 300];
 
 /** Generates a valid sequence of random writes in which all entries are distinct. */
 export class LogWriteGenerator {
@@ -64,8 +66,9 @@ export class LogWriteGenerator {
     for (let left = random.pick([0, 1, 1, 1, 2, 3, 8]); left > 0; left -= 1) {
       // An entry's term never exceeds the node's current term.
       term = random.chance(0.2) ? random.integer(term, Math.max(term, model.hardState.term)) : term;
-      index += 1;
-      entries.push(this.#entry(Math.max(term, 1), index));
+      const entry = this.#entry(Math.max(term, 1), index + 1);
+      entries.push(entry);
+      index = lastIndexOf(entry);
     }
     return entries;
   }
@@ -82,25 +85,36 @@ export class LogWriteGenerator {
     if (random.chance(0.05)) {
       return membershipEntry(id, timeMs, jointMembership());
     }
-    return normalEntry(id, timeMs, sampleBytes(random.pick(PAYLOAD_BYTES), this.#entryCount));
+    return normalEntry(
+      id,
+      timeMs,
+      sampleBytes(random.pick(PAYLOAD_BYTES), this.#entryCount),
+      random.pick(REQUEST_COUNTS),
+    );
   }
 
-  /** Picks an index after the committed entries, sometimes past the end of the log. */
-  #truncateFrom({ lastCommitted, lastPurged, lastLogId }: LogModel): LogIndex {
-    const first = Math.max(lastCommitted.index, lastPurged.index) + 1;
-    return this.#random.integer(Math.max(first, lastLogId.index - 10), lastLogId.index + 2);
+  /** Picks the start of one of the last entries that are not committed, or an index past the end of the log. */
+  #truncateFrom({ lastCommitted, lastPurged, lastLogId, entries }: LogModel): LogIndex {
+    const starts = entries.slice(-10).map(({ logId: { index } }) => Math.max(index, lastPurged.index + 1));
+    const uncommitted = starts.filter((index) => index > lastCommitted.index);
+    return this.#random.pick([...uncommitted, lastLogId.index + 1, lastLogId.index + 2]);
   }
 
-  /** Picks the LogId of an entry, or sometimes one that is already purged or beyond the end of the log. */
+  /** Picks a LogId within or at the end of an entry, or sometimes one that is purged or beyond the end of the log. */
   #purgeTo({ lastPurged, lastLogId, entries, hardState }: LogModel): LogId {
-    const index = this.#random.integer(Math.max(lastPurged.index - 2, 0), lastLogId.index + 2);
-    const entry = entries.find(({ logId: id }) => id.index === index);
-    const isBeyond = index > lastLogId.index;
-    return entry?.logId ?? logId(isBeyond ? Math.max(lastLogId.term, hardState.term) : lastPurged.term, index);
+    const random = this.#random;
+    const position = random.integer(-3, entries.length + 1);
+    const entry = entries[position];
+    if (entry !== undefined) {
+      return logId(entry.logId.term, random.pick([entry.logId.index, lastIndexOf(entry)]));
+    }
+    return position < 0
+      ? logId(lastPurged.term, Math.max(lastPurged.index + position + 1, 0))
+      : logId(Math.max(lastLogId.term, hardState.term), lastLogId.index + 1 + position - entries.length);
   }
 
   #committed({ entries, lastCommitted, lastPurged }: LogModel): LogId {
-    const possible = entries.filter(({ logId: { index } }) => index >= lastCommitted.index);
-    return possible.length === 0 ? lastPurged : this.#random.pick(possible).logId;
+    const possible = entries.map(lastLogIdOf).filter(({ index }) => index >= lastCommitted.index);
+    return possible.length === 0 ? lastPurged : this.#random.pick(possible);
   }
 }

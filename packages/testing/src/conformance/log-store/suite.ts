@@ -2,6 +2,7 @@
 
 import { type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
 import { skipReasonFor } from '../fixture.ts';
+import { batchChecks, reopenedBatchChecks } from './batch-cases.ts';
 import type { LogStoreSuiteOptions } from './context.ts';
 import { LogStoreContext } from './context.ts';
 import { corruptionChecks } from './corruption-cases.ts';
@@ -37,10 +38,12 @@ export function logStoreSuite(options: LogStoreSuiteOptions): ConformanceSuite {
       { checks: shapeChecks, skipReason: null },
       { checks: readChecks, skipReason: null },
       { checks: writeChecks, skipReason: null },
+      { checks: batchChecks, skipReason: null },
       { checks: historyChecks, skipReason: null },
       { checks: reopenedShapeChecks, skipReason: skipReasonFor(options) },
       { checks: reopenedReadChecks, skipReason: skipReasonFor(options) },
       { checks: reopenedWriteChecks, skipReason: skipReasonFor(options) },
+      { checks: reopenedBatchChecks, skipReason: skipReasonFor(options) },
       { checks: reopenedHistoryChecks, skipReason: skipReasonFor(options) },
       { checks: lockChecks, skipReason: skipReasonFor(options, 'lock') },
       { checks: crashChecks, skipReason: skipReasonFor(options, 'crash') },

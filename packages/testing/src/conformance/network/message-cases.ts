@@ -47,8 +47,8 @@ const ALL_MESSAGES: readonly Message[] = [
     entries: [
       blankEntry(logId(7, 11), 1_700_000_000_000),
       normalEntry(logId(7, 12), 1_700_000_000_001, new Uint8Array(0)),
-      normalEntry(logId(7, 13), 1_700_000_000_002, new Uint8Array([0, 255, 128])),
-      membershipEntry(logId(7, 14), 1_700_000_000_003, {
+      normalEntry(logId(7, 13), 1_700_000_000_002, new Uint8Array([0, 255, 128]), 300),
+      membershipEntry(logId(7, 313), 1_700_000_000_003, {
         configs: [[1, 2], [MAX_NODE_ID]],
         nodes: new Map([
           [1, { addr: 'a:1', instanceId: 'ä', metadata: null }],

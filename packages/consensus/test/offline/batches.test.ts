@@ -1,0 +1,93 @@
+/** The offline tools and the recovery of a log in which entries occupy several indexes. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
+import { type Entry, normalEntry } from '../../src/core/entry.ts';
+import { INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
+import { type LogIndex, logId, NO_LOG_ID, type Term } from '../../src/core/ids.ts';
+import { findBoundaries } from '../../src/engine/recovery.ts';
+import { backupStorage } from '../../src/offline/backup.ts';
+import { verifyStorage } from '../../src/offline/inspect.ts';
+import { restoreBackup } from '../../src/offline/restore.ts';
+import type { LogStore } from '../../src/ports/log-store.ts';
+import { discardLogTo } from '../../src/storage/discard-log.ts';
+import { MemLogStore } from '../../src/storage/memory/mem-storage.ts';
+import { planRecovery } from '../../src/storage/recovery-plan.ts';
+import { FileLogStore } from '../../src/storage/wal/file-log-store.ts';
+import { Workspace } from './durable-cluster.ts';
+
+const OWNER = { nodeId: 1, clusterName: 'test', newInstanceId: 'instance' };
+const HARD_STATE = { ...INITIAL_HARD_STATE, term: 3 };
+
+/** Each request is one byte: its index. */
+function batch(term: Term, index: LogIndex, count: number): Entry {
+  const requests = Array.from({ length: count }, (_, offset) => Uint8Array.of(index + offset));
+  return normalEntry(logId(term, index), 0, encodeBatch(NO_TAG, requests), count);
+}
+
+/** Writes the indexes 1 to 4, 5 to 10, and 11 to 13. The last batch is not committed. */
+async function fill(store: LogStore): Promise<LogStore> {
+  await store.open(OWNER);
+  await store.saveHardState(HARD_STATE);
+  await store.append([batch(1, 1, 4), batch(2, 5, 6), batch(3, 11, 3)]);
+  await store.saveCommitted(logId(2, 10));
+  return store;
+}
+
+async function prepareDirectory(t: TestContext): Promise<{ workspace: Workspace; directory: string }> {
+  const workspace = await Workspace.prepare(t);
+  const directory = workspace.at('source');
+  await (await fill(new FileLogStore({ directory: join(directory, 'log') }))).close();
+  return { workspace, directory };
+}
+
+test('verifyStorage counts the indexes of batches', async (t) => {
+  const { directory } = await prepareDirectory(t);
+  const { issues, entryCount, nextStart } = await verifyStorage({ directory });
+  assert.deepEqual([issues, entryCount, nextStart?.committed], [[], 13, logId(2, 10)]);
+});
+
+test('a backup of batches can be restored to a request within a batch', async (t) => {
+  const { workspace, directory } = await prepareDirectory(t);
+  const file = workspace.at('backup');
+  assert.deepEqual((await backupStorage({ directory, file })).header.lastLogId, logId(2, 10));
+  await restoreBackup({ file, directory: workspace.at('new'), nodeId: 1, address: 'n1:1', toIndex: 7, bumpIndex: 0 });
+  const store = new FileLogStore({ directory: join(workspace.at('new'), 'log') });
+  await store.open(OWNER);
+  const entries = await store.read(1, 100, 1_000_000);
+  await store.close();
+  const contents = entries.map(({ kind, payload, count }) =>
+    kind === 'normal' ? requestsOf(payload, count).map(([index]) => index) : kind,
+  );
+  assert.deepEqual(contents, [[1, 2, 3, 4], [5, 6, 7], 'membership']);
+});
+
+test('a start finds the first index of each term in a log that is purged within a batch', async () => {
+  const store = await fill(new MemLogStore());
+  await store.purge(logId(1, 2));
+  assert.deepEqual(await findBoundaries(store, logId(1, 2), logId(3, 13)), [logId(1, 3), logId(2, 5), logId(3, 11)]);
+});
+
+test('a start replays the rest of the batch within which the state stopped', () => {
+  const plan = planRecovery({
+    hardState: HARD_STATE,
+    lastPurged: NO_LOG_ID,
+    lastLogId: logId(3, 13),
+    committed: NO_LOG_ID,
+    hasCommittedEntry: false,
+    applied: logId(2, 7),
+    entryAtApplied: logId(2, 10),
+    snapshot: null,
+    isStateDurable: true,
+    bumpIndex: null,
+  });
+  assert.deepEqual([plan.problems, plan.discardLog, plan.committed], [[], false, logId(2, 10)]);
+});
+
+test('a log is discarded for a snapshot that ends within one of its conflicting batches', async () => {
+  const store = await fill(new MemLogStore());
+  await discardLogTo(store, logId(4, 12));
+  await store.append([batch(4, 13, 2)]);
+  assert.deepEqual(await store.read(1, 100, 1_000_000), [batch(4, 13, 2)]);
+});
