@@ -68,6 +68,9 @@ test('pragmas that tune storage are accepted, and change nothing', async (t) => 
   await database.exec(`PRAGMA journal_mode = DELETE; pragma main.wal_autocheckpoint(1); PRAGMA optimize;
     PRAGMA wal_checkpoint(TRUNCATE); INSERT INTO item (text) VALUES ('a'); PRAGMA cache_size=-20`);
   assert.deepEqual(await database.write(sql`PRAGMA wal_autocheckpoint`), [{ wal_autocheckpoint: 0 }]);
+  const { position } = database;
+  await database.prepare('PRAGMA foreign_keys = ON').run();
+  assert.equal(database.position, position);
   assert.deepEqual(database.get(sql`PRAGMA journal_mode = 'off'`), { journal_mode: 'wal' });
   assert.deepEqual(column(database, 'SELECT text FROM item'), ['a']);
 });

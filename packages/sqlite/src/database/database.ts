@@ -5,7 +5,9 @@ import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from '
 import { writeBackup } from '../file/database-file.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
+import { skipGap } from '../sql/check-statement.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
+import { findIgnored } from '../sql/ignored-statements.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
@@ -93,7 +95,10 @@ export class Database extends View {
     text: string,
     options: PrepareOptions = {},
   ): Prepared<Values, Found, Promise<Changes>> {
-    return this.prepareWith(text, options, (query) => this.run(query));
+    // Connection hooks run such pragmas without awaiting them, so they must not depend on a majority.
+    const isIgnored = findIgnored(skipGap(text)) !== null;
+    const unchanged = async (): Promise<Changes> => ({ changes: 0, lastInsertRowid: 0 });
+    return this.prepareWith(text, options, isIgnored ? unchanged : (query) => this.run(query));
   }
 
   /** Like `run`, but resolves with the rows of the statement's RETURNING clause. */

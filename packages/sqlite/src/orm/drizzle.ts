@@ -18,17 +18,9 @@ import {
 } from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
 import type { Database } from '../database/database.ts';
-import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, type SqlValue, toSql } from '../sql/sql.ts';
-import {
-  type Executor,
-  MIGRATION_LIMIT_MS,
-  type OrmOptions,
-  Session,
-  type SessionTransaction,
-  toObjects,
-} from './session.ts';
+import { type Executor, type OrmOptions, runMigrator, Session, type SessionTransaction, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -102,20 +94,11 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
 /** Runs Drizzle's migrator in one transaction, limited by `migrationLimitMs`. All nodes may call it concurrently. */
 export async function migrate(
   database: Database,
-  { migrationLimitMs = MIGRATION_LIMIT_MS, ...config }: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
+  { migrationLimitMs, ...config }: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
 ): Promise<void> {
-  await database.transactionAsync(
-    async (transaction) => {
-      const db = connect(async (text, values, method) =>
-        toRemote(transaction.execute({ text, values, readsBigInts: false }), method),
-      );
-      const run = async (texts: readonly string[]): Promise<void> => {
-        transaction.execFile(texts.map(stripForeignKeyPragmas).join('\n;\n'));
-      };
-      await migrateWith(db, run, config);
-    },
-    { limitMs: migrationLimitMs, timeoutMs: migrationLimitMs, enforcesForeignKeys: false },
-  );
+  const connectTo = (executor: Executor): SqliteRemoteDatabase =>
+    connect(async (text, values, method) => toRemote(await executor.execute(text, values), method));
+  await runMigrator(database, (executor, run) => migrateWith(connectTo(executor), run, config), migrationLimitMs);
 }
 
 async function runBatch(

@@ -11,6 +11,7 @@ import type { ReadConsistency } from 'zlayer-consensus';
 import { checkOptions, type OptionRules } from 'zlayer-consensus/internal';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
+import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
 import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
 import { copySql, type Sql, type SqlValue, toSql } from '../sql/sql.ts';
@@ -34,7 +35,7 @@ export interface OrmOptions {
 }
 
 /** The default of `migrationLimitMs`. */
-export const MIGRATION_LIMIT_MS = 600_000;
+const MIGRATION_LIMIT_MS = 600_000;
 
 interface SessionMode {
   readonly enforcesForeignKeys: boolean;
@@ -339,6 +340,21 @@ export class ExclusiveSession implements Executor {
     this.#enforcesForeignKeys = isOn;
     this.#hasUnusedSwitch = !isOn && this.#defaults?.enforcesForeignKeys !== false;
   }
+}
+
+/** Runs a migrator in one transaction. It gets an executor for its own queries, and a function that runs scripts. */
+export function runMigrator<T>(
+  database: Database,
+  migrate: (executor: Executor, run: (texts: readonly string[]) => Promise<void>) => Promise<T>,
+  limitMs: number = MIGRATION_LIMIT_MS,
+): Promise<T> {
+  return database.transactionAsync(
+    (transaction) =>
+      migrate({ execute: async (text, values) => transaction.execute(toQuery(text, values)) }, async (texts) =>
+        transaction.execFile(texts.map(stripForeignKeyPragmas).join('\n;\n')),
+      ),
+    { limitMs, timeoutMs: limitMs, enforcesForeignKeys: false },
+  );
 }
 
 /** Converts rows to objects keyed by column name. */

@@ -1,0 +1,130 @@
+/**
+ * `zlayer-sqlite/drizzle-v1`: a driver for [Drizzle](https://orm.drizzle.team) 1.0, from release candidate 6. The
+ * application calls Drizzle itself, so the result has the types of its own version.
+ *
+ * ```ts
+ * await migrateDrizzle(database, (executors, run) => migrate(drizzle(executors), run, { migrationsFolder: 'drizzle' }));
+ * const db = connectDrizzle(database, (executors) => drizzle(executors, { relations }));
+ * ```
+ */
+import type { Database } from '../database/database.ts';
+import type { Changes } from '../database/transaction.ts';
+import type { StatementResult } from '../sql/connection.ts';
+import { copySql, toSql } from '../sql/sql.ts';
+import {
+  checkOrmOptions,
+  type Executor,
+  type OrmOptions,
+  runMigrator,
+  Session,
+  type SessionTransaction,
+  toObjects,
+} from './session.ts';
+
+export type { OrmOptions } from './session.ts';
+
+/** Whether a row is an array of values or an object. */
+export type RowMode = 'array' | 'object' | undefined;
+
+/** One query of Drizzle's `batch`. */
+export interface BatchQuery {
+  readonly sql: string;
+  readonly params: readonly unknown[];
+  readonly method: 'run' | 'all' | 'get';
+  readonly rowMode?: RowMode;
+}
+
+/** The first argument of `drizzle` from `drizzle-orm/sqlite-proxy`. */
+export interface DrizzleExecutors {
+  get<Found>(text: string, values: unknown[], rowMode?: RowMode): Promise<Found | undefined>;
+  all<Found>(text: string, values: unknown[], rowMode?: RowMode): Promise<Found[]>;
+  run(text: string, values: unknown[]): Promise<Changes>;
+  batch?(queries: readonly BatchQuery[]): Promise<unknown[]>;
+}
+
+/** The part of Drizzle's databases and transactions that this driver replaces. */
+export interface DrizzleTransactions {
+  transaction(run: (tx: object) => Promise<unknown>, config?: object): Promise<unknown>;
+}
+
+const NO_CHANGES: Changes = { changes: 0, lastInsertRowid: 0 };
+
+/**
+ * Creates a Drizzle database, which behaves like that of `zlayer-sqlite/drizzle`.
+ * @param database an open database, which the caller remains responsible for closing
+ * @param create calls Drizzle's `drizzle`. It is called again for each transaction.
+ * @param options read consistency and time limits
+ * @throws TypeError for an unknown option
+ */
+export function connectDrizzle<Db extends DrizzleTransactions>(
+  database: Database,
+  create: (executors: DrizzleExecutors) => Db,
+  options: OrmOptions = {},
+): Db {
+  checkOrmOptions('connectDrizzle', options);
+  const complete = async (handle: SessionTransaction, run: (tx: object) => Promise<unknown>): Promise<unknown> => {
+    try {
+      // Drizzle creates a `tx` only between its own BEGIN and COMMIT, which are discarded.
+      let executor: Executor = { execute: async () => ({ columns: [], rows: [], changes: null }) };
+      const db = create(executorsOf({ execute: (text, values) => executor.execute(text, values) }));
+      const tx: DrizzleTransactions = Object(await db.transaction(async (created) => created));
+      executor = handle;
+      tx.transaction = async (nested) => await complete(handle.nest(), nested);
+      const result = await run(tx);
+      await handle.commit();
+      return result;
+    } catch (error) {
+      handle.rollBack();
+      throw error;
+    }
+  };
+  const shared = new Session(database, options);
+  const db = create({ ...executorsOf(shared), batch: (queries) => runBatch(database, queries) });
+  const transaction: DrizzleTransactions['transaction'] = async (run, config) =>
+    await complete(await shared.begin({ readOnly: Object(config).accessMode === 'read only' }), run);
+  return Object.assign(db, { transaction });
+}
+
+/**
+ * Runs Drizzle's migrator in one transaction. All nodes may call it concurrently.
+ * @param database an open database
+ * @param migrate calls `migrate` of `drizzle-orm/sqlite-proxy/migrator`, with `run` as its callback
+ * @param options the time limit
+ * @returns the result of `migrate`
+ */
+export function migrateDrizzle<T>(
+  database: Database,
+  migrate: (executors: DrizzleExecutors, run: (texts: string[]) => Promise<void>) => Promise<T>,
+  { migrationLimitMs }: Pick<OrmOptions, 'migrationLimitMs'> = {},
+): Promise<T> {
+  return runMigrator(database, (executor, run) => migrate(executorsOf(executor), run), migrationLimitMs);
+}
+
+function executorsOf(executor: Executor): DrizzleExecutors {
+  // As everywhere, the caller asserts the type of the rows.
+  const all = async <Found>(text: string, values: unknown[], rowMode?: RowMode): Promise<Found[]> =>
+    rowsOf(await executor.execute(text, values), rowMode) as Found[];
+  return {
+    all,
+    get: async <Found>(text: string, values: unknown[], rowMode?: RowMode) =>
+      (await all<Found>(text, values, rowMode))[0],
+    run: async (text, values) => (await executor.execute(text, values)).changes ?? NO_CHANGES,
+  };
+}
+
+async function runBatch(database: Database, queries: readonly BatchQuery[]): Promise<unknown[]> {
+  const copies = queries.map((query) => ({ ...query, copy: copySql(toSql(query.sql, [query.params], false)) }));
+  return await database.transaction((transaction) =>
+    copies.map(({ copy, method, rowMode }) => {
+      const result = transaction.execute(copy);
+      if (method === 'run') {
+        return result.changes ?? NO_CHANGES;
+      }
+      return method === 'get' ? rowsOf(result, rowMode)[0] : rowsOf(result, rowMode);
+    }),
+  );
+}
+
+function rowsOf(result: StatementResult, rowMode: RowMode): unknown[] {
+  return rowMode === 'object' ? toObjects(result) : result.rows;
+}

@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { defineRelations, sql } from 'drizzle-orm-v1';
+import { integer, sqliteTable, text } from 'drizzle-orm-v1/sqlite-core';
+import { drizzle } from 'drizzle-orm-v1/sqlite-proxy';
+import { migrate } from 'drizzle-orm-v1/sqlite-proxy/migrator';
+import { connectDrizzle, migrateDrizzle } from '../../src/orm/drizzle-v1.ts';
+import { openAlone } from '../support/databases.ts';
+import { newPath } from '../support/replica.ts';
+
+const shelf = sqliteTable('shelf', { id: integer().primaryKey(), name: text() });
+const relations = defineRelations({ shelf });
+
+test('Drizzle 1.0 migrates once, and runs queries, batches and isolated transactions', async (t) => {
+  const database = await openAlone(t);
+  const migrationsFolder = dirname(newPath(t));
+  mkdirSync(join(migrationsFolder, '20260101000000_first'));
+  writeFileSync(
+    join(migrationsFolder, '20260101000000_first', 'migration.sql'),
+    "CREATE TABLE shelf (id integer PRIMARY KEY, name text);--> statement-breakpoint\nINSERT INTO shelf VALUES (1, 'a');",
+  );
+  const migrateAll = () =>
+    migrateDrizzle(database, (executors, run) => migrate(drizzle(executors), run, { migrationsFolder }));
+  await Promise.all([migrateAll(), migrateAll()]);
+  const db = connectDrizzle(database, (executors) => drizzle(executors, { relations }), { limitMs: 600_000 });
+  assert.deepEqual(await db.insert(shelf).values({ name: 'b' }), { changes: 1, lastInsertRowid: 2 });
+  const count = sql`SELECT count(*) AS count FROM shelf`;
+  assert.deepEqual(await db.batch([db.delete(shelf).returning({ id: shelf.id }), db.get(count)]), [
+    [{ id: 1 }, { id: 2 }],
+    { count: 0 },
+  ]);
+  const ended = await db.transaction(async (tx) => {
+    await tx.insert(shelf).values({ name: 'kept' });
+    assert.deepEqual([await tx.get(count), await db.get(count)], [{ count: 1 }, { count: 0 }]);
+    await assert.rejects(async () => await tx.run(sql`commit`));
+    const nested = tx.transaction(async (part) => {
+      await part.delete(shelf);
+      part.rollback();
+    });
+    await assert.rejects(nested, /Rollback/);
+    return tx;
+  });
+  await assert.rejects(async () => await ended.delete(shelf));
+  assert.deepEqual(await db.query.shelf.findMany(), [{ id: 1, name: 'kept' }]);
+});
