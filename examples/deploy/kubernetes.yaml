@@ -1,5 +1,6 @@
-# Three nodes with a volume each. Put the token there first:
-#   kubectl create secret generic orders-token --from-literal=token="$(openssl rand -hex 32)"
+# Three nodes with a volume each. Create the tokens first:
+#   mkdir tokens && for name in peer operator application prometheus; do openssl rand -hex 32 > tokens/$name; done
+#   kubectl create secret generic orders-tokens --from-file=tokens
 apiVersion: v1
 kind: Service
 metadata:
@@ -53,7 +54,7 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
             - { name: ADDRESS, value: "$(NAME).orders:9000" }
             - { name: PEERS, value: "orders-0.orders:9000,orders-1.orders:9000,orders-2.orders:9000" }
-            - { name: TOKEN_FILE, value: /run/secrets/orders/token }
+            - { name: TOKENS, value: /run/secrets/orders }
           ports:
             - { name: raft, containerPort: 9000 }
             - { name: operations, containerPort: 8080 }
@@ -65,10 +66,10 @@ spec:
             periodSeconds: 2
           volumeMounts:
             - { name: data, mountPath: /data }
-            - { name: token, mountPath: /run/secrets/orders, readOnly: true }
+            - { name: tokens, mountPath: /run/secrets/orders, readOnly: true }
       volumes:
-        - name: token
-          secret: { secretName: orders-token }
+        - name: tokens
+          secret: { secretName: orders-tokens }
   volumeClaimTemplates:
     - metadata:
         name: data

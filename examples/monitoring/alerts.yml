@@ -16,8 +16,15 @@ groups:
         annotations:
           summary: One more voter failure stops writes in {{ $labels.cluster }}.
           action: Repair or replace the unreachable voters. With one or two voters this alert always fires.
+      - alert: ConsensusCertificateExpiring
+        expr: zlayer_consensus_certificate_remaining_days and on (cluster, node) zlayer_consensus_health_reason{code="CERTIFICATE_EXPIRING"} == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The certificate of node {{ $labels.node }} in {{ $labels.cluster }} expires soon.
+          action: Renew the certificate or its authority. The node loads the new files without a restart.
       - alert: ConsensusNodeNeedsHelp
-        expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED|CATCHING_UP"} == 1
+        expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED|CATCHING_UP|CERTIFICATE_EXPIRING"} == 1
         for: 1m
         labels: { severity: warning }
         annotations:

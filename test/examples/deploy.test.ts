@@ -13,7 +13,9 @@ const PROGRAM = new URL('../../examples/deploy/orders.ts', import.meta.url).path
 
 test('the program reads its identity from the environment, reports readiness, and exits on SIGTERM', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-deploy-'));
-  await writeFile(join(directory, 'token'), 'secret\n');
+  for (const name of ['peer', 'operator', 'application', 'prometheus']) {
+    await writeFile(join(directory, name), `the-secret-of-the-${name}\n`);
+  }
   // Replaces systemd-notify, which needs a service manager.
   await writeFile(join(directory, 'systemd-notify'), '#!/bin/sh\necho "$@"\n');
   await chmod(join(directory, 'systemd-notify'), 0o755);
@@ -25,7 +27,7 @@ test('the program reads its identity from the environment, reports readiness, an
     ADDRESS: address,
     PEERS: address,
     DATA: join(directory, 'data'),
-    TOKEN_FILE: join(directory, 'token'),
+    TOKENS: directory,
     OPERATIONS: operations,
   };
   const child = spawn(process.execPath, ['--conditions=zlayer-source', PROGRAM], { env, stdio: 'pipe' });
@@ -36,9 +38,13 @@ test('the program reads its identity from the environment, reports readiness, an
   const [notified] = await once(child.stdout, 'data');
   assert.equal(String(notified), '--ready\n');
   assert.equal((await fetch(`http://${operations}/readyz`)).status, 200);
-  const client = new ConsensusClient<string, number>({ endpoints: [address], authToken: 'secret' });
+  const client = new ConsensusClient<string, number>({
+    endpoints: [address],
+    authToken: 'the-secret-of-the-application',
+  });
   assert.equal(await client.propose('tea'), 1);
   assert.equal((await client.status()).nodeId, 1);
+  await assert.rejects(client.removeMember(1), { code: 'PERMISSION_DENIED' });
   await client.close();
   child.kill('SIGTERM');
   assert.deepEqual(await once(child, 'exit'), [null, 'SIGTERM']);

@@ -1,7 +1,4 @@
-/**
- * A client for the HTTP operations endpoints of a running node. Unlike `zlayer-consensus/client`, it also works with a
- * `readToken` and at an `operationsAddress`.
- */
+/** A client for the HTTP operations endpoints of a running node. */
 import { readFile } from 'node:fs/promises';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest, type RequestOptions } from 'node:https';
@@ -37,7 +34,7 @@ export function addConnectionOptions(
   const url = new Option('--url <url>', 'the address of a node, such as http://10.0.0.1:9000');
   return command
     .addOption(url.argParser(parseText).makeOptionMandatory(isUrlRequired))
-    .option('--token-file <file>', "a file with the cluster's token on its first line", parseText)
+    .option('--token-file <file>', 'a file with a token on its first line', parseText)
     .option('--ca <file>', 'for https: the certificate authority of the nodes (PEM)', parseText)
     .option('--cert <file>', 'for https: a client certificate (PEM)', parseText)
     .option('--key <file>', "for https: the client certificate's private key (PEM)", parseText);
@@ -168,8 +165,9 @@ function authorizationHint(statusCode: number, hasToken: boolean): string {
       : ': pass --token-file, or --cert and --key';
   }
   if (statusCode === 403) {
-    const credential = hasToken ? 'with this token' : 'without a token';
-    return `: access is read-only ${credential}; configure an authToken on the nodes and pass it with --token-file`;
+    return hasToken
+      ? ''
+      : ': access is read-only without a token; configure an authToken on the nodes and pass it with --token-file';
   }
   return '';
 }

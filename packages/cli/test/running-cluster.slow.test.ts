@@ -30,7 +30,7 @@ class RunningCluster {
   static async start(t: TestContext): Promise<RunningCluster> {
     const directory = await mkdtemp(join(tmpdir(), 'zlayer-cli-'));
     const tokenFile = join(directory, 'token');
-    await writeFile(tokenFile, 'secret\n');
+    await writeFile(tokenFile, 'the-cluster-secret\n');
     const cluster = new RunningCluster(await freeAddresses(4), tokenFile);
     t.after(async () => {
       await Promise.all(cluster.#nodes.map((node) => node.shutdown()));
@@ -46,7 +46,7 @@ class RunningCluster {
       id,
       address: this.addresses[id - 1] ?? '',
       peers: this.addresses.slice(0, Math.max(3, id)),
-      authToken: 'secret',
+      authToken: 'the-cluster-secret',
       logger,
       config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 400, electionTimeoutMaxMs: 800 },
       initialState: (): string[] => [],
@@ -129,7 +129,7 @@ describe('the command line on a running cluster', () => {
     assert.ok(cluster.logged.some((line) => line.includes(`requested removeMember {"id":${dead}`)));
     const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.context.observer.history);
     assert.match(timelineOf(cluster.node(follower)), /127.0.0.1 requested removeMember/);
-    assert.match(timelineOf(leader), /node \d+ requested removeMember/);
+    assert.match(timelineOf(leader), /authToken at 127.0.0.1 through node \d+ requested removeMember/);
   });
 
   test('transfers leadership, drains, builds a snapshot, and watches events', async (t) => {
@@ -238,7 +238,7 @@ test('reports an unknown outcome if a node stalls after it received an action', 
 
 test('explains a missing token, whether or not the node has an authToken', async (t) => {
   const cases = [
-    [{ authToken: 'secret' }, /pass --token-file, or --cert and --key/],
+    [{ authToken: 'the-cluster-secret' }, /pass --token-file, or --cert and --key/],
     [{}, /read-only without a token; configure an authToken .* --token-file/],
   ] as const;
   for (const [access, remedy] of cases) {
@@ -259,7 +259,7 @@ async function drainAndDisconnect(cluster: RunningCluster, id: number): Promise<
   const interrupt = new AbortController();
   const request = fetch(`http://${cluster.addresses[id - 1]}/raft/actions/drain`, {
     method: 'POST',
-    headers: { authorization: 'Bearer secret' },
+    headers: { authorization: 'Bearer the-cluster-secret' },
     body: '{ "timeoutMs": 600000 }',
     signal: interrupt.signal,
   });

@@ -35,7 +35,17 @@ export { encodeFrame } from './codec/peer-frame.ts';
 export { toRemoteFailure } from './codec/remote-error.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
 export { COUNTER_MAX } from './core/ids.ts';
+export {
+  ACCESS_OPTIONS,
+  authenticateCaller,
+  foreignSiteProblem,
+  isWithdrawn,
+  resolveAccess,
+} from './network/http/callers.ts';
+export { limitConnections, markAuthenticated } from './network/http/connection-limits.ts';
+export { TlsRotation } from './network/http/tls.ts';
 export { recoveryIndex } from './offline/new-cluster.ts';
+export { checkAccess } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { followsApplied } from './ports/state-machine.ts';

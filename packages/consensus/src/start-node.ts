@@ -1,7 +1,6 @@
 /** `startNode`: assembles and starts a typical node, with storage, HTTP transport and monitoring, in one call. */
 
-import type { SecureContextOptions } from 'node:tls';
-import { ConsensusError } from './base/errors.ts';
+import { ConfigError, ConsensusError } from './base/errors.ts';
 import {
   BOOLEAN,
   checkOptions,
@@ -16,8 +15,11 @@ import { type AutopilotOptions, startAutopilot } from './cluster/autopilot.ts';
 import type { ConsensusConfig } from './config.ts';
 import type { NodeId } from './core/ids.ts';
 import type { JsonValue } from './core/membership/membership.ts';
+import type { AccessOptions } from './network/http/callers.ts';
 import { type AuthToken, HttpNetwork, type RaftService, raftService } from './network/http/index.ts';
-import { startPeerServer } from './network/http/raft-service.ts';
+import { parseAddress } from './network/http/peer-address.ts';
+import { startNodeServer } from './network/http/raft-service.ts';
+import { TlsRotation, type TlsSource } from './network/http/tls.ts';
 import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
@@ -26,9 +28,10 @@ import type { Logger } from './ports/telemetry.ts';
 import { openDurableStorage } from './storage/data-directory.ts';
 import type { MemStateMachineOptions } from './storage/memory/mem-state-machine.ts';
 import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
-import { consoleLogger } from './system/logging.ts';
+import { consoleLogger, guardLogger } from './system/logging.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
-import { mountedWith, type OperationsOptions, operationsService } from './telemetry/operations-service.ts';
+import { reportExpiry } from './telemetry/certificate-expiry.ts';
+import { mountedWith, operationsService } from './telemetry/operations-service.ts';
 import { ProbeServer } from './telemetry/probe-server.ts';
 
 /** The options of `startNode`. Define the state either with `initialState` and `apply`, or with a `stateMachine`. */
@@ -46,7 +49,7 @@ export interface CustomStateOptions<State, Request, Response> {
 }
 
 /** The options of `startNode` that don't depend on the kind of state. */
-export interface CommonNodeOptions extends LockOptions {
+export interface CommonNodeOptions extends LockOptions, Pick<AccessOptions, 'credentials' | 'authorize'> {
   /** A positive integer that is unique in the cluster. It must stay the same across restarts. */
   readonly id: NodeId;
   /** The `host:port` at which the other nodes reach this one. */
@@ -69,15 +72,21 @@ export interface CommonNodeOptions extends LockOptions {
   readonly directory?: string | undefined;
   /** The cluster's shared secret. Without it or `tls`, a node communicates only with nodes on the same machine. */
   readonly authToken?: AuthToken;
-  /** This node's `ca`, `cert` and `key`, for mutual TLS between peers. */
-  readonly tls?: SecureContextOptions | undefined;
-  /** A read-only token for monitors such as Prometheus. */
-  readonly readToken?: AuthToken;
-  /** Lets holders of the `authToken` change the cluster from the dashboard. Default false. */
+  /**
+   * This node's `ca`, `cert` and `key` for mutual TLS, or `caFile`, `certFile` and `keyFile`, or a function that returns
+   * them. Files and functions are read once per second, so certificates can be replaced while the node runs.
+   */
+  readonly tls?: TlsSource | undefined;
+  /**
+   * The `host:port` of a second server, for clients and operators only, so that a firewall can keep them from `address`.
+   * It uses `tls`, but does not require a client certificate. Clients must list this address of every node.
+   */
+  readonly clientAddress?: string | undefined;
+  /** Lets callers with the role `admin` change the cluster from the dashboard. Default false. */
   readonly allowActions?: boolean | undefined;
   /**
-   * The `host:port` of a second, plain HTTP server for probes and metrics. It needs no client certificate, and responds
-   * while the node is still loading its data. Once the node is up, `address` serves them as well.
+   * The `host:port` of a second, plain HTTP server for probes and metrics only. It needs no client certificate, and
+   * responds while the node is still loading its data. Once the node is up, `address` serves them as well.
    */
   readonly operationsAddress?: string | undefined;
   /**
@@ -111,7 +120,9 @@ const COMMON: OptionRules<CommonNodeOptions> = {
   ...LOCK_OPTIONS,
   authToken: true,
   tls: true,
-  readToken: true,
+  credentials: true,
+  authorize: SYNC_FUNCTION,
+  clientAddress: STRING,
   allowActions: BOOLEAN,
   operationsAddress: STRING,
   listen: FUNCTION,
@@ -169,19 +180,21 @@ export async function startNode<State, Request, Response>(
   checkOptions('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
-  const operations = operationsService(() => started, operationsOptionsOf(options));
+  const operations = operationsService(() => started, { ...accessOptionsOf(options), metricsOnly: true });
+  const tls = tlsOf(options);
   // Lock the directory before listening: a previous process that still holds the lock also holds the ports.
   const storage = await openStorage(options);
   let probeServer: ProbeServer | null = null;
   try {
     probeServer = operationsAddress === undefined ? null : await ProbeServer.open(operations, operationsAddress);
-    const node = await buildNode(options, storage);
+    const node = await buildNode(options, storage, tls);
     started = node;
+    tls?.start(node.signal, () => reportExpiry(node.raft.runtime.context, tls.validity));
     if (options.autopilot !== undefined) {
       startAutopilot(node, options.autopilot);
     }
     probeServer?.closeWith(node);
-    await serve(node, options);
+    await serve(node, options, tls);
     await bootstrapOrJoin(node, options);
     node.signal.addEventListener('abort', () => setExitCodeIfFatal(node), { once: true });
     setExitCodeIfFatal(node);
@@ -218,9 +231,10 @@ async function openStorage(options: CommonNodeOptions): Promise<NodeStorage> {
 async function buildNode<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
   storage: NodeStorage,
+  tls: TlsRotation | null,
 ): Promise<ConsensusNode<Request, Response, State>> {
-  const { id, address, directory, tls, config = {}, logger = consoleLogger } = options;
-  const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls }) });
+  const { id, address, directory, config = {}, logger = consoleLogger } = options;
+  const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls: () => tls.current }) });
   const stateMachine = await stateMachineOf(options);
   if (directory === undefined) {
     logger.warn(
@@ -234,16 +248,28 @@ async function buildNode<State, Request, Response>(
     .buildWith(storage, stateMachine, network);
 }
 
-/** Starts serving peers and monitoring requests. */
-async function serve(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): Promise<void> {
-  const { address, tls, listen, logger = consoleLogger } = options;
-  // An application with its own server has its own probes.
-  const operations = operationsService(node, { ...operationsOptionsOf(options), probes: listen === undefined });
-  const service = mountedWith(operations, raftService(node.raft, { ...credentialsOf(options), logger }));
+/** Starts serving peers, clients and monitoring requests. */
+async function serve(
+  node: ConsensusNode<unknown, unknown>,
+  options: CommonNodeOptions,
+  tls: TlsRotation | null,
+): Promise<void> {
+  const { address, clientAddress, allowActions, listen, logger = consoleLogger } = options;
+  const access = accessOptionsOf(options);
+  const serviceFor = (probes: boolean, clientsOnly: boolean): RaftService =>
+    mountedWith(
+      operationsService(node, { ...access, allowActions, probes }),
+      raftService(node.raft, { ...access, clientsOnly, logger }),
+    );
+  const server = { tls, observer: node.raft.runtime.context.observer, signal: node.signal };
   if (listen !== undefined) {
-    await listen(service);
+    // An application with its own server has its own probes.
+    await listen(serviceFor(false, false));
   } else {
-    await startPeerServer(service, { address, tls, signal: node.signal });
+    await startNodeServer(serviceFor(true, false), { ...server, address, needsCertificate: true });
+  }
+  if (clientAddress !== undefined) {
+    await startNodeServer(serviceFor(true, true), { ...server, address: clientAddress, needsCertificate: false });
   }
 }
 
@@ -282,9 +308,42 @@ function credentialsOf(options: CommonNodeOptions): Pick<CommonNodeOptions, 'aut
   return 'authToken' in options ? { authToken: options.authToken } : {};
 }
 
-function operationsOptionsOf(options: CommonNodeOptions): OperationsOptions {
-  const { allowActions } = options;
-  return { ...credentialsOf(options), ...('readToken' in options && { readToken: options.readToken }), allowActions };
+function accessOptionsOf(
+  options: CommonNodeOptions,
+): Pick<AccessOptions, 'authToken' | 'credentials' | 'authorize' | 'allowedHosts'> {
+  const { address, clientAddress, operationsAddress, authorize } = options;
+  const allowedHosts = [address, clientAddress, operationsAddress].flatMap(
+    (own) => parseAddress(String(own))?.host ?? [],
+  );
+  return {
+    ...credentialsOf(options),
+    ...('credentials' in options && { credentials: options.credentials }),
+    authorize,
+    allowedHosts,
+  };
+}
+
+/** @throws ConfigError if `tls` is invalid, or if the options would leave the nodes or their clients unauthenticated */
+function tlsOf({
+  tls,
+  authToken,
+  credentials,
+  authorize,
+  clientAddress,
+  logger = consoleLogger,
+}: CommonNodeOptions): TlsRotation | null {
+  if (authToken === undefined && tls === undefined && (credentials ?? authorize) !== undefined) {
+    const field = credentials === undefined ? 'authorize' : 'credentials';
+    throw new ConfigError([
+      { field, rule: 'requires an authToken or tls, with which the nodes authenticate each other' },
+    ]);
+  }
+  if (tls !== undefined && clientAddress !== undefined && (authToken ?? credentials) === undefined) {
+    throw new ConfigError([
+      { field: 'clientAddress', rule: 'requires credentials, because it needs no client certificate' },
+    ]);
+  }
+  return tls === undefined ? null : new TlsRotation({ source: tls, needsCa: true, logger: guardLogger(logger) });
 }
 
 async function stateMachineOf<State, Request, Response>(

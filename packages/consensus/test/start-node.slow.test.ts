@@ -60,7 +60,12 @@ describe('startNode', () => {
 
   test('joins an existing cluster and becomes a voter', async () => {
     const [first = '', second = ''] = await freeAddresses(2);
-    const common = { ...flags, peers: [first], authToken: 'secret', autopilot: { voters: 2, stableMs: 100 } };
+    const common = {
+      ...flags,
+      peers: [first],
+      authToken: 'the-cluster-secret',
+      autopilot: { voters: 2, stableMs: 100 },
+    };
     const alone = await startNode({ ...common, id: 1, address: first });
     await alone.propose({ name: 'dark', isOn: true });
     const joined = await startNode({ ...common, id: 2, address: second, join: true });

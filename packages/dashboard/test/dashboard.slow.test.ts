@@ -27,7 +27,7 @@ async function startNodes(t: TestContext): Promise<readonly Node[]> {
         id: index + 1,
         address,
         peers,
-        authToken: 'secret',
+        authToken: 'the-cluster-secret',
         allowActions: true,
         logger: SILENT,
         config: { clusterName: MARKUP },
@@ -58,7 +58,7 @@ async function openBrowser(t: TestContext): Promise<Browser | null> {
 
 async function logIn(page: Page, node: Node): Promise<void> {
   await page.goto(`http://${node.address}/raft/ui`);
-  await page.getByLabel('Token').fill('secret');
+  await page.getByLabel('Token').fill('the-cluster-secret');
   await page.getByRole('button', { name: 'Show' }).click();
 }
 

@@ -2,7 +2,7 @@
  * A member that stores no keys, as an upper bound for the benchmark. Its gRPC handlers respond immediately, without
  * replication. For the library's client, it is a node with a durable log and an empty `apply`.
  */
-import { startNode } from 'zlayer-consensus';
+import { consoleLogger, startNode } from 'zlayer-consensus';
 import { readFlags } from '../src/cli/flags.ts';
 import { resolveOptions } from '../src/resolve-options.ts';
 import { openClientPort } from '../src/rpc/client-port.ts';
@@ -17,9 +17,14 @@ node.onQuery(() => VALUE);
 const server = new GrpcServer(1024);
 server.add('etcdserverpb.KV', { Put: unary(() => ({})), Range: unary(() => ({ kvs: [{ value: VALUE }] })) });
 for (const port of clientPorts) {
-  await openClientPort(port, server.accept.bind(server), (_request, response) => {
-    const { user, system } = process.cpuUsage();
-    response.end(`process_cpu_seconds_total ${(user + system) / 1e6}\n`);
-  });
+  await openClientPort(
+    port,
+    server.accept.bind(server),
+    (_request, response) => {
+      const { user, system } = process.cpuUsage();
+      response.end(`process_cpu_seconds_total ${(user + system) / 1e6}\n`);
+    },
+    consoleLogger,
+  );
 }
 console.log('ready to serve clients');

@@ -1,6 +1,6 @@
 /** Validates a member's options and derives the configuration of its node and its listeners. */
 
-import { X509Certificate } from 'node:crypto';
+import { randomBytes, X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
@@ -168,9 +168,12 @@ function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly E
 /**
  * As in etcd, any certificate signed by the peer CA identifies a peer. The library requires either a certificate that
  * names a node or a token, so the cluster token serves as that token. It need not be secret, because the TLS handshake
- * has already authenticated the peer.
+ * has already authenticated the peer. A certificate that is limited to client authentication is denied everything.
  */
-function peerCredentials(urls: readonly URL[], options: EtcdOptions): Pick<CommonNodeOptions, 'tls' | 'authToken'> {
+function peerCredentials(
+  urls: readonly URL[],
+  options: EtcdOptions,
+): Pick<CommonNodeOptions, 'tls' | 'authToken' | 'authorize'> {
   const tls = filesOf(options, { cert: 'peerCertFile', key: 'peerKeyFile', ca: 'peerTrustedCaFile' });
   const files = 'peerCertFile, peerKeyFile and peerTrustedCaFile';
   const mismatched = urls.find(({ protocol }) => (protocol === 'https:' ? tls?.ca === undefined : tls !== null));
@@ -181,9 +184,10 @@ function peerCredentials(urls: readonly URL[], options: EtcdOptions): Pick<Commo
       `must use https with all of ${files}, or http with none of them`,
     );
   }
-  const authToken = encodeURIComponent(options.initialClusterToken ?? CLUSTER_TOKEN);
+  const authToken = `initial-cluster-token=${encodeURIComponent(options.initialClusterToken ?? CLUSTER_TOKEN)}`;
   if (tls !== null) {
-    return { tls, authToken };
+    const { peerTrustedCaFile: caFile, peerCertFile: certFile, peerKeyFile: keyFile } = options;
+    return { tls: { caFile, certFile, keyFile }, authToken, authorize: () => false };
   }
   const remote = urls.find(({ hostname }) => !isLoopback(hostname));
   if (remote !== undefined && options.allowUnauthenticated !== true) {
@@ -192,6 +196,13 @@ function peerCredentials(urls: readonly URL[], options: EtcdOptions): Pick<Commo
       remote.origin,
       `is reachable from other machines; use https with ${files}, or set allowUnauthenticated`,
     );
+  }
+  if (options.trustedCaFile !== undefined && options.allowUnauthenticated !== true) {
+    // The peer port gives access to all keys, so it must not be a way around the client certificates.
+    if (urls.length > 1) {
+      throw invalidOption('trustedCaFile', options.trustedCaFile, `requires ${files} too, or allowUnauthenticated`);
+    }
+    return { authToken: randomBytes(32).toString('hex') };
   }
   return remote === undefined ? {} : { authToken };
 }
@@ -215,14 +226,16 @@ function portOf(field: string, url: string, options: EtcdOptions): ClientPortOpt
   const parsed = urlOf(field, url);
   const endpoint = endpointOf(parsed);
   if (parsed.protocol === 'http:') {
-    return endpoint;
+    // A port that is meant for other machines is reached under any name.
+    const advertised = (options.advertiseClientUrls ?? []).flatMap((own) => URL.parse(own)?.hostname ?? []);
+    return isLoopback(parsed.hostname) ? { ...endpoint, allowedHosts: advertised } : endpoint;
   }
   const files = filesOf(options, { cert: 'certFile', key: 'keyFile', ca: 'trustedCaFile' });
   if (files === null) {
     throw invalidOption(field, url, 'requires certFile and keyFile');
   }
-  const isChecked = files.ca !== undefined;
-  return { ...endpoint, tls: { ...files, requestCert: isChecked, rejectUnauthorized: isChecked } };
+  const { trustedCaFile: caFile, certFile, keyFile } = options;
+  return { ...endpoint, tls: { caFile, certFile, keyFile } };
 }
 
 function endpointOf({ protocol, hostname, port }: URL): Endpoint {

@@ -91,7 +91,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
     for (const port of ports) {
       try {
-        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server, api)));
+        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server, api), logger));
       } catch (error) {
         await shutdown();
         const rule = `must be a local address that is not in use (${String(error)})`;

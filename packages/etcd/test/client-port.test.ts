@@ -6,6 +6,7 @@ import { connect as connectSocket } from 'node:net';
 import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
+import { consoleLogger } from 'zlayer-consensus';
 import { type ClientPort, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 
@@ -29,7 +30,12 @@ describe('a client port', () => {
   };
 
   before(async () => {
-    port = await openClientPort({ host: '127.0.0.1', port: 0 }, accept, (_request, response) => response.end('a page'));
+    port = await openClientPort(
+      { host: '127.0.0.1', port: 0 },
+      accept,
+      (_request, response) => response.end('a page'),
+      consoleLogger,
+    );
     // Small flow-control windows force the sender to wait repeatedly.
     session = connect(`http://${port.address}`, { settings: { initialWindowSize: 1000 } });
   });

@@ -70,7 +70,7 @@ describe('three members with certificates', () => {
   test('accept a remote peer whose certificate names no node', async () => {
     const url = `https://${peers[0]}/raft/metrics`;
     // A proxied request counts as remote.
-    const headers = { via: '1.1 proxy', authorization: 'Bearer etcd-cluster' };
+    const headers = { via: '1.1 proxy', authorization: 'Bearer initial-cluster-token=etcd-cluster' };
     const [response] = await once(get(url, { ca: cert, cert, key, headers }), 'response');
     assert.equal(response.resume().statusCode, 200);
     await assert.rejects(

@@ -169,7 +169,8 @@ test('serves peers at the listen URL when the advertised address is not local', 
   // A single member contacts no peers, so no traffic leaves this machine.
   const advertisePeerUrl = n2.replace('127.0.0.1', '192.0.2.1');
   const etcd = await startMember(t, { advertisePeerUrl, listenPeerUrls: [n1, n2], allowUnauthenticated: true });
-  const request = (url: string) => fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer etcd-cluster' } });
+  const request = (url: string) =>
+    fetch(`${url}/raft/metrics`, { headers: { authorization: 'Bearer initial-cluster-token=etcd-cluster' } });
   assert.deepEqual([(await request(n1)).status, (await request(n2)).status], [200, 200]);
   await etcd.shutdown();
   await assert.rejects(fetch(n2, { method: 'POST' }));
@@ -185,7 +186,7 @@ test('requires a peer certificate at a separate listen URL', async (t) => {
   const url = (await peerUrls()).n1.replace('http', 'https');
   const files = { peerCertFile, peerKeyFile, peerTrustedCaFile: peerCertFile };
   await startMember(t, { ...files, advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] });
-  const options = { ca: cert, headers: { authorization: 'Bearer etcd-cluster' }, agent: false };
+  const options = { ca: cert, headers: { authorization: 'Bearer initial-cluster-token=etcd-cluster' }, agent: false };
   const [response] = await once(get(`${url}/raft/metrics`, { ...options, cert, key }), 'response');
   assert.equal(response.resume().statusCode, 200);
   await assert.rejects(once(get(`${url}/raft/metrics`, options), 'response'), /certificate required|ECONNRESET/);

@@ -11,7 +11,7 @@ test("uses etcd's defaults", () => {
   const { node, clientPorts, times } = resolveOptions({});
   assert.equal(times.requestMs, 7000);
   assert.deepEqual([node.address, node.peers, node.directory], ['localhost:2380', ['localhost:2380'], 'default.etcd']);
-  assert.deepEqual(clientPorts, [{ host: 'localhost', port: 2379 }]);
+  assert.deepEqual(clientPorts, [{ host: 'localhost', port: 2379, allowedHosts: [] }]);
 });
 
 test('rejects insecure and inconsistent options', () => {
@@ -42,7 +42,10 @@ test('rejects insecure and inconsistent options', () => {
 
 test('accepts remote peers without certificates only with allowUnauthenticated', () => {
   const { node } = resolveOptions({ advertisePeerUrl: 'http://10.0.0.1:2380', allowUnauthenticated: true });
-  assert.deepEqual([node.authToken, resolveOptions({}).node.authToken], ['etcd-cluster', undefined]);
+  assert.deepEqual(
+    [node.authToken, resolveOptions({}).node.authToken],
+    ['initial-cluster-token=etcd-cluster', undefined],
+  );
 });
 
 test('names missing and invalid files', (t) => {
@@ -70,6 +73,15 @@ test('names missing and invalid files', (t) => {
 
 test('allows the default port of a scheme for clients if the URL states it', () => {
   const { clientPorts } = resolveOptions({ listenClientUrls: ['http://127.0.0.1:80'] });
-  assert.deepEqual(clientPorts, [{ host: '127.0.0.1', port: 80 }]);
+  assert.deepEqual(clientPorts, [{ host: '127.0.0.1', port: 80, allowedHosts: [] }]);
   assert.throws(() => resolveOptions({ listenClientUrls: ['http://127.0.0.1'] }), /with a port/);
+});
+
+test('does not leave the peer port open when clients need a certificate', () => {
+  const trustedCaFile = 'ca.pem';
+  const initialCluster = { default: 'http://localhost:1', other: 'http://localhost:2' };
+  assert.throws(() => resolveOptions({ trustedCaFile, initialCluster }), /requires peerCertFile/);
+  const [first, second] = [1, 2].map(() => resolveOptions({ trustedCaFile }).node.authToken);
+  assert.match(String(first), /^[\da-f]{64}$/);
+  assert.notEqual(first, second, 'a single member gets a token that nobody knows');
 });

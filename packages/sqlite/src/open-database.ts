@@ -51,7 +51,11 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
   // `listen` mounts the node in a server of the application, which a worker cannot reach.
-  return await openDatabaseOn(options.listen === undefined ? 'worker' : 'application', options);
+  // A worker cannot call these functions, which take arguments or are nested in another option.
+  const { listen, authorize, credentials } = options;
+  const tokens = Object.values(credentials ?? {}).map((credential) => credential?.token);
+  const needsCallbacks = [listen, authorize, ...tokens].some((option) => typeof option === 'function');
+  return await openDatabaseOn(needsCallbacks ? 'application' : 'worker', options);
 }
 
 /** Like `openDatabase`, with the Raft node on the given thread. */

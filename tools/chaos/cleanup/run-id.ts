@@ -16,6 +16,11 @@ export function ownRunId(): RunId {
   return runIdOf(process.pid);
 }
 
+/** Returns the `authToken` of a run's cluster. It only keeps runs apart, but must have the minimum length. */
+export function tokenOf(run: string): string {
+  return `token-of-chaos-run-${run}`;
+}
+
 /** Returns the run ID of a running process. */
 export function runIdOf(pid: number): RunId {
   return `${pid}-${startTimeOf(pid)}`;

@@ -1,9 +1,11 @@
 /** The process of one node. It serves peers and clients, and executes the commands of the harness. */
+
 import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { notifyParent, serveRpc } from '../../shared/rpc.ts';
+import { tokenOf } from '../cleanup/run-id.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
 import { type Replica, startReplica } from './replica.ts';
 
@@ -28,11 +30,11 @@ async function start(setup: NodeSetup): Promise<NodeCommands['start']['result']>
   const builder = new ConsensusNodeBuilder(setup.nodeId, setup.peerAddress)
     .withConfig(setup.config)
     .withLogger(logger(setup.nodeId));
-  const network = new HttpNetwork({ authToken: setup.run, rejectedRetryMs: 1000 });
+  const network = new HttpNetwork({ authToken: tokenOf(setup.run), rejectedRetryMs: 1000 });
   const replica = await startReplica({ setup, builder, storage, network });
   const { node } = replica;
   void watch(node);
-  const raft = raftService(node.raft, { authToken: setup.run });
+  const raft = raftService(node.raft, { authToken: tokenOf(setup.run) });
   const peers = await listen(raft, setup.peerHost, setup.peerPort);
   raft.attach(peers);
   const clients = await listen(replica.service, setup.clientHost, setup.clientPort);

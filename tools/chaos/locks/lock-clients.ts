@@ -1,8 +1,10 @@
 /** Clients that compete for one lock, write while they hold it, and occasionally crash without releasing it. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import { CoordinationError, type HeldLock, KeysClient } from 'zlayer-coordination';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { tokenOf } from '../cleanup/run-id.ts';
 import { NOT_APPLIED } from '../client/call-node.ts';
 import type { HistoryFile, RecordedOperation } from '../client/history-file.ts';
 import type { ClientSetup, OperationCounts } from '../client/protocol.ts';
@@ -78,7 +80,7 @@ export class LockClients {
 
   #connect(): KeysClient {
     const { endpoints, run } = this.#setup;
-    return new KeysClient({ endpoints, authToken: run, clusterName: 'chaos' });
+    return new KeysClient({ endpoints, authToken: tokenOf(run), clusterName: 'chaos' });
   }
 
   async #watch(): Promise<void> {

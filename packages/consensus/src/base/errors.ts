@@ -32,6 +32,7 @@ export const ERROR_CODES = {
   UNREACHABLE: 'safe',
   PEER_REFUSED: 'never',
   UNAUTHENTICATED: 'never',
+  PERMISSION_DENIED: 'never',
   PROTOCOL: 'never',
   STORAGE: 'never',
   CORRUPTION: 'never',

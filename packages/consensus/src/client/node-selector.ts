@@ -16,6 +16,8 @@ export class NodeSelector {
   /** Ordered with the most recent failure last. */
   #addresses: string[];
   #preferred: string | null = null;
+  /** True if the nodes withhold their addresses, as at a `clientAddress`. The leader's is then not for this client. */
+  #keepsToEndpoints = false;
   readonly #backoffUntilMs = new Map<string, number>();
   readonly #unreachableUntilMs = new Map<string, number>();
   readonly #avoidedUntilMs = new Map<string, number>();
@@ -32,6 +34,7 @@ export class NodeSelector {
 
   /** Replaces the known members. The configured endpoints remain, since they may be the only reachable addresses. */
   setMembers(members: readonly string[]): void {
+    this.#keepsToEndpoints = members.length === 0;
     const known = new Set([...this.#endpoints, ...members]);
     const added = [...known].filter((address) => !this.#addresses.includes(address));
     this.#addresses = [...this.#addresses.filter((address) => known.has(address)), ...added];
@@ -94,6 +97,6 @@ export class NodeSelector {
   }
 
   #isReachable(address: string): boolean {
-    return (this.#unreachableUntilMs.get(address) ?? 0) <= this.#clock.nowMs();
+    return !this.#keepsToEndpoints && (this.#unreachableUntilMs.get(address) ?? 0) <= this.#clock.nowMs();
   }
 }

@@ -14,7 +14,7 @@ import { systemClock, systemRandom, systemTimers } from '../system/system-ports.
 export interface ClientOptions<Request = unknown, Response = unknown> {
   /** The `host:port` of one or more nodes. The client discovers the other members and connects to the leader. */
   readonly endpoints: readonly string[];
-  /** The cluster's shared secret. */
+  /** The token of one of the nodes' `credentials`, or their `authToken`. */
   readonly authToken?: AuthToken;
   /** Enables TLS. Set `ca` for a private authority, and `cert` and `key` if the nodes require them. */
   readonly tls?: HttpNetworkOptions['tls'];

@@ -95,7 +95,7 @@ async function removeOldMembership(
       return `a member with the same ID and another store responded within the last ${timeoutMs} ms: if this node lost its data, wait for that time to pass; otherwise give each node its own ID`;
     }
     const reason = `node ${nodeId} lost its data: removing its old membership in order to join as a new node`;
-    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', message: reason });
+    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', identity: null, message: reason });
     await client.removeMember(nodeId);
     return 'its old membership was removed; it joins as a new node next';
   } catch (failure) {

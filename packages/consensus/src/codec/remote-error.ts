@@ -109,6 +109,7 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
     SESSION_EXPIRED: plain((message) => new SessionExpiredError(message)),
     TRANSFER: plain((message) => new TransferError(message)),
     UNAUTHENTICATED: plain((message) => new UnauthenticatedError(message)),
+    PERMISSION_DENIED: plain((message) => new ConsensusError('PERMISSION_DENIED', message)),
     PROTOCOL: plain((message) => new ProtocolError(message)),
     SNAPSHOT: plain((message) => new SnapshotError(message)),
     CONFIG: plain((message) => new ConsensusError('CONFIG', message)),

@@ -13,6 +13,7 @@
  * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
  * responses up to `number - unacknowledged`.
  */
+
 import { SerializationError } from '../base/errors.ts';
 import type { Entry } from '../core/entry.ts';
 import type { Codec } from '../ports/codec.ts';
@@ -164,6 +165,21 @@ export function requestIn(payload: Uint8Array): Uint8Array | null {
     return payload.subarray(PLAIN_HEADER_BYTES);
   }
   return isInSession(payload) ? payload.subarray(SESSION_HEADER_BYTES) : null;
+}
+
+/**
+ * Returns the application's requests in a payload that a client proposes. A registration has none.
+ * @throws SerializationError if the payload is malformed, or of a type that clients do not send
+ */
+export function unwrapRequests(payload: Uint8Array): readonly Uint8Array[] {
+  const wrapped = unwrap(payload);
+  if (wrapped.type === 'plain' || wrapped.type === 'in-session') {
+    return [wrapped.request];
+  }
+  if (wrapped.type === 'registration') {
+    return [];
+  }
+  throw new SerializationError(`a client may not propose a request of the type ${wrapped.type}`);
 }
 
 /**

@@ -284,12 +284,13 @@ function createForwarder(
 }
 
 function createServer(
-  { address, config, clock, events, group, responses, stateMachine }: NodeContext,
+  { address, config, clock, codec, events, group, responses, stateMachine }: NodeContext,
   components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder'>,
 ): RpcServer {
   const { movedMembers, snapshots, coordinator, forwarder } = components;
   return new RpcServer({
     group,
+    codec,
     events,
     forwarder,
     leaderHint: () => movedMembers.locateLeader(group.status),

@@ -282,9 +282,9 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @param handler - Must be idempotent, because calls are retried. It replaces any earlier handler.
    * @param options - Set `needsLeader` if the handler waits for the cluster.
    */
-  onCall<Argument>(handler: CallHandler<Argument>, options?: OnCallOptions): void {
+  onCall<Argument>(handler: CallHandler<Argument>, options?: OnCallOptions<Argument>): void {
     // Safe: the application defines the type of its calls.
-    this.#service.onCall(handler as CallHandler<unknown>, options);
+    this.#service.onCall(handler as CallHandler<unknown>, options as OnCallOptions);
   }
 
   /**

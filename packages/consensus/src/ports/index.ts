@@ -8,6 +8,7 @@
 export type { Entry, EntryKind } from '../core/entry.ts';
 export type { HardState, LossMark } from '../core/hard-state.ts';
 export type { Message, SnapshotMeta, SnapshotOffer } from '../core/message.ts';
+export type { AccessCall, Authorize, Caller, Identity, Role } from './access.ts';
 export type { Clock, NodePorts, Random, TimerHandle, Timers } from './clock.ts';
 export type { Codec } from './codec.ts';
 export type { FileSystem, OpenFile } from './file-system.ts';
@@ -18,6 +19,7 @@ export type {
   HandshakeOptions,
   HandshakeResponse,
   InboundHandler,
+  InboundRequestOptions,
   LocalIdentity,
   Network,
   NetworkSettings,

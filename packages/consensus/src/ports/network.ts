@@ -1,8 +1,10 @@
 /** The network port: how nodes reach each other. Messages may be lost, duplicated, delayed and reordered. */
+
 import type { ConsensusError } from '../base/errors.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
+import type { Caller } from './access.ts';
 import type { RequestVersions } from './state-machine.ts';
 
 /** The oldest peer protocol version that this release supports. Nodes connect only if their version ranges overlap. */
@@ -122,13 +124,23 @@ export interface InboundHandler {
   /** Delivers a Raft message. `reply` is called at most once, possibly synchronously. */
   receive(from: NodeId, message: Message, reply: (message: Message) => void): void;
   /** Handles a remote call and resolves with the response body. The network sends a rejection as a `failed` response. */
-  request(from: NodeId, request: PeerRequest, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
+  request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array>;
   /**
    * Returns the error to send instead of a `response` that exceeds a limit of the network. The handler has already run,
    * so the network must not send `cause` itself, which would tell the caller that nothing happened. This includes a
    * `failed` response, since `APPLY_FAILED` reports a request that was applied.
    */
   undeliverable(request: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError;
+}
+
+/** The options of `InboundHandler.request`. */
+export interface InboundRequestOptions {
+  readonly signal: AbortSignal;
+  /**
+   * The authenticated sender. A network that admits only trusted senders omits it, which grants every role. Any other
+   * network must also reserve `receive`, `callBack` and the IDs of nodes for the role `peer`.
+   */
+  readonly caller?: Caller | undefined;
 }
 
 /** Identifies sender and receiver. It is sent with every message, or once per connection. */

@@ -12,6 +12,7 @@ import {
   type Envelope,
   type HandshakeResponse,
   type InboundHandler,
+  type InboundRequestOptions,
   isClientId,
   type LocalIdentity,
   type Peer,
@@ -116,9 +117,9 @@ export class Inbound implements InboundHandler {
     this.#deps.post({ type: 'message', from, message, replyId });
   }
 
-  async request(from: NodeId, request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<Uint8Array> {
+  async request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
     this.#assertRunning();
-    return await this.#deps.server.handle(from, request, signal);
+    return await this.#deps.server.handle(from, request, options);
   }
 
   undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {

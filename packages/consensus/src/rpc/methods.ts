@@ -22,15 +22,10 @@ import * as is from '../codec/schema.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
+import { type Identity, ROLES, type Role } from '../ports/access.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../ports/network.ts';
 import type { SnapshotHeader } from '../ports/snapshot-store.ts';
 import type { TraceCarrier } from '../ports/telemetry.ts';
-
-/**
- * The privilege that a method requires. `peer` methods are rejected unless the caller is a member of the cluster. The
- * `admin` methods are also served over HTTP.
- */
-export type Access = 'peer' | 'admin' | 'write' | 'read' | 'monitor';
 
 /** The most proposals in one `forward` call. */
 export const FORWARD_BATCH_MAX = 1024;
@@ -67,7 +62,13 @@ interface Payload {
   readonly payload: Uint8Array;
 }
 
-interface NewMember {
+/** Part of the requests that change the cluster, which a node forwards to the leader. */
+interface Forwarded {
+  /** The caller of the forwarding node, for the leader's audit events. Ignored unless the sender is a member. */
+  readonly onBehalfOf?: Identity | undefined;
+}
+
+interface NewMember extends Forwarded {
   readonly id: NodeId;
   readonly address: string;
   readonly metadata?: JsonValue | undefined;
@@ -87,7 +88,7 @@ interface Signatures {
   write: {
     /** Commits and applies one proposal, and returns the encoded result. */
     propose: [Payload & { readonly trace?: TraceCarrier | undefined }, Payload & { readonly logId: LogId }];
-    /** Calls the application's `onCall` handler, which may have side effects but must be idempotent. */
+    /** Calls the application's `onCall` handler, which must be idempotent. Its `roleOf` may require another role. */
     call: [Payload, Payload];
   };
   read: {
@@ -105,12 +106,16 @@ interface Signatures {
     addLearner: [NewMember & { readonly blocking?: boolean | undefined }, MembershipResult];
     addVoter: [NewMember, MembershipResult];
     changeMembership: [
-      { readonly ids: readonly NodeId[]; readonly retain?: boolean | undefined; readonly force?: boolean | undefined },
+      Forwarded & {
+        readonly ids: readonly NodeId[];
+        readonly retain?: boolean | undefined;
+        readonly force?: boolean | undefined;
+      },
       MembershipResult,
     ];
-    removeMember: [{ readonly id: NodeId; readonly force?: boolean | undefined }, MembershipResult];
-    transferLeadership: [{ readonly id?: NodeId | undefined }, Empty];
-    acceptClockJump: [Empty, Empty];
+    removeMember: [Forwarded & { readonly id: NodeId; readonly force?: boolean | undefined }, MembershipResult];
+    transferLeadership: [Forwarded & { readonly id?: NodeId | undefined }, Empty];
+    acceptClockJump: [Forwarded, Empty];
     acceptLogLoss: [Empty, Empty];
     drain: [Empty, Empty];
     buildSnapshot: [Empty, Empty];
@@ -130,7 +135,11 @@ export type RequestOf<Name extends MethodName> = AllSignatures[Name][0];
 export type ResponseOf<Name extends MethodName> = AllSignatures[Name][1];
 
 export interface Method<Name extends MethodName> {
-  readonly access: { [Level in Access]: Name extends keyof Signatures[Level] ? Level : never }[Access];
+  /**
+   * The role that the caller needs. `peer` methods are also rejected unless the caller is a member of the cluster. The
+   * `admin` methods are also served over HTTP.
+   */
+  readonly access: { [Level in Role]: Name extends keyof Signatures[Level] ? Level : never }[Role];
   /** True if repeating the call is harmless. A lost response is then `UNREACHABLE`, never `INDETERMINATE`. */
   readonly idempotent: boolean;
   /** True if only the leader handles the call. Other nodes relay it for clients, and reject it for members. */
@@ -144,7 +153,10 @@ export interface Method<Name extends MethodName> {
 const empty = is.object<Empty>({});
 const payload = is.bytes;
 const flag = is.optional(is.boolean);
-const newMember = { id: is.nodeId, address: is.string, metadata: is.optional(is.json) };
+const forwarded = {
+  onBehalfOf: is.optional(is.object<Identity>({ name: is.string, role: is.oneOf(...ROLES), address: is.string })),
+};
+const newMember = { ...forwarded, id: is.nodeId, address: is.string, metadata: is.optional(is.json) };
 const membership = is.object<MembershipResult>({ index: is.counter, memberIds: is.array(is.nodeId) });
 const trace = is.matching<TraceCarrier>(
   'an object of strings',
@@ -225,12 +237,20 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
   addVoter: { ...CLUSTER_ADMIN, request: is.object(newMember), response: membership },
   changeMembership: {
     ...CLUSTER_ADMIN,
-    request: is.object({ ids: is.array(is.nodeId), retain: flag, force: flag }),
+    request: is.object({ ...forwarded, ids: is.array(is.nodeId), retain: flag, force: flag }),
     response: membership,
   },
-  removeMember: { ...CLUSTER_ADMIN, request: is.object({ id: is.nodeId, force: flag }), response: membership },
-  transferLeadership: { ...CLUSTER_ADMIN, request: is.object({ id: is.optional(is.nodeId) }), response: empty },
-  acceptClockJump: { ...CLUSTER_ADMIN, request: empty, response: empty },
+  removeMember: {
+    ...CLUSTER_ADMIN,
+    request: is.object({ ...forwarded, id: is.nodeId, force: flag }),
+    response: membership,
+  },
+  transferLeadership: {
+    ...CLUSTER_ADMIN,
+    request: is.object({ ...forwarded, id: is.optional(is.nodeId) }),
+    response: empty,
+  },
+  acceptClockJump: { ...CLUSTER_ADMIN, request: is.object(forwarded), response: empty },
   acceptLogLoss: { ...NODE_ADMIN, request: empty, response: empty },
   drain: { ...NODE_ADMIN, request: empty, response: empty },
   buildSnapshot: { ...NODE_ADMIN, request: empty, response: empty },
@@ -261,6 +281,18 @@ export const ADMIN_OPTIONS: OptionRules<AdminOptions> = {
 export function adminRequest<Name extends AdminMethod>(args: RequestOf<Name>, options: AdminOptions): RequestOf<Name> {
   const { signal: _signal, timeoutMs: _timeoutMs, ...fields } = options;
   return Object.assign(fields, args);
+}
+
+/** Adds the original caller to a request that is forwarded to the leader. */
+export function withForwarded<Request extends object>(request: Request, onBehalfOf: Identity | undefined): Request {
+  return onBehalfOf === undefined ? request : { ...request, onBehalfOf };
+}
+
+/** The inverse of `withForwarded`. */
+export function splitForwarded<Request extends object>(request: Request): Forwarded & { readonly args: Request } {
+  const { onBehalfOf, ...args }: Forwarded = request;
+  // Safe: `onBehalfOf` is optional in every request that has it.
+  return { onBehalfOf, args: args as Request };
 }
 
 /** A successful response. */

@@ -1,5 +1,6 @@
 /** Dispatches the remote calls that a node receives: access check, validation, routing to the leader, handler. */
 
+import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { CallOptions } from '../base/deadline.ts';
 import {
   type ConsensusError,
@@ -8,11 +9,22 @@ import {
   PeerRefusedError,
   ProtocolError,
 } from '../base/errors.ts';
+import { unwrapRequests } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
-import { isClientId, type PeerRequest, type PeerResponse } from '../ports/network.ts';
+import {
+  type Caller,
+  checkAccess,
+  checkRole,
+  type Identity,
+  includesRole,
+  permissionDenied,
+  type Role,
+} from '../ports/access.ts';
+import { type InboundRequestOptions, isClientId, type PeerRequest, type PeerResponse } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
+import { AuditLog } from './audit-log.ts';
 import type { Forwarder } from './forwarder.ts';
 import {
   type AdminMethod,
@@ -27,6 +39,8 @@ import {
   type PeerMethod,
   type RequestOf,
   type ResponseOf,
+  splitForwarded,
+  withForwarded,
 } from './methods.ts';
 
 /** The caller and the limits of a call. */
@@ -52,28 +66,38 @@ export interface Service {
   readonly handlers: Handlers<Exclude<MethodName, EngineMethod>>;
   /** Throws if the node is shutting down or belongs to no cluster. */
   assertAvailable(): void;
-  /** Runs an `admin` method for a local caller, on the leader if necessary. */
-  admin<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void>;
+  /** Returns the role that a `call` with this argument needs. */
+  roleOf(argument: unknown): Role;
+  /** Runs an `admin` method for a local or HTTP caller, on the leader if necessary. */
+  admin<Name extends AdminMethod>(
+    method: Name,
+    args: RequestOf<Name>,
+    options: AdminOptions,
+    onBehalfOf?: Identity,
+  ): Promise<void>;
 }
 
 export interface RpcServerDeps {
   readonly group: Group;
+  readonly codec: Pick<CheckedCodec, 'decode'>;
   readonly events: Pick<Events, 'emit'>;
   readonly forwarder: Forwarder;
   readonly leaderHint: () => LeaderHint;
   readonly handlers: Handlers<EngineMethod>;
 }
 
-/** The arguments in an `action-requested` event are truncated to this many characters. */
-const EVENT_ARGUMENTS_MAX = 200;
+/** The sender of a call on a network that admits only trusted senders. */
+const TRUSTED: Caller = { identity: { name: 'trusted', role: 'peer', address: 'unknown' }, isAnonymous: false };
 
 export class RpcServer {
   readonly #deps: RpcServerDeps;
+  readonly #audit: AuditLog;
   #service: Service | null = null;
   #handlers: Partial<Handlers<MethodName>>;
 
   constructor(deps: RpcServerDeps) {
     this.#deps = deps;
+    this.#audit = new AuditLog(deps.events);
     this.#handlers = deps.handlers;
   }
 
@@ -84,34 +108,58 @@ export class RpcServer {
   }
 
   /** Handles a call from the network. See `InboundHandler.request`. */
-  async handle(from: NodeId, { method, body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+  async handle(
+    from: NodeId,
+    { method, body, timeoutMs }: PeerRequest,
+    { signal, caller = TRUSTED }: InboundRequestOptions,
+  ): Promise<Uint8Array> {
     const { group, leaderHint } = this.#deps;
     if (!isMethodName(method)) {
       throw new ProtocolError(`unknown method "${method.slice(0, 100)}"; the caller may run a newer release`);
     }
-    this.#checkAccess(from, method);
+    this.#checkSender(from, caller, method);
+    const request = decodeRequest(method, body);
+    this.#authorize(caller, method, request);
     const context = { from, signal, timeoutMs: Math.max(1, timeoutMs) };
-    const result = await this.#route(method, decodeRequest(method, body), context);
+    const result = await (isAdminMethod(method)
+      ? // Safe: the request was decoded for this method.
+        this.#routeAdmin(method, request as RequestOf<AdminMethod>, context, caller.identity)
+      : this.#route(method, request, context));
     const leader = group.core.isLeader ? null : (leaderHint().leaderNode?.addr ?? null);
     return encodeReply(method, { result, leader });
   }
 
-  /** Handles an `admin` call that arrived over HTTP, like a call of the node's own method. */
+  /**
+   * Handles an `admin` call that arrived over HTTP, like a call of the node's own method.
+   * @throws ConsensusError (`PERMISSION_DENIED`), and the errors of the method
+   */
   async handleAction<Name extends AdminMethod>(
-    remoteAddress: string,
+    caller: Caller,
     method: Name,
     request: RequestOf<Name>,
     options: CallOptions,
   ): Promise<void> {
+    const { identity } = caller;
+    const { args } = splitForwarded(request);
+    checkAccess(caller, { method, role: METHODS[method].access, argument: args });
     const service = this.#requireService();
-    this.#emitAction(remoteAddress, method, request);
-    await service.admin(method, request, options);
+    await this.#audit.run({ identity, via: null, action: method, args }, () =>
+      service.admin(method, args, options, identity),
+    );
   }
 
-  #checkAccess(from: NodeId, method: MethodName): void {
+  /** The checks that need no request, so that nothing is decoded for a caller whose role is too low. */
+  #checkSender(from: NodeId, caller: Caller, method: MethodName): void {
+    const { access, leaderOnly } = METHODS[method];
+    // The role of a `call` depends on its argument, and is at least `read`.
+    checkRole(caller, { method, role: method === 'call' ? 'read' : access });
+    // Nodes without credentials must be able to join and to forward changes, but never make these calls.
+    if (caller.isAnonymous && access === 'admin' && !leaderOnly) {
+      throw permissionDenied(caller.identity, method, 'the call needs a credential');
+    }
     if (isClientId(from)) {
-      if (METHODS[method].access === 'peer') {
-        throw new ProtocolError(`a client may not call ${method}`);
+      if (access === 'peer') {
+        throw permissionDenied(caller.identity, method, 'only a member may, not a client');
       }
       // A new node learns the membership from its first snapshot, so it cannot check the sender of that.
     } else if (method !== 'snapshot' && !this.#deps.group.status.membership.membership.nodes.has(from)) {
@@ -119,10 +167,58 @@ export class RpcServer {
     }
   }
 
+  /** Authorizes a call on the node that receives it. The leader trusts the member that forwards it. */
+  #authorize<Name extends MethodName>(caller: Caller, method: Name, request: RequestOf<Name>): void {
+    const { access } = METHODS[method];
+    const needsArguments = caller.authorize !== undefined || method === 'call';
+    if (!needsArguments || includesRole(caller.identity.role, 'peer')) {
+      checkRole(caller, { method, role: access });
+      return;
+    }
+    for (const argument of this.#argumentsOf(method, request)) {
+      const role = method === 'call' ? this.#requireService().roleOf(argument) : access;
+      checkAccess(caller, { method, role, argument });
+    }
+  }
+
+  /** Returns the application's requests in a call. The registration of a session has none. */
+  #argumentsOf(method: MethodName, request: RequestOf<MethodName>): readonly unknown[] {
+    const { codec } = this.#deps;
+    if (!('payload' in request)) {
+      return [isAdminMethod(method) ? splitForwarded(request).args : undefined];
+    }
+    return (method === 'propose' ? unwrapRequests(request.payload) : [request.payload]).map((bytes) =>
+      codec.decode(bytes),
+    );
+  }
+
+  #routeAdmin(
+    action: AdminMethod,
+    request: RequestOf<AdminMethod>,
+    context: CallContext,
+    sender: Identity,
+  ): Promise<ResponseOf<AdminMethod>> {
+    const { args, onBehalfOf } = splitForwarded(request);
+    const via = isClientId(context.from) ? null : context.from;
+    const identity = via === null ? sender : (onBehalfOf ?? sender);
+    return this.#audit.run({ identity, via, action, args }, async () => {
+      try {
+        return await this.#route(action, args, context, identity);
+      } catch (error) {
+        // Invalid arguments must not look like a failure of this node, which would leave the outcome unknown.
+        throw error instanceof TypeError || error instanceof RangeError
+          ? new ProtocolError(error.message, error)
+          : error;
+      }
+    });
+  }
+
+  /** @param onBehalfOf Sent along with an `admin` call that is relayed to the leader. */
   #route<Name extends MethodName>(
     method: Name,
     request: RequestOf<Name>,
     context: CallContext,
+    onBehalfOf?: Identity,
   ): ResponseOf<Name> | Promise<ResponseOf<Name>> {
     const { group, forwarder, leaderHint, handlers } = this.#deps;
     const { leaderOnly, access } = METHODS[method];
@@ -140,7 +236,9 @@ export class RpcServer {
     if (isClient) {
       const isLeader = group.core.isLeader;
       return forwarder.untilIsolated(
-        isLeader ? this.#run(method, request, context) : forwarder.relay(method, request, context),
+        isLeader
+          ? this.#run(method, request, context)
+          : forwarder.relay(method, withForwarded(request, onBehalfOf), context),
       );
     }
     // Calls from members are never relayed, so they cannot circle between nodes that disagree about the leader.
@@ -157,20 +255,7 @@ export class RpcServer {
     context: CallContext,
   ): ResponseOf<Name> | Promise<ResponseOf<Name>> {
     // Safe: `#route` has checked that the service is present if the method needs it.
-    const handler = (this.#handlers as Handlers<MethodName>)[method];
-    if (!isAdminMethod(method)) {
-      return handler(request, context);
-    }
-    this.#emitAction(isClientId(context.from) ? 'a client' : `node ${context.from}`, method, request);
-    return Promise.resolve(handler(request, context)).catch((error: unknown) => {
-      // Invalid arguments must not look like a failure of this node, which would leave the outcome unknown.
-      throw error instanceof TypeError || error instanceof RangeError ? new ProtocolError(error.message, error) : error;
-    });
-  }
-
-  #emitAction(caller: string, action: AdminMethod, request: unknown): void {
-    const message = `${caller} requested ${action} ${JSON.stringify(request).slice(0, EVENT_ARGUMENTS_MAX)}`;
-    this.#deps.events.emit({ type: 'action-requested', action, message });
+    return (this.#handlers as Handlers<MethodName>)[method](request, context);
   }
 
   #requireService(): Service {

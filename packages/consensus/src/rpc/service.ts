@@ -10,7 +10,7 @@ import {
   ProtocolError,
 } from '../base/errors.ts';
 import { isLeaderChange } from '../base/retry.ts';
-import { BOOLEAN, checkFunction, checkOptions, type OptionRules } from '../base/validation.ts';
+import { BOOLEAN, checkFunction, checkOptions, type OptionRules, SYNC_FUNCTION } from '../base/validation.ts';
 import { acceptClockJump, acceptLogLoss } from '../cluster/accept-risk.ts';
 import { drain } from '../cluster/graceful-shutdown.ts';
 import { Members } from '../cluster/members.ts';
@@ -19,6 +19,7 @@ import type { LogIndex } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { Raft } from '../node/raft.ts';
+import type { Identity, Role } from '../ports/access.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import { clusterStatus } from '../telemetry/cluster-status.ts';
 import { isCoreLeader, retryOnLeader, waitUntil } from './leadership.ts';
@@ -33,6 +34,7 @@ import {
   type MembershipResult,
   type RequestOf,
   type ResponseOf,
+  withForwarded,
 } from './methods.ts';
 import type { ReadOptions } from './reader.ts';
 import { ReadinessGuard } from './readiness-guard.ts';
@@ -48,7 +50,12 @@ export type CallHandler<Argument> = (
 ) => unknown;
 
 /** The options of `ConsensusNode.onCall`. */
-export interface OnCallOptions {
+export interface OnCallOptions<Argument = unknown> {
+  /**
+   * Returns the role that a client needs for a call: `read` or higher. The argument comes from the client, and may have
+   * any shape. If the function throws, the call is denied. Default: `write` for every call.
+   */
+  readonly roleOf?: ((argument: Argument) => Role) | undefined;
   /**
    * Set this if the handler waits for the cluster. Its `signal` then aborts with a `NotLeaderError` when this node is not
    * ready. If the handler throws that error, the client retries on another node. Default `false`.
@@ -66,7 +73,7 @@ export interface NodeServiceDeps {
 
 type Limits = Pick<CallContext, 'signal' | 'timeoutMs'>;
 
-const ON_CALL_OPTIONS: OptionRules<OnCallOptions> = { needsLeader: BOOLEAN };
+const ON_CALL_OPTIONS: OptionRules<OnCallOptions> = { needsLeader: BOOLEAN, roleOf: SYNC_FUNCTION };
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -78,6 +85,7 @@ export class NodeService implements Service {
   readonly #log: AppliedRequests;
   readonly #guard: ReadinessGuard;
   readonly #admin: Handlers<AdminMethod, CallOptions>;
+  #roleOf: OnCallOptions['roleOf'];
   #onCall: CallHandler<unknown> = () => {
     throw new ProtocolError('this node has no call handler; register one with onCall on every node');
   };
@@ -109,6 +117,20 @@ export class NodeService implements Service {
     const guarded: CallHandler<unknown> = (argument, { signal, timeoutMs }) =>
       this.#guard.run(signal, (signal) => handler(argument, { signal, timeoutMs }));
     this.#onCall = options.needsLeader === true ? guarded : handler;
+    this.#roleOf = options.roleOf;
+  }
+
+  roleOf(argument: unknown): Role {
+    if (this.#roleOf === undefined) {
+      // Until the application has registered its handler, the role that it will require is unknown.
+      this.#assertBootstrapped();
+      return METHODS.call.access;
+    }
+    try {
+      return this.#roleOf(argument);
+    } catch (cause) {
+      throw new ConsensusError('PERMISSION_DENIED', 'the role that this call needs cannot be determined', cause);
+    }
   }
 
   /** See `ConsensusNode.call`. */
@@ -129,7 +151,12 @@ export class NodeService implements Service {
   }
 
   /** Retries until the deadline while there is no leader. A membership change resolves once it is visible on this node. */
-  async admin<Name extends AdminMethod>(method: Name, args: RequestOf<Name>, options: AdminOptions): Promise<void> {
+  async admin<Name extends AdminMethod>(
+    method: Name,
+    args: RequestOf<Name>,
+    options: AdminOptions,
+    onBehalfOf?: Identity,
+  ): Promise<void> {
     const runtime = this.#runtime;
     const { clock, config } = runtime.context;
     // A node that has lost its log may not know its cluster any longer.
@@ -146,7 +173,7 @@ export class NodeService implements Service {
     const attempt = async (): Promise<ResponseOf<AdminMethod>> =>
       await (isCoreLeader(runtime)
         ? handler(request, deadline.rest)
-        : runtime.forwarder.call(method, request, deadline.rest));
+        : runtime.forwarder.call(method, withForwarded(request, onBehalfOf), deadline.rest));
     const shouldRetry = (error: unknown): boolean => isLeaderChange(error) && !isNewMemberError(request, error);
     const result = await retryOnLeader(runtime, deadline, attempt, shouldRetry);
     if ('memberIds' in result) {
@@ -177,17 +204,22 @@ export class NodeService implements Service {
     signal: AbortSignal,
     handler: (argument: unknown) => unknown,
   ): Promise<ResponseOf<'call' | 'query'>> {
-    const { codec, nodeId, identity } = this.#runtime.context;
-    // An application registers its handlers after bootstrap has resolved. Until then, callers must use another node.
-    if (identity.bootstrapInfo !== null) {
-      throw new NotLeaderError(nodeId, null, null);
-    }
+    const { codec } = this.#runtime.context;
+    this.#assertBootstrapped();
     const argument = codec.decode(payload);
     try {
       return { payload: codec.encodeResponse(await handler(argument)) };
     } catch (error) {
       // An application error is the result of the call, not a failure of this node.
       throw ConsensusError.is(error) || signal.aborted ? error : new InvalidRequestError(thrownOf(error));
+    }
+  }
+
+  /** An application registers its handlers after bootstrap has resolved. Until then, callers must use another node. */
+  #assertBootstrapped(): void {
+    const { nodeId, identity } = this.#runtime.context;
+    if (identity.bootstrapInfo !== null) {
+      throw new NotLeaderError(nodeId, null, null);
     }
   }
 

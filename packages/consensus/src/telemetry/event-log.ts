@@ -62,6 +62,10 @@ export class EventLog {
   }
 
   #add(line: EventLine): void {
+    if (line.subject === null) {
+      this.#write(line, 0);
+      return;
+    }
     const nowMs = this.#deps.clock.nowMs();
     const subject = this.#subjects.get(line.subject);
     if (subject === undefined) {

@@ -4,8 +4,11 @@ import type { NodeEvent } from './events.ts';
 
 export interface EventLine {
   readonly level: keyof Logger;
-  /** The key for rate limiting: of frequent lines with the same subject, only the newest is logged. */
-  readonly subject: string;
+  /**
+   * The key for rate limiting: of frequent lines with the same subject, only the newest is logged. Audit
+   * lines have none, so each is logged.
+   */
+  readonly subject: string | null;
   readonly message: string;
   readonly fields?: object;
 }
@@ -50,7 +53,8 @@ const LINES: {
     message: `node ${promoted} votes${replaced === null ? '' : ` in the place of node ${replaced}`}: ${reason}`,
     fields: { promoted, replaced },
   }),
-  'action-requested': ({ action, message }) => ({ level: 'info', subject: message, message, fields: { action } }),
+  'action-requested': ({ type: _type, message, ...fields }) => ({ level: 'info', subject: null, message, fields }),
+  'action-completed': ({ type: _type, message, ...fields }) => ({ level: 'info', subject: null, message, fields }),
   waiting: ({ for: reasons }) => ({
     level: 'info',
     // Shares its subject with membership changes, so that a delayed line is dropped once the cluster has formed.

@@ -5,6 +5,7 @@ import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId, Term } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { RoleName } from '../core/role/role.ts';
+import type { Identity } from '../ports/access.ts';
 import type { HealthCode, HealthReason } from './health-reason.ts';
 
 /** An event of `events()`, discriminated by `type`. docs/operations/monitoring.md describes each. */
@@ -18,8 +19,21 @@ export type NodeEvent =
       readonly replaced: NodeId | null;
       readonly reason: string;
     }
-  /** A remote caller requested a change. `message` names the caller and the change. */
-  | { readonly type: 'action-requested'; readonly action: string; readonly message: string }
+  /** A remote caller requested a change. `identity` is `null` if this node did, in order to join again. */
+  | {
+      readonly type: 'action-requested';
+      readonly action: string;
+      readonly identity: Identity | null;
+      readonly message: string;
+    }
+  /** That change ended. `result` is `OK`, the code of a `ConsensusError`, or `FAILED`. */
+  | {
+      readonly type: 'action-completed';
+      readonly action: string;
+      readonly identity: Identity;
+      readonly result: string;
+      readonly message: string;
+    }
   | { readonly type: 'snapshot-built'; readonly lastLogId: LogId; readonly sizeBytes: number }
   /** This node applies nothing until the snapshot that it has started to build is encoded. */
   | { readonly type: 'snapshot-pauses-writes'; readonly reason: string }

@@ -22,6 +22,7 @@ export const HEALTH_CODES = [
   'NO_SPACE',
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
+  'CERTIFICATE_EXPIRING',
 ] as const;
 
 /** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
@@ -37,6 +38,7 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'NO_SPACE',
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
+  'CERTIFICATE_EXPIRING',
 ]);
 
 /** A reason why a node is not ready, or a warning. */

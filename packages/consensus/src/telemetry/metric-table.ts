@@ -88,6 +88,13 @@ const GAUGES: readonly GaugeSpec[] = [
     read: ({ health }) => HEALTH_CODES.map((code) => [code, Number(health.reasons.some((each) => each.code === code))]),
   },
   {
+    name: 'certificate.remaining_days',
+    type: 'gauge',
+    unit: '{day}',
+    description: "The days until the node's TLS certificate or its authority expires.",
+    read: ({ registry }) => one(registry.certificateDays),
+  },
+  {
     name: 'log.index',
     type: 'gauge',
     unit: '{entry}',

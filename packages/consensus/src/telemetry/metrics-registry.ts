@@ -26,10 +26,12 @@ export interface HistoryLine {
 const HISTORY_MAX = 200;
 
 /** These events can occur every second and would displace elections and faults, so identical lines are rate-limited. */
-const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested']);
+const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested', 'action-completed']);
 const RECURRING_MS = 60_000;
 
 export class MetricsRegistry implements Observer {
+  /** The days until the node's certificate expires; `null` if it has none. */
+  certificateDays: number | null = null;
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
   readonly #durations = new Map<string, Histogram>();

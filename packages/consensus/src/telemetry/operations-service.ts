@@ -1,43 +1,43 @@
 /** The HTTP endpoints for operators and monitoring: probes, metrics, status, actions and the dashboard. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { ConfigError, ProtocolError } from '../base/errors.ts';
-import { BOOLEAN, checkOptions, FUNCTION, type OptionRules, STRING } from '../base/validation.ts';
-import { type AuthToken, type IdentifyCertificate, identifyByAltName, tokenProblems } from '../network/http/auth.ts';
+import { ProtocolError, UnauthenticatedError } from '../base/errors.ts';
+import { BOOLEAN, checkOptions, type OptionRules, STRING } from '../base/validation.ts';
+import {
+  ACCESS_OPTIONS,
+  type AccessConfig,
+  type AccessOptions,
+  authenticateCaller,
+  isWithdrawn,
+  resolveAccess,
+} from '../network/http/callers.ts';
 import type { RaftService } from '../network/http/raft-service.ts';
 import { HttpRejection, toRejection } from '../network/http/rejection.ts';
+import { ServiceCounters } from '../network/http/server-stream.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import { type Access, type AccessConfig, accessOf, requireAccess } from './access.ts';
+import { type Caller, checkAccess, checkRole, limitRole } from '../ports/access.ts';
 import { type OperationsCall, ROUTES, type Route, respond } from './routes.ts';
 
-/** Options of `operationsService`. */
-export interface OperationsOptions {
+/** Options of `operationsService`. A caller that is admitted without a credential has the role `monitor`. */
+export interface OperationsOptions extends AccessOptions {
   /** The path prefix of `/metrics` and the other endpoints, from the root of the server. Default `/raft`. */
   readonly prefix?: string | undefined;
   /** Whether to serve `/livez` and `/readyz`. Default true; set it to false if the server has its own. */
   readonly probes?: boolean | undefined;
-  /** The cluster's token, which grants read and write access. Without it, loopback callers have read access. */
-  readonly authToken?: AuthToken;
-  /** A token that grants only read access, for monitors such as Prometheus. */
-  readonly readToken?: AuthToken;
-  /** Whether remote callers have read access without a credential. Default false. */
-  readonly allowUnauthenticated?: boolean | undefined;
+  /** Whether to serve nothing but the probes and `/metrics`, whatever the caller's role. Default false. */
+  readonly metricsOnly?: boolean | undefined;
   /**
-   * Whether a browser with the `authToken` may change the cluster through the dashboard. Default false: the dashboard
+   * Whether a browser with the role `admin` may change the cluster through the dashboard. Default false: the dashboard
    * is read-only, and changes need the command line.
    */
   readonly allowActions?: boolean | undefined;
-  /** As for `raftService`. */
-  readonly identifyCertificate?: IdentifyCertificate | undefined;
 }
 
 const OPTIONS: OptionRules<OperationsOptions> = {
   prefix: STRING,
   probes: BOOLEAN,
-  authToken: true,
-  readToken: true,
-  allowUnauthenticated: BOOLEAN,
+  metricsOnly: BOOLEAN,
   allowActions: BOOLEAN,
-  identifyCertificate: FUNCTION,
+  ...ACCESS_OPTIONS,
 };
 
 /** A request handler for `node:http`. */
@@ -68,7 +68,7 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  * | `/raft/status`, `/raft/watch` | the cluster's status, once or every second |
  * | `/raft/actions/...` | changes the cluster, for the command line |
  *
- * The probes need no credential. Their response includes the reasons only for callers with read access.
+ * The probes need no credential. Their response includes the reasons only for callers with the role `monitor`.
  *
  * ```ts
  * const operations = operationsService(node, { authToken });
@@ -79,14 +79,9 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  */
 export function operationsService(target: OperationsTarget, options: OperationsOptions = {}): OperationsService {
   checkOptions('operationsService', options, OPTIONS);
-  const { prefix = '/raft', probes = true, readToken, authToken, allowUnauthenticated = false } = options;
-  const read = 'readToken' in options ? tokenProblems({ authToken: readToken as AuthToken }) : [];
-  const problems = [...tokenProblems(options), ...read.map((problem) => ({ ...problem, field: 'readToken' }))];
-  if (problems.length > 0) {
-    throw new ConfigError(problems);
-  }
-  const { identifyCertificate = identifyByAltName, allowActions = false } = options;
-  const config = { authToken, readToken, allowUnauthenticated, identifyCertificate, allowActions };
+  const { prefix = '/raft', probes = true, metricsOnly = false, allowActions = false } = options;
+  const config = { ...resolveAccess(options), allowActions };
+  const counters = new WeakMap<object, ServiceCounters>();
   const nodeOf = typeof target === 'function' ? target : () => target;
   const pathOf = (request: IncomingMessage): string => {
     // Express shortens `url` below the path of a mount.
@@ -94,10 +89,13 @@ export function operationsService(target: OperationsTarget, options: OperationsO
     return originalUrl.split('?', 1)[0] ?? '';
   };
   const routeOf = (path: string): Route | undefined =>
-    path.startsWith(`${prefix}/`) ? ROUTES.get(path.slice(prefix.length)) : undefined;
+    (metricsOnly ? path === `${prefix}/metrics` : path.startsWith(`${prefix}/`))
+      ? ROUTES.get(path.slice(prefix.length))
+      : undefined;
+  const isPage = (path: string): boolean => !metricsOnly && path === prefix + PAGE;
   const handles = (request: IncomingMessage): boolean => {
     const path = pathOf(request);
-    return (probes && PROBES.includes(path)) || path === prefix + PAGE || routeOf(path) !== undefined;
+    return (probes && PROBES.includes(path)) || isPage(path) || routeOf(path) !== undefined;
   };
   const handle = (request: IncomingMessage, response: ServerResponse, next?: () => void): void => {
     if (next !== undefined && !handles(request)) {
@@ -105,14 +103,21 @@ export function operationsService(target: OperationsTarget, options: OperationsO
       return;
     }
     const path = pathOf(request);
-    if (path === prefix + PAGE) {
+    // Otherwise a caller without a credential could hold the connection, or have it closed in a later request.
+    response.shouldKeepAlive = false;
+    if (isPage(path)) {
       servePage(response).catch((error: unknown) => respondWithError(response, error));
       return;
     }
     const node = nodeOf();
-    serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) =>
-      respondWithError(response, error),
-    );
+    serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) => {
+      if (node !== null && ['unauthenticated', 'forbidden'].includes(toRejection(error).kind)) {
+        const own = counters.get(node) ?? new ServiceCounters(node.raft.runtime.context);
+        counters.set(node, own);
+        own.onRejected(error, request);
+      }
+      respondWithError(response, error);
+    });
   };
   return Object.assign(handle, { handles });
 }
@@ -129,20 +134,21 @@ interface Served extends Pick<OperationsCall, 'request' | 'response'> {
   readonly path: string;
   readonly route: Route | undefined;
   readonly node: ConsensusNode<unknown, unknown> | null;
-  readonly config: Omit<AccessConfig, 'clusterName'> & Pick<OperationsCall, 'allowActions'>;
+  readonly config: AccessConfig & Pick<OperationsCall, 'allowActions'>;
 }
 
 async function serve({ path, route, node, request, response, config }: Served): Promise<void> {
-  const clusterName = node?.raft.config().clusterName ?? null;
-  const access = accessOf(request, { ...config, clusterName });
   if (PROBES.includes(path)) {
-    serveProbe(path, node, access, response);
+    serveProbe(path, node, mayMonitor({ node, request, config }), response);
     return;
   }
   if (route === undefined) {
     throw new HttpRejection('no-such-endpoint', new ProtocolError(`there is nothing at ${path}`));
   }
-  requireAccess(access, route.needs);
+  const caller = callerOf({ node, request, config });
+  const call = { method: path.slice(path.lastIndexOf('/') + 1), role: route.role };
+  // An action is passed to the hook later, with its arguments.
+  (route.method === 'POST' ? checkRole : checkAccess)(caller, call);
   if (request.method !== route.method) {
     const error = new ProtocolError(`only ${route.method} is possible here, not ${request.method}`);
     throw new HttpRejection('no-such-endpoint', error, 405, { allow: route.method });
@@ -150,7 +156,35 @@ async function serve({ path, route, node, request, response, config }: Served): 
   if (node === null) {
     throw new HttpRejection('not-ready', new Error('the node is starting: retry later'));
   }
-  await route.run({ node, access, allowActions: config.allowActions, request, response });
+  const { allowActions } = config;
+  await route.run({
+    node,
+    caller,
+    isWithdrawn: () => isWithdrawn(request, config, caller),
+    allowActions,
+    request,
+    response,
+  });
+}
+
+/** @throws UnauthenticatedError, also for a certificate of another cluster */
+function callerOf({ node, request, config }: Pick<Served, 'node' | 'request' | 'config'>): Caller {
+  const caller = authenticateCaller(request, config);
+  const clusterName = node?.raft.config().clusterName;
+  if (clusterName !== undefined && caller.certified !== null && caller.certified.clusterName !== clusterName) {
+    throw new UnauthenticatedError('the certificate was issued for another cluster');
+  }
+  return caller.isAnonymous ? limitRole(caller, 'monitor') : caller;
+}
+
+/** A probe needs no credential, so a missing one is not an error. */
+function mayMonitor(served: Pick<Served, 'node' | 'request' | 'config'>): boolean {
+  try {
+    checkAccess(callerOf(served), { method: 'health', role: 'monitor' });
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 async function servePage(response: ServerResponse): Promise<void> {
@@ -161,18 +195,18 @@ async function servePage(response: ServerResponse): Promise<void> {
   respond(response, 200, 'text/html; charset=utf-8', DASHBOARD_PAGE);
 }
 
-/** Every caller receives the status code; only callers with read access receive the reasons. */
+/** Every caller receives the status code; only monitors receive the reasons. */
 function serveProbe(
   path: string,
   node: ConsensusNode<unknown, unknown> | null,
-  access: Access,
+  isMonitor: boolean,
   response: ServerResponse,
 ): void {
   // A starting node is live, because a restart would only repeat the startup.
   const health = node?.health() ?? { ready: false, reasons: [] };
   const isLive = !health.reasons.some(({ code }) => code === 'FATAL');
   const isGood = path === '/livez' ? isLive : health.ready;
-  const reasons = access === 'none' ? {} : { isStarting: node === null, reasons: health.reasons };
+  const reasons = isMonitor ? { isStarting: node === null, reasons: health.reasons } : {};
   respond(response, isGood ? 200 : 503, 'application/json', JSON.stringify({ ok: isGood, ...reasons }));
 }
 

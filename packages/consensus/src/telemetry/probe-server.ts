@@ -1,5 +1,7 @@
 /** The separate HTTP server at `operationsAddress`. */
+
 import type { Server } from 'node:http';
+import { limitConnections } from '../network/http/connection-limits.ts';
 import { listenAt } from '../network/http/raft-service.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { http } from '../system/node-http.ts';
@@ -18,6 +20,7 @@ export class ProbeServer {
    */
   static async open(service: OperationsService, address: string): Promise<ProbeServer> {
     const server = http.createServer(service);
+    limitConnections(server);
     await listenAt(server, { address });
     server.unref();
     return new ProbeServer(server);

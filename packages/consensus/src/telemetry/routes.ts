@@ -1,22 +1,23 @@
 /** The endpoints below the prefix, all of which need a credential. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { ConsensusError, ProtocolError, UnauthenticatedError } from '../base/errors.ts';
+import { ConsensusError, ProtocolError } from '../base/errors.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
 import * as is from '../codec/schema.ts';
-import { HttpRejection } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
+import { type Caller, includesRole, permissionDenied, type Role } from '../ports/access.ts';
 import { type AdminMethod, isAdminMethod, METHODS } from '../rpc/methods.ts';
-import type { Access } from './access.ts';
 import { clusterStatus } from './cluster-status.ts';
 import { sampleNode } from './measured.ts';
 import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
 import { streamStatus } from './status-stream.ts';
 
-/** One request, with the caller's access. */
+/** One request, with its caller. */
 export interface OperationsCall {
   readonly node: ConsensusNode<unknown, unknown>;
-  readonly access: Access;
+  readonly caller: Caller;
+  /** Returns true once the caller's credential is no longer valid. */
+  readonly isWithdrawn: () => boolean;
   /** Whether a browser may change the cluster. */
   readonly allowActions: boolean;
   readonly request: IncomingMessage;
@@ -25,7 +26,8 @@ export interface OperationsCall {
 
 export interface Route {
   readonly method: 'GET' | 'POST';
-  readonly needs: Exclude<Access, 'none'>;
+  /** The role that the caller needs. */
+  readonly role: Role;
   readonly run: (call: OperationsCall) => void | Promise<void>;
 }
 
@@ -45,36 +47,43 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ],
   [
     '/watch',
-    readRoute(({ node, access, allowActions, response }) =>
-      streamStatus(node, access === 'act' && allowActions, response),
+    readRoute(({ node, caller, isWithdrawn, allowActions, response }) =>
+      streamStatus(
+        node,
+        { mayAct: allowActions && includesRole(caller.identity.role, 'admin'), isWithdrawn },
+        response,
+      ),
     ),
   ],
   ...Object.keys(METHODS)
     .filter(isAdminMethod)
     .map((name): [string, Route] => [
       `/actions/${name}`,
-      { method: 'POST', needs: 'act', run: (call) => serveAction(name, call) },
+      { method: 'POST', role: METHODS[name].access, run: (call) => serveAction(name, call) },
     ]),
 ]);
 
 function readRoute(run: Route['run']): Route {
-  return { method: 'GET', needs: 'read', run };
+  return { method: 'GET', role: 'monitor', run };
 }
 
-/** The response includes the error's details, such as the leader's address, because the caller has write access. */
+/** The response includes the error's details, such as the leader's address, because the caller is an administrator. */
 async function serveAction(
   name: AdminMethod,
-  { node, allowActions, request, response }: OperationsCall,
+  { node, caller, allowActions, request, response }: OperationsCall,
 ): Promise<void> {
   // Only browsers send an Origin header.
   if (request.headers.origin !== undefined && !allowActions) {
     const message = 'browsers have read-only access: start the nodes with allowActions, or use the command line';
-    throw new HttpRejection('unauthenticated', new UnauthenticatedError(message), 403);
+    throw permissionDenied(caller.identity, name, message);
   }
   try {
-    await act(node, name, request);
+    await act(node, caller, name, request);
     respond(response, 200, JSON_TYPE, '{}');
   } catch (error) {
+    if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+      throw error;
+    }
     const isWrong = error instanceof ProtocolError || error instanceof TypeError || error instanceof RangeError;
     const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
     respond(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
@@ -84,6 +93,7 @@ async function serveAction(
 /** Calls an `admin` method. The JSON body holds its request and an optional `timeoutMs`. A disconnect aborts the call. */
 async function act<Name extends AdminMethod>(
   node: ConsensusNode<unknown, unknown>,
+  caller: Caller,
   method: Name,
   from: IncomingMessage,
 ): Promise<void> {
@@ -97,7 +107,7 @@ async function act<Name extends AdminMethod>(
   const abort = (): void => disconnected.abort();
   from.socket.once('close', abort);
   try {
-    await node.raft.runtime.server.handleAction(from.socket.remoteAddress ?? 'unknown', method, request, options);
+    await node.raft.runtime.server.handleAction(caller, method, request, options);
   } finally {
     from.socket.off('close', abort);
   }

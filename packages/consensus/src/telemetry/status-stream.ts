@@ -15,10 +15,10 @@ export interface StatusUpdate {
 
 const INTERVAL_MS = 1000;
 
-/** Resolves when the reader disconnects or the node stops. A slow reader receives fewer lines. */
+/** Resolves when the reader disconnects or loses access, or the node stops. A slow reader receives fewer lines. */
 export async function streamStatus(
   node: ConsensusNode<unknown, unknown>,
-  mayAct: boolean,
+  { mayAct, isWithdrawn }: { readonly mayAct: boolean; readonly isWithdrawn: () => boolean },
   response: ServerResponse,
 ): Promise<void> {
   const { timers, observer } = node.raft.runtime.context;
@@ -40,5 +40,8 @@ export async function streamStatus(
     const isDrained = isFlowing ? isTime : new Promise<void>((drained) => response.once('drain', drained));
     await Promise.race([isClosed, Promise.all([isTime, isDrained])]);
     timer.cancel();
+    if (isWithdrawn()) {
+      response.destroy();
+    }
   }
 }

@@ -30,11 +30,11 @@ async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authTo
 
 describe('a client over HTTP', () => {
   test('requires the token of the cluster', async (t) => {
-    const { address } = await startOne(t, { authToken: 'secret' });
+    const { address } = await startOne(t, { authToken: 'the-cluster-secret' });
     const wrong = new ConsensusClient({ endpoints: [address], authToken: 'wrong' });
     t.after(() => wrong.close());
     await assert.rejects(wrong.propose('a'), { code: 'UNAUTHENTICATED' });
-    const client = new ConsensusClient<string, number>({ endpoints: [address], authToken: 'secret' });
+    const client = new ConsensusClient<string, number>({ endpoints: [address], authToken: 'the-cluster-secret' });
     t.after(() => client.close());
     const answers = await Promise.all(['a', 'b', 'c'].map((line) => client.propose(line)));
     assert.deepEqual(answers, [1, 2, 3]);
@@ -63,13 +63,13 @@ describe('a client over HTTP', () => {
   });
 
   test('rejects an oversized response with a remedy, without retrying', async (t) => {
-    const { address, node } = await startOne(t, { authToken: 'secret' });
+    const { address, node } = await startOne(t, { authToken: 'the-cluster-secret' });
     let asked = 0;
     node.onQuery(() => {
       asked += 1;
       return new Uint8Array(10_000_000);
     });
-    const network = new HttpNetwork({ authToken: 'secret', maxFrameBytes: 9_000_000 });
+    const network = new HttpNetwork({ authToken: 'the-cluster-secret', maxFrameBytes: 9_000_000 });
     const client = new ConsensusClient({ endpoints: [address], network });
     t.after(() => client.close());
     const message = /than the caller's maxFrameBytes \(9000000\); request less data at a time, or raise that limit/;

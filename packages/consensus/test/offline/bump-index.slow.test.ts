@@ -157,7 +157,7 @@ describe('bumpIndex', () => {
     const workspace = await Workspace.prepare(t);
     const { node } = await workspace.single(1);
     const request = encodeRequest('propose', { payload: encodeRecovery(5000) }, 1000);
-    const answer = node.raft.runtime.server.handle(1, request, new AbortController().signal);
+    const answer = node.raft.runtime.server.handle(1, request, { signal: new AbortController().signal });
     await assert.rejects(answer, /only an offline recovery/);
   });
 });

@@ -36,7 +36,7 @@ describe('access', () => {
   test('rejects every peer method from a client', async (t) => {
     const kit = await startVirtualCluster(t);
     for (const { request } of ENCODED_SAMPLES.filter(({ method }) => METHODS[method].access === 'peer')) {
-      await assert.rejects(send(kit, CLIENT, 1, request), { code: 'PROTOCOL', message: /a client may not call/ });
+      await assert.rejects(send(kit, CLIENT, 1, request), { code: 'PERMISSION_DENIED', message: /only a member may/ });
     }
   });
 

@@ -1,4 +1,5 @@
 /** The operations endpoints, for unauthenticated callers, monitors and orchestrators. */
+
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
@@ -25,14 +26,17 @@ const statusOf = async (url: string, token?: string): Promise<number> =>
 describe('operationsService', () => {
   test('serves probes to any caller, and their reasons to callers with read access', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], ports: REAL_TIME });
-    const options = { authToken: 'secret', readToken: 'look' };
+    const options = {
+      authToken: 'the-cluster-secret',
+      credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const,
+    };
     const [member, spare] = await Promise.all([1, 2].map((id) => serve(t, cluster.node(id), options)));
     assert.equal(await statusOf(`${member}/livez`), 200);
     assert.equal(await statusOf(`${member}/readyz`), 200);
     assert.equal(await statusOf(`${spare}/livez`), 200, 'a restart would help nobody');
     assert.equal(await statusOf(`${spare}/readyz`), 503);
     assert.deepEqual(await (await fetch(`${spare}/readyz`)).json(), { ok: false });
-    const headers = { authorization: 'Bearer look' };
+    const headers = { authorization: 'Bearer the-monitor-secret' };
     const told = (await (await fetch(`${spare}/readyz`, { headers })).json()) as { reasons: { code: string }[] };
     assert.deepEqual(
       told.reasons.map(({ code }) => code),
@@ -56,13 +60,16 @@ describe('operationsService', () => {
 
   test('serves metrics to callers with either token', async (t) => {
     const cluster = await startCluster(t, { ids: [1], ports: REAL_TIME });
-    const url = `${await serve(t, cluster.node(1), { authToken: ['new', 'old'], readToken: 'look' })}/raft/metrics`;
+    const url = `${await serve(t, cluster.node(1), { authToken: ['the-new-cluster-secret', 'the-old-cluster-secret'], credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const })}/raft/metrics`;
     assert.equal(await statusOf(url), 401);
     assert.equal(await statusOf(url, 'wrong'), 401);
-    for (const token of ['new', 'old', 'look']) {
+    for (const token of ['the-new-cluster-secret', 'the-old-cluster-secret', 'the-monitor-secret']) {
       assert.equal(await statusOf(url, token), 200);
     }
-    assert.match(await (await fetch(url, { headers: { authorization: 'Bearer look' } })).text(), /^# HELP zlayer_/);
+    assert.match(
+      await (await fetch(url, { headers: { authorization: 'Bearer the-monitor-secret' } })).text(),
+      /^# HELP zlayer_/,
+    );
   });
 
   test('without a token, grants read access to loopback callers, but not under a foreign host name', async (t) => {
@@ -82,7 +89,10 @@ describe('operationsService', () => {
 
   test('rejects invalid options by name, including an undefined token', () => {
     const none = undefined as unknown as string;
-    assert.throws(() => operationsService(() => null, { readToken: none }), ConfigError);
+    assert.throws(
+      () => operationsService(() => null, { credentials: { monitor: { role: 'monitor', token: none } } }),
+      ConfigError,
+    );
     assert.throws(() => operationsService(() => null, { authToken: none }), ConfigError);
     assert.throws(() => operationsService(() => null, { token: 'x' } as never), /no option 'token'/);
   });
@@ -92,7 +102,12 @@ describe('operationsService', () => {
     const giveUp = new AbortController();
     const apply = (lines: string[], line: string): number => lines.push(line);
     const common = { id: 1, address, logger: SILENT, initialState: (): string[] => [], apply };
-    const options = { ...common, authToken: 'secret', readToken: 'look', operationsAddress };
+    const options = {
+      ...common,
+      authToken: 'the-cluster-secret',
+      credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const,
+      operationsAddress,
+    };
     const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
     const logger = { ...SILENT, info: () => resolve() };
     const waiting = startNode({ ...options, peers: [address, other], logger, signal: giveUp.signal });
@@ -107,17 +122,24 @@ describe('operationsService', () => {
     for (const server of [address, operationsAddress]) {
       assert.equal(await statusOf(`http://${server}/readyz`), 200);
       assert.equal(await statusOf(`http://${server}/raft/metrics`), 401);
-      assert.equal(await statusOf(`http://${server}/raft/metrics`, 'look'), 200);
+      assert.equal(await statusOf(`http://${server}/raft/metrics`, 'the-monitor-secret'), 200);
     }
-    assert.equal(await statusOf(`http://${operationsAddress}/raft/handshake`, 'secret'), 404, 'peers are elsewhere');
-    assert.equal(await statusOf(`http://${address}/raft/handshake`, 'look'), 401, 'who may look is no peer');
+    assert.equal(
+      await statusOf(`http://${operationsAddress}/raft/handshake`, 'the-cluster-secret'),
+      404,
+      'peers are elsewhere',
+    );
+    assert.equal(await statusOf(`http://${address}/raft/handshake`, 'wrong'), 401);
     await node.shutdown();
     await assert.rejects(fetch(`http://${operationsAddress}/livez`));
   });
 
   test("requires the cluster's token for changes, and allowActions for changes from a browser", async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
-    const options = { authToken: 'secret', readToken: 'look' };
+    const options = {
+      authToken: 'the-cluster-secret',
+      credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const,
+    };
     const [shown, acting, open] = await Promise.all([
       serve(t, cluster.node(1), options),
       serve(t, cluster.node(1), { ...options, allowActions: true }),
@@ -130,17 +152,17 @@ describe('operationsService', () => {
     };
     const origin = { origin: 'http://127.0.0.1' };
     assert.equal(await remove(shown, 'wrong'), 401);
-    assert.equal(await remove(acting, 'look'), 403);
+    assert.equal(await remove(acting, 'the-monitor-secret'), 403);
     assert.equal(await remove(open, ''), 403, 'without a token nobody may act');
-    assert.equal(await remove(shown, 'secret', origin), 403);
+    assert.equal(await remove(shown, 'the-cluster-secret', origin), 403);
     assert.equal(cluster.node(1).voterCount(), 3);
-    assert.equal(await remove(acting, 'secret', origin), 200);
+    assert.equal(await remove(acting, 'the-cluster-secret', origin), 200);
     assert.equal(cluster.node(1).voterCount(), 2);
-    const wrong = { method: 'POST', body: '{"id":"3"}', headers: { authorization: 'Bearer secret' } };
+    const wrong = { method: 'POST', body: '{"id":"3"}', headers: { authorization: 'Bearer the-cluster-secret' } };
     const refused = await fetch(`${acting}/raft/actions/removeMember`, wrong);
     assert.equal(refused.status, 400);
     assert.match(await refused.text(), /id must be a node ID/);
-    assert.equal(await statusOf(`${acting}/raft/actions/removeMember`, 'secret'), 405);
+    assert.equal(await statusOf(`${acting}/raft/actions/removeMember`, 'the-cluster-secret'), 405);
   });
 
   test('streams the status until the node stops or the reader disconnects', async (t) => {

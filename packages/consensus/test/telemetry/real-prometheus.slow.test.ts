@@ -67,11 +67,16 @@ test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { tim
   await writeMany(cluster.node(1), 7);
   const targets: string[] = [];
   for (const id of [1, 2, 3]) {
-    const server = createServer(operationsService(cluster.node(id), { authToken: 'secret', readToken: 'look' }));
+    const server = createServer(
+      operationsService(cluster.node(id), {
+        authToken: 'the-cluster-secret',
+        credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const,
+      }),
+    );
     t.after(() => closeServer(server));
     targets.push(await listen(server));
   }
-  const ask = await startPrometheus(t, targets, 'look');
+  const ask = await startPrometheus(t, targets, 'the-monitor-secret');
   const isValue =
     (expected: string) =>
     ({ result }: Answer['data']): boolean =>

@@ -32,6 +32,9 @@ interface ServedNode extends Pick<Ports, 'timers'> {
   readonly leaseClock: LeaseClock;
 }
 
+/** The calls that change nothing, for which the role `read` is sufficient. */
+const READ_CALLS: ReadonlySet<ClientCall['type']> = new Set(['revision', 'lease-left', 'when-first', 'watch']);
+
 const REVISIONS_MAX = 100;
 
 /** Returns a renewer that renews leases locally on the leader, and otherwise forwards them to the leader. */
@@ -93,7 +96,7 @@ export function serveClients(served: ServedNode): void {
       end.abort();
     }
   };
-  node.onCall(handleCall, { needsLeader: true });
+  node.onCall(handleCall, { needsLeader: true, roleOf: ({ type }) => (READ_CALLS.has(type) ? 'read' : 'write') });
 }
 
 /** Checks health directly, because a short poll can end before an unready node aborts the call's signal. */

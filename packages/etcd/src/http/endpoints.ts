@@ -3,7 +3,7 @@ import type { Member } from '../member/member.ts';
 import type { GrpcServer } from '../rpc/grpc-server.ts';
 import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
-import { type HttpListener, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
+import { type HttpListener, type HttpResponse, setHead } from './exchange.ts';
 import { findRoute, handleJson } from './json-gateway.ts';
 import { metricsText } from './metrics.ts';
 import { health, isProbe, probe } from './probes.ts';
@@ -17,8 +17,6 @@ export function httpEndpoints(member: Member, server: GrpcServer, api: GrpcServe
       serveEndpoint(member, api, { path, query }, response).catch((error: unknown) =>
         sendJson(response, 503, { error: statusOf(error).details }),
       );
-    } else if (isCrossOrigin(request)) {
-      sendJson(response, 403, { error: 'cross-origin requests are not allowed' });
     } else if (request.method === 'POST') {
       server.shortCalls.add(route.description, response);
       void handleJson(route, request, response);
@@ -56,12 +54,4 @@ async function serveEndpoint(
 function sendJson(response: HttpResponse, code: number, body: object): void {
   setHead(response, code, 'application/json');
   response.end(`${JSON.stringify(body)}\n`);
-}
-
-/**
- * Detects cross-origin requests. Any web page can make a browser send requests to localhost; browsers then set
- * `Origin`.
- */
-function isCrossOrigin({ headers: { origin, host } }: HttpRequest): boolean {
-  return origin !== undefined && !(URL.canParse(origin) && new URL(origin).host === host);
 }

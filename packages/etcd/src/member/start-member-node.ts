@@ -1,10 +1,12 @@
 /**
  * Starts a member's Raft node. It can listen for peers on other addresses than it advertises, for example behind NAT.
  */
+
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
+import { limitConnections, TlsRotation } from 'zlayer-consensus/internal';
 import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
 import type { EtcdOptions } from '../options.ts';
 import type { ResolvedOptions } from '../resolve-options.ts';
@@ -17,10 +19,7 @@ export async function startMemberNode(
 ): Promise<ConsensusNode<Request, Response>> {
   const over = new AbortController();
   const open = async ({ host, port }: ResolvedOptions['peerPorts'][number]): Promise<Server> => {
-    const server =
-      options.tls === undefined
-        ? createServer()
-        : createSecureServer({ ...options.tls, requestCert: true, rejectUnauthorized: true });
+    const server = createPeerServer(options.tls, deps.logger, over.signal);
     // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
     server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
     await once(server, 'listening').catch((error: unknown) => {
@@ -51,6 +50,20 @@ export async function startMemberNode(
     over.abort();
     throw error;
   }
+}
+
+function createPeerServer(source: CommonNodeOptions['tls'], logger: Logger, signal: AbortSignal): Server {
+  if (source === undefined) {
+    const server = createServer();
+    limitConnections(server);
+    return server;
+  }
+  const rotation = new TlsRotation({ source, needsCa: true, logger });
+  const server = createSecureServer({ ...rotation.current, requestCert: true, rejectUnauthorized: true });
+  limitConnections(server);
+  rotation.serve(server);
+  rotation.start(signal);
+  return server;
 }
 
 /**

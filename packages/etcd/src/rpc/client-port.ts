@@ -1,17 +1,24 @@
 /** A client listener that serves gRPC and HTTP on the same port, as etcd does. */
+
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import { createServer as createHttp2Server, type ServerHttp2Session } from 'node:http2';
 import { createServer, isIPv6, type Server as NetServer, type Socket } from 'node:net';
-import { createServer as createSecureServer, type TlsOptions } from 'node:tls';
-import { type HttpListener, serveHttp2 } from '../http/exchange.ts';
+import { createServer as createSecureServer } from 'node:tls';
+import type { Logger } from 'zlayer-consensus';
+import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/internal';
+import type { TlsFiles } from 'zlayer-consensus/network/http';
+import { type HttpListener, serveHttp2, setHead } from '../http/exchange.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';
 
 export interface ClientPortOptions {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
-  readonly tls?: TlsOptions | undefined;
+  /** With `caFile`, clients must present a certificate. */
+  readonly tls?: TlsFiles | undefined;
+  /** The host names, besides `localhost` and IP addresses, under which HTTP requests are served. Default: any. */
+  readonly allowedHosts?: readonly string[];
 }
 
 export interface ClientPort {
@@ -51,13 +58,47 @@ function chooseProtocol({ protocols }: { readonly protocols: readonly string[] }
   return ['h2', 'http/1.1'].find((protocol) => protocols.includes(protocol));
 }
 
+/** Any web page can make a browser send requests to this machine. Browsers cannot make gRPC calls. */
+function rejectForeignSites(listener: HttpListener, allowedHosts: readonly string[] | null): HttpListener {
+  return (request, response) => {
+    const error = foreignSiteProblem(request.headers, allowedHosts);
+    if (error === null) {
+      listener(request, response);
+    } else {
+      setHead(response, 403, 'application/json');
+      response.end(`${JSON.stringify({ error })}\n`);
+    }
+  };
+}
+
+/** Creates a server that limits connections until they have sent a request, and reloads its certificates. */
+function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, logger: Logger): NetServer {
+  if (tls === undefined) {
+    const server = createServer(SOCKET_OPTIONS, serve);
+    limitConnections(server);
+    return server;
+  }
+  const needsCa = tls.caFile !== undefined;
+  const rotation = new TlsRotation({ source: tls, needsCa, logger });
+  const options = { ...rotation.current, ...SOCKET_OPTIONS, requestCert: needsCa, rejectUnauthorized: needsCa };
+  const server = createSecureServer({ ...options, ALPNCallback: chooseProtocol }, serve);
+  limitConnections(server);
+  rotation.serve(server);
+  const closed = new AbortController();
+  server.once('listening', () => rotation.start(closed.signal)).once('close', () => closed.abort());
+  return server;
+}
+
 /** Resolves when the port is listening. */
 export async function openClientPort(
-  { host, port, tls }: ClientPortOptions,
+  { host, port, tls, allowedHosts }: ClientPortOptions,
   accept: Accept,
-  onRequest: HttpListener,
+  listener: HttpListener,
+  logger: Logger,
 ): Promise<ClientPort> {
+  const onRequest = rejectForeignSites(listener, allowedHosts ?? null);
   const http = createHttpServer(HTTP_OPTIONS, onRequest);
+  http.on('request', ({ socket }) => markAuthenticated(socket));
   const http2 = createHttp2Server(HTTP2_OPTIONS);
   const sessions = new Set<ServerHttp2Session>();
   http2.on('stream', (stream, headers) => {
@@ -87,16 +128,15 @@ export async function openClientPort(
       }
       socket.unshift(chunk);
       if (chunk.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE)) {
+        // A gRPC client may connect long before its first call. The event is emitted synchronously.
+        http2.once('session', (session) => session.once('remoteSettings', () => markAuthenticated(socket)));
         http2.emit('connection', socket);
       } else {
         http.emit('connection', socket);
       }
     });
   };
-  const server: NetServer =
-    tls === undefined
-      ? createServer(SOCKET_OPTIONS, serve)
-      : createSecureServer({ ...tls, ...SOCKET_OPTIONS, ALPNCallback: chooseProtocol }, serve);
+  const server = createListener(tls, serve, logger);
   await once(server.listen({ host, port, exclusive: true }), 'listening');
   const bound = server.address();
   const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port;

@@ -29,7 +29,7 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
   try {
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
-    node.onCall((request: CopyRequest & Requester) => donor.handle(request));
+    node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
     const lease = new LeaseRenewer(node, options.id, options.logger ?? consoleLogger);
     const onStop = (): void => {
       lease.stop();

@@ -79,6 +79,11 @@ export class ClientStream {
     socket.on('close', () => this.#fail('the peer closed the connection'));
   }
 
+  /** True if no request is waiting for its response, and everything has been sent. */
+  get isIdle(): boolean {
+    return this.#pending.size === 0 && this.#writer.waitingBytes === 0;
+  }
+
   /** Returns false if the send queue is full. */
   send(message: Message): boolean {
     const { maxSendBytes } = this.#opened;

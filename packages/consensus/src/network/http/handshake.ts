@@ -7,14 +7,17 @@
  * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
  * without identities only tests whether upgrades get through.
  */
+
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { PeerRefusedError, ProtocolError, UnreachableError } from '../../base/errors.ts';
 import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../codec/peer-bytes.ts';
+import type { Caller } from '../../ports/access.ts';
 import {
   type Envelope,
   envelopeTo,
   type HandshakeResponse,
+  isClientId,
   type LocalIdentity,
   type Peer,
   type PeerEvents,
@@ -67,15 +70,19 @@ export async function requestHandshake(attempt: Attempt, caller: Peer | null): P
 export async function handleHandshake(
   headers: IncomingHttpHeaders,
   nodeFor: NodeFor,
-  signal: AbortSignal,
+  { signal, clientsOnly }: { readonly signal: AbortSignal; readonly clientsOnly: boolean },
 ): Promise<Uint8Array> {
   requireProtocol(headers);
   const caller = headers[HEADERS.callBack] === undefined ? null : callerIn(headers);
+  if (caller !== null && isClientId(caller.nodeId)) {
+    throw new ProtocolError('only a node may request a call back');
+  }
   const inbound = nodeFor(caller?.nodeId ?? null);
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
-  return encodeHandshakeResponse(inbound.handshakeResponse());
+  // Without the members' addresses, a client keeps to the endpoints that it was given.
+  return encodeHandshakeResponse({ ...inbound.handshakeResponse(), ...(clientsOnly && { addresses: [] }) });
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {
@@ -148,8 +155,19 @@ export async function upgrade(attempt: Attempt, envelope: Envelope | null): Prom
   throw isRejected ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
 }
 
+/** The sender of a request, and its access to the local node. */
+export interface Authenticated {
+  readonly caller: Caller;
+  readonly nodeFor: NodeFor;
+}
+
 /** Accepts an upgrade and registers its stream. Throws to reject it, in which case nothing has been written. */
-export function acceptStream(request: IncomingMessage, socket: Duplex, nodeFor: NodeFor, streams: PeerStreams): void {
+export function acceptStream(
+  request: IncomingMessage,
+  socket: Duplex,
+  { caller, nodeFor }: Authenticated,
+  streams: PeerStreams,
+): void {
   const { method, httpVersion, headers } = request;
   if (method !== 'GET' || httpVersion !== '1.1' || headers.upgrade?.toLowerCase() !== STREAM_PROTOCOL) {
     throw new ProtocolError(`expected an HTTP/1.1 GET request with an upgrade to ${STREAM_PROTOCOL}`);
@@ -167,7 +185,7 @@ export function acceptStream(request: IncomingMessage, socket: Duplex, nodeFor: 
   socket.write(responseHead);
   // Unref the socket, so that a connected peer does not keep an otherwise idle process alive.
   request.socket.setTimeout(0).setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY_MS).unref();
-  streams.add(new ServerStream({ streams, inbound, from: envelope.from, request, socket }));
+  streams.add(new ServerStream({ streams, inbound, caller, from: envelope.from, request, socket }));
 }
 
 /** Parses the identities in an upgrade request. Returns `null` for a test upgrade, which has none. */

@@ -1,4 +1,5 @@
 /** Sends one HTTP request to a peer on a new connection, and translates failures into errors with a remedy. */
+
 import { lookup } from 'node:dns';
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { LookupFunction } from 'node:net';
@@ -9,10 +10,12 @@ import { fromRemoteFailure, remoteFailure } from '../../codec/remote-error.ts';
 import { validate } from '../../codec/schema.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
 import { http, https } from '../../system/node-http.ts';
-import { AUTH_HINT, authenticateServer, bearerHeaders, type ExpectedNode } from './auth.ts';
+import { AUTH_HINT, authenticateServer, type ExpectedNode } from './auth.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
 import type { HttpHeaders } from './rejection.ts';
+import { readTls } from './tls.ts';
+import { bearerHeaders } from './tokens.ts';
 import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
 
 /** The target of a connection attempt, and the signal that aborts it. */
@@ -100,7 +103,7 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
     // By default Node.js allows 250 ms for each address of a name except the last. A peer on another continent needs
     // longer, so it would be unreachable if its name also has an IPv6 address without a route.
     autoSelectFamilyAttemptTimeout: Math.max(10, Math.ceil(connectTimeoutMs / 4)),
-    ...(typeof tls === 'function' ? tls() : tls),
+    ...(tls && readTls(tls)),
     ...address,
     method,
     path: prefix + route,

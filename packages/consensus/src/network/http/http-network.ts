@@ -1,4 +1,5 @@
 /** The client side of the HTTP network: one reconnecting connection per peer. `raftService` is the server side. */
+import { isDeepStrictEqual } from 'node:util';
 import { abortable } from '../../base/abort.ts';
 import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { encodeMessage } from '../../codec/message-bytes.ts';
@@ -17,19 +18,22 @@ import type {
   PeerRequest,
   PeerResponse,
 } from '../../ports/network.ts';
+import { systemClock } from '../../system/system-ports.ts';
 import { ClientStream } from './client-stream.ts';
 import { queueOf } from './frame-io.ts';
-import { type ConnectionDeps, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { type ConnectionDeps, type OpenedStream, openStream, requestHandshake, upgrade } from './handshake.ts';
 import { toUnreachable } from './http-client.ts';
 import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
+import { CREDENTIAL_CHECK_MS, checkedTls, hasExpired, readTls, verifiedCertificate } from './tls.ts';
+import { bearerHeaders } from './tokens.ts';
 
 /**
  * A `Network` that sends to each peer over one upgraded HTTP connection. The peers must serve `raftService`.
  *
  * @example
  * ```ts
- * const network = new HttpNetwork({ authToken: () => readFileSync(tokenFile, 'utf8').trim() });
+ * const network = new HttpNetwork({ authToken: { file: tokenFile } });
  * const secure = new HttpNetwork({ tls: { ca, cert, key } });
  * ```
  */
@@ -104,6 +108,9 @@ export class HttpNetwork implements Network {
  *
  * It connects on demand. While it is connecting, messages are queued. During the backoff, small messages are queued for
  * the next attempt and large ones are dropped. A failed attempt drops all queued messages.
+ *
+ * When the credentials change, a new stream replaces the open one, which is closed once its requests are complete. The
+ * peer can then withdraw the old credentials without interrupting a call.
  */
 class HttpConnection implements PeerConnection {
   /** The message size limit that was negotiated when the peer was last connected. */
@@ -115,6 +122,9 @@ class HttpConnection implements PeerConnection {
   #opening: Promise<void> | null = null;
   #stream: ClientStream | null = null;
   #backoffTimer: TimerHandle | null = null;
+  /** A stream with outdated credentials, whose requests are not complete yet. */
+  #retired: ClientStream | null = null;
+  #credentialTimer: TimerHandle | null = null;
   /** The messages that are queued until a stream is open. */
   readonly #queued: Message[] = [];
   #queuedBytes = 0;
@@ -164,6 +174,8 @@ class HttpConnection implements PeerConnection {
     this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was closed locally');
     this.#closing.abort(this.#lastError);
     this.#backoffTimer?.cancel();
+    this.#credentialTimer?.cancel();
+    this.#retired?.close(this.#lastError);
     this.#takeQueued();
     this.#stream?.close(this.#lastError);
     this.#stream = null;
@@ -199,16 +211,21 @@ class HttpConnection implements PeerConnection {
     }
   }
 
+  /** Opens a stream, which replaces the open one if there is one. */
   async #connect(): Promise<void> {
     try {
+      const credentials = credentialsOf(this.#deps.config);
       const opened = await openStream(this.#deps, this.#closing.signal);
-      const stream = new ClientStream(this.#deps, opened, (error) => this.#backOff(error));
+      const stream: ClientStream = new ClientStream(this.#deps, opened, (error) => this.#onLost(stream, error));
       if (this.#isClosed) {
         stream.close(this.#lastError);
         return;
       }
+      this.#retired?.close(this.#lastError);
+      this.#retired = this.#stream;
       this.#opening = null;
       this.#stream = stream;
+      this.#watchCredentials(credentials, opened);
       this.maxMessageBytes = opened.maxSendBytes - FRAME_HEADER_BYTES;
       // Reset the last error, so that a rejection is reported again if it recurs.
       this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was lost');
@@ -222,6 +239,39 @@ class HttpConnection implements PeerConnection {
     }
   }
 
+  #onLost(stream: ClientStream, error: Error): void {
+    if (stream === this.#stream && this.#opening === null) {
+      this.#backOff(error);
+      return;
+    }
+    // Its replacement is open, or is being opened.
+    this.#stream = stream === this.#stream ? null : this.#stream;
+    this.#deps.events.onUnreachable(error);
+  }
+
+  /** Replaces the stream once the credentials differ from `used`, or the peer's certificate has expired. */
+  #watchCredentials(used: object | null, opened: OpenedStream): void {
+    const { config } = this.#deps;
+    if (config.tls === undefined && typeof (config.authToken ?? '') === 'string') {
+      return;
+    }
+    this.#credentialTimer = config.timers.setTimer(CREDENTIAL_CHECK_MS, () => {
+      if (this.#retired?.isIdle === true) {
+        this.#retired.close(this.#lastError);
+        this.#retired = null;
+      }
+      const certificate = verifiedCertificate(opened.socket);
+      const isExpired = certificate !== null && hasExpired(certificate, systemClock.wallMs());
+      // A peer accepts only two streams, so the next replacement waits until the retired one is closed.
+      const isOutdated = this.#retired === null && !isDeepStrictEqual(credentialsOf(config, used) ?? used, used);
+      if (isExpired || isOutdated) {
+        void this.#open();
+      } else {
+        this.#watchCredentials(used, opened);
+      }
+    });
+  }
+
   /** Drops the queued messages, reports the error, and delays the next attempt. */
   #backOff(error: Error): void {
     if (this.#isClosed) {
@@ -232,6 +282,9 @@ class HttpConnection implements PeerConnection {
     if (this.#stream?.hasResponded === true) {
       this.#failures = 0;
     }
+    this.#credentialTimer?.cancel();
+    this.#retired?.close(error);
+    this.#retired = null;
     this.#opening = null;
     this.#stream = null;
     this.#lastError = error;
@@ -272,6 +325,25 @@ class HttpConnection implements PeerConnection {
         this.#deps.events.onUnreachable(this.#lastError);
       }
     });
+  }
+}
+
+/**
+ * Returns the credentials that a new connection would use, or `null` while they are invalid, as between the writes of a
+ * certificate and its key. An attempt to connect reports the reason.
+ */
+function credentialsOf({ authToken, tls }: HttpNetworkConfig, known: object | null = null): object | null {
+  try {
+    const options = tls === undefined ? {} : readTls(tls);
+    const { ca, cert, key, pfx } = options;
+    const credentials = { ...bearerHeaders(authToken), ca, cert, key, pfx };
+    // Validation is slow, so it is skipped while nothing has changed.
+    if (tls !== undefined && known !== null && !isDeepStrictEqual(credentials, known)) {
+      checkedTls(options);
+    }
+    return credentials;
+  } catch {
+    return null;
   }
 }
 

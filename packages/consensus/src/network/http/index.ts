@@ -3,7 +3,8 @@
  *
  * @module zlayer-consensus/network/http
  */
-export type { AuthToken, CertifiedNode, IdentifyCertificate } from './auth.ts';
+export type { CertifiedNode, IdentifyCertificate } from './auth.ts';
+export type { AccessOptions, Credential, Credentials } from './callers.ts';
 export { HttpNetwork } from './http-network.ts';
 export type {
   HttpNetworkOptions,
@@ -20,3 +21,5 @@ export type { RaftService } from './raft-service.ts';
 export { raftService } from './raft-service.ts';
 export type { RejectionKind } from './rejection.ts';
 export type { RaftServiceStats } from './server-stream.ts';
+export type { TlsFiles, TlsSource } from './tls.ts';
+export type { AuthToken } from './tokens.ts';

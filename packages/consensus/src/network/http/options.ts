@@ -16,7 +16,16 @@ import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } fro
 import type { Logger, Observer } from '../../ports/telemetry.ts';
 import { guardLogger, guardObserver } from '../../system/logging.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
-import { type AuthConfig, type AuthToken, type IdentifyCertificate, identifyByAltName, tokenProblems } from './auth.ts';
+import { type AuthConfig, type IdentifyCertificate, identifyByAltName } from './auth.ts';
+import {
+  ACCESS_OPTIONS,
+  type AccessConfig,
+  type AccessOptions,
+  credentialProblems,
+  DEFAULT_ACCESS,
+} from './callers.ts';
+import { checkedTls, type TlsSource } from './tls.ts';
+import { type AuthToken, tokenProblems } from './tokens.ts';
 
 /** Settings that `HttpNetwork` and `raftService` both have. Sizes are in bytes. */
 export interface SharedHttpSettings {
@@ -58,6 +67,8 @@ export interface HttpNetworkSettings extends SharedHttpSettings {
 
 /** The settings of `raftService`. */
 export interface RaftServiceSettings extends SharedHttpSettings {
+  /** If true, only clients are served: no caller has the role `peer`, or learns the members' addresses. Default `false`. */
+  readonly clientsOnly: boolean;
   /** The maximum number of open streams. Further upgrades are rejected. Default 1024. */
   readonly maxStreams: number;
   /**
@@ -89,16 +100,19 @@ export interface SharedHttpOptions extends Partial<Pick<SystemPorts, 'clock' | '
 /** Options for `HttpNetwork`. All are optional. */
 export interface HttpNetworkOptions extends Partial<HttpNetworkSettings>, SharedHttpOptions {
   /**
-   * Enables TLS, even if the object is empty. It is passed to `tls.connect` unchanged: `ca`, `servername`, `cert` and
-   * `key` for mutual TLS, and so on. A function is called for each new connection, so that certificates can be rotated.
+   * Enables TLS, even if the object is empty. It is passed to `tls.connect`: `ca`, `servername`, `cert` and `key` for
+   * mutual TLS, and so on. Files and functions are read once per second, and connections are replaced when they change.
    */
-  readonly tls?: ConnectionOptions | (() => ConnectionOptions);
+  readonly tls?: TlsSource<ConnectionOptions>;
   /** The source of backoff jitter. Default: the system's. */
   readonly random?: SystemPorts['random'];
 }
 
 /** Options for `raftService`. All are optional. */
-export interface RaftServiceOptions extends Partial<RaftServiceSettings>, SharedHttpOptions {
+export interface RaftServiceOptions
+  extends Partial<RaftServiceSettings>,
+    SharedHttpOptions,
+    Pick<AccessOptions, 'credentials' | 'authorize' | 'allowedHosts'> {
   /** Receives a rate-limited warning for rejected requests and streams. */
   readonly logger?: Logger;
   /** Receives the service's metrics. Default: the target's observer. */
@@ -123,7 +137,7 @@ export interface HttpNetworkConfig extends HttpNetworkSettings, SystemPorts, Aut
 }
 
 /** The resolved options of `raftService`. */
-export interface RaftServiceConfig extends RaftServiceSettings, Omit<SystemPorts, 'random'>, AuthConfig {
+export interface RaftServiceConfig extends RaftServiceSettings, Omit<SystemPorts, 'random'>, AccessConfig {
   readonly logger: Logger;
   readonly observer: Observer;
 }
@@ -152,6 +166,7 @@ export const DEFAULT_HTTP_NETWORK: HttpNetworkSettings = Object.freeze({
 export const DEFAULT_RAFT_SERVICE: RaftServiceSettings = Object.freeze({
   ...SHARED,
   maxQueueBytes: 64 * MIB,
+  clientsOnly: false,
   maxStreams: 1024,
   maxStreamsPerPeer: 2,
   frameTimeoutMs: 30_000,
@@ -175,19 +190,29 @@ export function resolveNetworkOptions(
 ): HttpNetworkConfig {
   const { rpcTimeoutMs = DEFAULT_HTTP_NETWORK.rpcTimeoutMs } = node;
   const defaults = { ...DEFAULT_HTTP_NETWORK, rpcTimeoutMs, ...SHARED_DEPS, random: systemRandom, tls: undefined };
-  return resolve('HttpNetwork', defaults, options, node);
+  const config = resolve('HttpNetwork', defaults, options, node);
+  if (options.tls !== undefined && typeof options.tls !== 'function') {
+    checkedTls(options.tls);
+  }
+  return config;
 }
 
 /** @throws ConfigError that lists every invalid option */
 export function resolveServiceOptions(options: RaftServiceOptions, target: RaftServiceTarget): RaftServiceConfig {
-  const defaults = { ...DEFAULT_RAFT_SERVICE, ...SHARED_DEPS, logger: undefined, observer: target.observer };
+  const defaults = {
+    ...DEFAULT_RAFT_SERVICE,
+    ...SHARED_DEPS,
+    ...DEFAULT_ACCESS,
+    logger: undefined,
+    observer: target.observer,
+  };
   const config = resolve('raftService', defaults, options, target.settings ?? {});
   return { ...config, logger: guardLogger(config.logger), observer: guardObserver(config.observer) };
 }
 
 /** `defaults` must have a field for every valid option. An option that is `undefined` gets its default. */
 function resolve<Config extends SharedHttpSettings>(
-  owner: string,
+  owner: 'HttpNetwork' | 'raftService',
   defaults: Config,
   options: SharedHttpOptions,
   node: Partial<NetworkSettings>,
@@ -195,7 +220,13 @@ function resolve<Config extends SharedHttpSettings>(
   checkOptions<object>(owner, options, Object.fromEntries(Object.keys(defaults).map((name) => [name, true])));
   const fields = Object.entries(defaults).map(([field, value]) => [field, Reflect.get(options, field) ?? value]);
   const config = Object.fromEntries(fields);
-  const invalid = [...invalidFields(config, RULES), ...tokenProblems(options)];
+  // A service must also reject tokens that are too short.
+  const sent = owner === 'HttpNetwork' && 'authToken' in options ? tokenProblems('authToken', options.authToken) : [];
+  const secretProblems = owner === 'raftService' ? credentialProblems(options) : sent;
+  const invalid = [
+    ...invalidFields(Object.fromEntries(fields.filter(([, value]) => value !== undefined)), RULES),
+    ...secretProblems,
+  ];
   const problems = invalid.length > 0 ? invalid : conflicts(config, node);
   if (problems.length > 0) {
     throw new ConfigError(problems);
@@ -209,12 +240,13 @@ const TIME = rule(
 );
 const PATH = /^(\/[\w.~-]+)+$/;
 
-const RULES: OptionRules<HttpNetworkSettings & RaftServiceSettings> = {
+const RULES: OptionRules<HttpNetworkSettings & RaftServiceSettings & AccessOptions> = {
+  ...ACCESS_OPTIONS,
   prefix: rule(
     'a path such as /raft, without a trailing slash',
     (value) => typeof value === 'string' && PATH.test(value),
   ),
-  allowUnauthenticated: BOOLEAN,
+  clientsOnly: BOOLEAN,
   maxFrameBytes: integerAtLeast(1024),
   maxQueueBytes: integerAtLeast(1024),
   maxPendingRequests: POSITIVE,

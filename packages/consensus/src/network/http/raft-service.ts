@@ -3,13 +3,16 @@ import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import type { SecureContextOptions } from 'node:tls';
 import { ConfigError, ConsensusError, ProtocolError } from '../../base/errors.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
+import { checkRole, limitRole } from '../../ports/access.ts';
 import { isClientId } from '../../ports/network.ts';
+import type { Observer } from '../../ports/telemetry.ts';
 import { http, https } from '../../system/node-http.ts';
-import { authenticateCaller, type NodeFor, requireMatch } from './auth.ts';
-import { acceptStream, handleHandshake } from './handshake.ts';
+import { type NodeFor, requireMatch } from './auth.ts';
+import { authenticateCaller } from './callers.ts';
+import { limitConnections } from './connection-limits.ts';
+import { type Authenticated, acceptStream, handleHandshake } from './handshake.ts';
 import { codeOf } from './http-client.ts';
 import {
   type RaftServiceConfig,
@@ -20,6 +23,7 @@ import {
 import { parseAddress } from './peer-address.ts';
 import { type HttpHeaders, HttpRejection } from './rejection.ts';
 import { PeerStreams, type RaftServiceStats } from './server-stream.ts';
+import type { TlsRotation } from './tls.ts';
 import { listenForUpgrades, serverOf, type UpgradeService } from './upgrade-listener.ts';
 import { NO_STREAM, nodeHeaders, ROUTES } from './wire.ts';
 
@@ -111,7 +115,7 @@ class HttpService {
     if (route === null) {
       throw new HttpRejection('no-such-endpoint', new ProtocolError('no such endpoint'));
     }
-    const nodeFor = this.#authenticate(request);
+    const { nodeFor } = this.#authenticate(request);
     const allow = route === ROUTES.stream ? 'GET' : 'POST';
     if (request.method !== allow) {
       const error = new ProtocolError(`method ${request.method} is not allowed; use ${allow}`);
@@ -125,7 +129,10 @@ class HttpService {
       throw new HttpRejection('no-such-endpoint', new ProtocolError(`no upgrade was received: ${hint}`), NO_STREAM);
     }
     listenForUpgrades(serverOf(request), this.#upgrades);
-    return await handleHandshake(request.headers, nodeFor, this.#closing.signal);
+    return await handleHandshake(request.headers, nodeFor, {
+      signal: this.#closing.signal,
+      clientsOnly: this.#config.clientsOnly,
+    });
   }
 
   #onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
@@ -143,19 +150,22 @@ class HttpService {
     }
   }
 
-  /** Checks the credential now. The returned function checks it against the node ID that the request claims. */
-  #authenticate(request: IncomingMessage): NodeFor {
-    const certified = authenticateCaller(request, this.#config);
-    return (from) => {
+  /** Checks the credential now. `nodeFor` checks it against the node ID that the request claims. */
+  #authenticate(request: IncomingMessage): Authenticated {
+    const authenticated = authenticateCaller(request, this.#config);
+    const caller = this.#config.clientsOnly ? limitRole(authenticated, 'admin') : authenticated;
+    const nodeFor: NodeFor = (from) => {
+      // A client has no node ID, so any certificate of the cluster is valid for it.
+      const nodeId = from !== null && isClientId(from) ? null : from;
+      checkRole(caller, nodeId === null ? { method: 'handshake', role: 'monitor' } : { method: 'join', role: 'peer' });
       const { inbound = null } = this.#target;
       if (inbound === null || this.#closing.signal.aborted) {
         throw notServing();
       }
-      // A client has no node ID, so any certificate of the cluster is valid for it.
-      const nodeId = from !== null && isClientId(from) ? null : from;
-      requireMatch(certified, { clusterName: inbound.identity().clusterName, nodeId });
+      requireMatch(authenticated.certified, { clusterName: inbound.identity().clusterName, nodeId });
       return inbound;
     };
+    return { caller, nodeFor };
   }
 
   #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {
@@ -191,11 +201,14 @@ function send(response: ServerResponse, status: number, headers: HttpHeaders, bo
   response.end(body);
 }
 
-interface PeerServerOptions {
-  /** The `host:port` at which peers reach the node. */
+interface NodeServerOptions {
+  /** The `host:port` at which the node is reached. */
   readonly address: string;
-  /** Enables mutual TLS: peers must present a valid certificate. */
-  readonly tls?: SecureContextOptions | undefined;
+  /** Enables TLS. */
+  readonly tls: TlsRotation | null;
+  /** If true, the TLS handshake fails without a valid client certificate. */
+  readonly needsCertificate: boolean;
+  readonly observer: Observer;
   /** Closes the server. */
   readonly signal: AbortSignal;
 }
@@ -204,12 +217,20 @@ interface PeerServerOptions {
  * Starts a server that serves only `service`, and resolves once it is listening.
  * @throws ConfigError if it cannot listen on the address
  */
-export async function startPeerServer(service: RaftService, options: PeerServerOptions): Promise<void> {
-  const { tls } = options;
-  const server =
-    tls === undefined
-      ? http.createServer(service)
-      : https().createServer({ ...tls, requestCert: true, rejectUnauthorized: true }, service);
+export async function startNodeServer(service: RaftService, options: NodeServerOptions): Promise<void> {
+  const { tls, needsCertificate, observer } = options;
+  let server: Server;
+  if (tls === null) {
+    server = http.createServer(service);
+  } else {
+    const secure = https().createServer(
+      { ...tls.current, requestCert: true, rejectUnauthorized: needsCertificate },
+      service,
+    );
+    tls.serve(secure);
+    server = secure;
+  }
+  limitConnections(server, { observer });
   service.attach(server);
   await listenAt(server, options);
 }

@@ -15,6 +15,7 @@ export type HttpHeaders = Readonly<Record<string, string>>;
 export type RejectionKind =
   | PeerRefusedReason
   | 'unauthenticated'
+  | 'forbidden'
   | 'not-ready'
   | 'malformed'
   | 'no-such-endpoint'
@@ -23,6 +24,7 @@ export type RejectionKind =
 /** The default HTTP status of each kind. */
 export const STATUSES: Readonly<Record<RejectionKind, number>> = {
   unauthenticated: 401,
+  forbidden: 403,
   version: 426,
   cluster: 409,
   superseded: 409,
@@ -38,6 +40,7 @@ export const STATUSES: Readonly<Record<RejectionKind, number>> = {
 /** The kind for each error code. `PEER_REFUSED` carries its own kind, and all other codes map to `failed`. */
 const KINDS: { readonly [code in ErrorCode]?: RejectionKind } = {
   UNAUTHENTICATED: 'unauthenticated',
+  PERMISSION_DENIED: 'forbidden',
   PROTOCOL: 'malformed',
   SERIALIZATION: 'malformed',
   BUSY: 'not-ready',
@@ -60,7 +63,8 @@ export class HttpRejection extends Error {
   readonly error: Error;
 
   constructor(kind: RejectionKind, error: Error, status: number = STATUSES[kind], headers: HttpHeaders = {}) {
-    super(error.message);
+    // The cause of a denial is the exception of the application's hook, which belongs in the log only.
+    super(kind === 'forbidden' && error.cause !== undefined ? `${error.message}: ${error.cause}` : error.message);
     this.kind = kind;
     this.status = status;
     this.headers = headers;

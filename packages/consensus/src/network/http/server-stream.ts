@@ -14,6 +14,7 @@ import { type Frame, type FrameType, frameBytes } from '../../codec/peer-frame.t
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
+import type { Caller } from '../../ports/access.ts';
 import {
   type Envelope,
   type InboundHandler,
@@ -21,7 +22,7 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
-import { isRevoked } from './auth.ts';
+import { isWithdrawn } from './callers.ts';
 import { FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
 import type { RaftServiceConfig } from './options.ts';
 import { type HttpRejection, type RejectionKind, STATUSES, toRejection } from './rejection.ts';
@@ -45,6 +46,7 @@ const PAST_IDS = 65_536;
 interface ServerStreamOptions {
   readonly streams: PeerStreams;
   readonly inbound: InboundHandler;
+  readonly caller: Caller;
   readonly from: NodeId;
   /** The upgrade request that opened the stream. */
   readonly request: IncomingMessage;
@@ -102,12 +104,12 @@ export class ServerStream implements PeerStream {
     return this.#receiver.bufferedBytes + this.#writer.waitingBytes;
   }
 
-  /** Closes the stream if its token was revoked, or if the peer has stalled for `frameTimeoutMs`. */
+  /** Closes the stream if its credential has expired or was withdrawn, or if the peer has stalled for too long. */
   check(): void {
-    const { request, streams } = this.#options;
-    const { authToken, frameTimeoutMs } = streams.config;
-    if (typeof authToken === 'function' && isRevoked(request.headers.authorization, authToken)) {
-      this.reject(new ConsensusError('UNREACHABLE', 'the token that opened this stream is no longer accepted'));
+    const { request, streams, caller } = this.#options;
+    const { frameTimeoutMs } = streams.config;
+    if (!caller.isAnonymous && isWithdrawn(request, streams.config, caller)) {
+      this.reject(new ConsensusError('UNREACHABLE', 'the credential that opened this stream is no longer accepted'));
     }
     const { bufferedBytes, isBlocked } = this.#receiver;
     const isStalled = !this.#hasReceivedFrame && (bufferedBytes > 0 || isBlocked);
@@ -202,15 +204,18 @@ export class ServerStream implements PeerStream {
       return;
     }
     this.#lastLargeId = isLarge ? id : this.#lastLargeId;
-    const { inbound, from, streams } = this.#options;
+    const { inbound, from, streams, caller } = this.#options;
     const abort = new AbortController();
     this.#handling.set(id, abort);
     streams.pendingRequests += 1;
     let response: PeerResponse;
     try {
       streams.limitRequests(from, this.#handling.size);
-      response = { type: 'ok', body: await inbound.request(from, request, { signal: abort.signal }) };
+      response = { type: 'ok', body: await inbound.request(from, request, { signal: abort.signal, caller }) };
     } catch (error) {
+      if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+        streams.counters.onRejected(error, this.#options.request);
+      }
       response = { type: 'failed', error: toRemoteFailure(error) };
     } finally {
       streams.pendingRequests -= 1;
@@ -276,7 +281,7 @@ interface PeerStream {
   readonly from: NodeId;
   /** The bytes of an incomplete inbound frame, plus those of responses that the peer has not read. */
   readonly bufferedBytes: number;
-  /** Checks the token and the frame timeout. Called once per second. */
+  /** Checks the credential and the frame timeout. Called once per second. */
   check(): void;
   /** Sends the error to the peer and closes the stream. */
   reject(error: Error): void;
@@ -423,10 +428,10 @@ export interface RaftServiceStats {
 const LOG_INTERVAL_MS = 10_000;
 
 /** Counts a service's traffic and rejections, and logs the rejections at a limited rate. */
-class ServiceCounters {
+export class ServiceCounters {
   messages = 0;
   requests = 0;
-  readonly #config: RaftServiceConfig;
+  readonly #config: Pick<RaftServiceConfig, 'clock' | 'logger' | 'observer'>;
   /** When each kind was last logged, and its count at that time. */
   readonly #logged = new Map<RejectionKind, { readonly atMs: number; readonly count: number }>();
   // Safe: the object has the keys of `STATUSES`.
@@ -435,7 +440,7 @@ class ServiceCounters {
     number
   >;
 
-  constructor(config: RaftServiceConfig) {
+  constructor(config: Pick<RaftServiceConfig, 'clock' | 'logger' | 'observer'>) {
     this.#config = config;
   }
 
@@ -456,7 +461,7 @@ class ServiceCounters {
     if (now.atMs >= last.atMs + LOG_INTERVAL_MS) {
       this.#logged.set(kind, now);
       const suppressed = now.count - last.count - 1;
-      logger.warn({ kind, remote: socket.remoteAddress ?? 'unknown', suppressed, reason }, 'rejected a peer request');
+      logger.warn({ kind, remote: socket.remoteAddress ?? 'unknown', suppressed, reason }, 'rejected a request');
     }
     return rejection;
   }

@@ -1,4 +1,5 @@
 /** Secure by default: without a token or a certificate, nodes connect only over loopback. */
+
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { createServer, type Server } from 'node:http';
@@ -61,7 +62,7 @@ function remoteServer(raft: RaftService): Server {
   return createServer(raft).prependListener('connection', pretendRemote);
 }
 
-const UPGRADE = { ...GOOD_HEADERS, host: 'x', connection: 'Upgrade', upgrade: 'zlayer-consensus' };
+const UPGRADE = { ...GOOD_HEADERS, host: 'localhost', connection: 'Upgrade', upgrade: 'zlayer-consensus' };
 
 /** A logger that records its warnings as JSON. */
 function recordingLogger(): { readonly logger: Logger; readonly lines: string[] } {
@@ -112,7 +113,7 @@ describe('without a token or certificates', () => {
       message: /cannot authenticate a server on another machine: set an authToken/,
     });
     assert.equal(handler.admitted.items.length + handler.refused.items.length, 0);
-    for (const options of [{ allowUnauthenticated: true }, { authToken: 'secret' }]) {
+    for (const options of [{ allowUnauthenticated: true }, { authToken: 'the-cluster-secret' }]) {
       assert.equal(await handshake(await openNetwork(t, options), addr), 2);
     }
   });
@@ -120,6 +121,24 @@ describe('without a token or certificates', () => {
   test('allowUnauthenticated accepts remote callers', async (t) => {
     const { addr } = await start(t, { allowUnauthenticated: true }, remoteServer);
     assert.equal((await call(addr)).status, 200);
+  });
+
+  test('a service rejects a foreign Host or Origin', async (t) => {
+    const { addr } = await start(t, { allowedHosts: ['Node-1'] });
+    for (const [headers, status] of [
+      [{ host: 'page.example:9000' }, 401],
+      [{ host: 'localhost:9000', origin: 'http://page.example:9000' }, 401],
+      [{ host: 'localhost:9000', origin: 'null' }, 401],
+      [{ host: 'localhost:9000', origin: 'http://localhost:9000' }, 200],
+      [{ host: '[::1]:9000' }, 200],
+      [{ host: 'node-1:9000' }, 200],
+    ] as const) {
+      assert.equal(
+        (await call(addr, { headers: { ...GOOD_HEADERS, ...headers } })).status,
+        status,
+        JSON.stringify(headers),
+      );
+    }
   });
 });
 
@@ -145,7 +164,9 @@ describe('a token', () => {
       () => undefined as never,
     ];
     for (const authToken of responses) {
-      const { addr } = await start(t, { authToken });
+      let read = (): string => 'the-cluster-secret';
+      const { addr } = await start(t, { authToken: () => read() });
+      read = authToken;
       const { status, headers, body } = await call(addr, { headers: { ...GOOD_HEADERS, authorization: 'Bearer x' } });
       assert.equal(status, 503);
       assert.equal(headers['x-zlayer-protocol'], undefined);
@@ -155,9 +176,9 @@ describe('a token', () => {
 
   test('that is revoked closes its streams, and the peer reconnects with the new token', async (t) => {
     const time = new ManualClock();
-    let accepted: () => readonly string[] = () => ['old', 'new'];
+    let accepted: () => readonly string[] = () => ['the-old-cluster-secret', 'the-new-cluster-secret'];
     const { addr, raft } = await start(t, { authToken: () => accepted(), clock: time, timers: time });
-    let shown = 'old';
+    let shown = 'the-old-cluster-secret';
     const network = await openNetwork(t, { authToken: () => shown, backoffMinMs: 1, backoffMaxMs: 1 });
     const events = new RecordingEvents();
     const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
@@ -171,11 +192,14 @@ describe('a token', () => {
     };
     time.advance(1000);
     await beat(2);
-    accepted = () => ['new'];
-    shown = 'new';
+    accepted = () => ['the-new-cluster-secret'];
+    shown = 'the-new-cluster-secret';
     time.advance(1000);
     connection.send(heartbeat(3));
-    assert.match((await events.unreachable.first()).message, /token that opened this stream is no longer accepted/);
+    assert.match(
+      (await events.unreachable.first()).message,
+      /credential that opened this stream is no longer accepted/,
+    );
     await beat(3);
     assert.equal(raft.stats().openStreams, 1);
   });
@@ -235,7 +259,7 @@ describe('a certificate', () => {
 
   test('is not trusted in a resumed session, which may outlive it', async (t) => {
     const { addr } = await startTls(t);
-    const request = `POST /raft/handshake HTTP/1.1\r\n${headerLines({ ...GOOD_HEADERS, host: 'x' })}\r\n`;
+    const request = `POST /raft/handshake HTTP/1.1\r\n${headerLines({ ...GOOD_HEADERS, host: 'localhost' })}\r\n`;
     const sessions: Buffer[] = [];
     const ask = async (session?: Buffer): Promise<readonly [isResumed: boolean, response: string]> => {
       const port = Number(addr.split(':')[1]);

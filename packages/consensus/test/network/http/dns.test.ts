@@ -10,7 +10,7 @@ import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { serve } from './http-fixture.ts';
 
 test('shares one DNS lookup among connection attempts while the DNS server does not respond', async (t) => {
-  const served = await serve(new RecordingHandler(2));
+  const served = await serve(new RecordingHandler(2), { allowedHosts: ['node-2.example'] });
   const lookups: Parameters<LookupFunction>[] = [];
   const lookup = t.mock.method(dns, 'lookup', (...lookupArgs: Parameters<LookupFunction>) => lookups.push(lookupArgs));
   syncBuiltinESMExports();
@@ -42,7 +42,7 @@ test('shares one DNS lookup among connection attempts while the DNS server does 
 });
 
 test('gives each address of a host name a quarter of connectTimeoutMs', async (t) => {
-  const served = await serve(new RecordingHandler(2));
+  const served = await serve(new RecordingHandler(2), { allowedHosts: ['node-2.example'] });
   const network = new HttpNetwork({ connectTimeoutMs: 8000 });
   t.after(async () => {
     await network.close();

@@ -29,19 +29,20 @@ function bearer(token: string): Record<string, string> {
   return { ...GOOD_HEADERS, authorization: `Bearer ${token}` };
 }
 
-const UPGRADE_LINE = 'GET /raft/stream HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
+const UPGRADE_LINE =
+  'GET /raft/stream HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
 
 describe('admission of peers', () => {
   test("N-02 validates all of a request's claims about its sender before it reaches the node", async (t) => {
-    const { addr, handler, service, server } = await start(t, { authToken: 'secret' });
+    const { addr, handler, service, server } = await start(t, { authToken: 'the-cluster-secret' });
     service.attach(server);
-    const good = bearer('secret');
+    const good = bearer('the-cluster-secret');
     const cases: readonly [string, Record<string, string>, handshake: number, stream: number][] = [
       ['no token', { ...GOOD_HEADERS }, 401, 401],
-      ['another token', bearer('Secret'), 401, 401],
-      ['a longer token', bearer('secrets'), 401, 401],
+      ['another token', bearer('The-cluster-secret'), 401, 401],
+      ['a longer token', bearer('the-cluster-secrets'), 401, 401],
       ['an empty token', bearer(''), 401, 401],
-      ['another scheme', { ...GOOD_HEADERS, authorization: 'Basic secret' }, 401, 401],
+      ['another scheme', { ...GOOD_HEADERS, authorization: 'Basic the-cluster-secret' }, 401, 401],
       ['the token', good, 200, 101],
       ['no version', without(good, 'x-zlayer-protocol'), 426, 426],
       ['the same version', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
@@ -139,7 +140,7 @@ describe('admission of peers', () => {
   });
 
   test('reveals nothing about the node in a 401', async (t) => {
-    const { addr } = await start(t, { authToken: 'secret' });
+    const { addr } = await start(t, { authToken: 'the-cluster-secret' });
     for (const path of ['/raft/handshake', '/raft/stream']) {
       const method = path === '/raft/stream' ? 'GET' : 'POST';
       const { status, headers, body } = await call(addr, { path, method });
@@ -153,7 +154,7 @@ describe('admission of peers', () => {
   });
 
   test('treats a 401 from a server that is not a node as retryable', async (t) => {
-    const network = new HttpNetwork({ authToken: 'secret' });
+    const network = new HttpNetwork({ authToken: 'the-cluster-secret' });
     t.after(async () => await network.close());
     await network.open(new RecordingHandler(1));
     for (const body of ['', '<html>no</html>', '{"code":"LOGIN","message":"log in"}']) {
@@ -178,19 +179,19 @@ describe('admission of peers', () => {
   });
 
   test('rotates tokens without downtime by accepting both and calling the function on each use', async (t) => {
-    const accepted = ['old', 'new'];
+    const accepted = ['the-old-cluster-secret', 'the-new-cluster-secret'];
     const { addr } = await start(t, { authToken: () => accepted });
-    let sent = 'old';
+    let sent = 'the-old-cluster-secret';
     const network = new HttpNetwork({ authToken: () => sent });
     t.after(async () => await network.close());
     await network.open(new RecordingHandler(1));
     const handshake = async (): Promise<number> => (await network.handshake(addr, { signal: neverAborted() })).nodeId;
     assert.equal(await handshake(), 2);
-    sent = 'new';
+    sent = 'the-new-cluster-secret';
     assert.equal(await handshake(), 2);
     accepted.shift();
     assert.equal(await handshake(), 2);
-    sent = 'old';
+    sent = 'the-old-cluster-secret';
     await assert.rejects(handshake(), (error) => {
       assert.ok(ConsensusError.is(error) && error.code === 'UNAUTHENTICATED' && error.retry === 'never');
       return /401.*authToken/.test(error.message);
@@ -198,7 +199,7 @@ describe('admission of peers', () => {
   });
 
   test('reports a wrong token once and does not retry immediately', async (t) => {
-    const { addr, service } = await start(t, { authToken: 'right' });
+    const { addr, service } = await start(t, { authToken: 'the-cluster-secret' });
     const network = new HttpNetwork({ authToken: 'wrong', backoffMinMs: 1, backoffMaxMs: 1 });
     t.after(async () => await network.close());
     await network.open(new RecordingHandler(1));
@@ -214,7 +215,7 @@ describe('admission of peers', () => {
   });
 
   test('compares token digests in constant time, against every accepted token', async (t) => {
-    const { isAuthorized } = await import('../../../src/network/http/auth.ts');
+    const { hasToken } = await import('../../../src/network/http/tokens.ts');
     const compare = t.mock.method(crypto, 'timingSafeEqual');
     syncBuiltinESMExports();
     t.after(() => {
@@ -222,14 +223,14 @@ describe('admission of peers', () => {
       syncBuiltinESMExports();
     });
     for (const [header, isRight] of [
-      ['Bearer a', true],
-      ['Bearer bb', true],
+      ['Bearer a-secret-of-16-characters', true],
+      ['Bearer another-secret-that-is-longer', true],
       ['Bearer c', false],
       ['nonsense', false],
       [undefined, false],
     ] as const) {
       compare.mock.resetCalls();
-      assert.equal(isAuthorized(header, ['a', 'bb']), isRight);
+      assert.equal(hasToken(header, ['a-secret-of-16-characters', 'another-secret-that-is-longer']), isRight);
       assert.equal(compare.mock.callCount(), 2, 'no early exit');
       for (const { arguments: operands } of compare.mock.calls) {
         assert.deepEqual(

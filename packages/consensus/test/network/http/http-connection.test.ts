@@ -131,16 +131,16 @@ describe('a connection that failed', () => {
   });
 
   test('retries a rejection after a long delay, and recovers once the token is correct', async (t) => {
-    const served = await serve(replyingHandler(), { authToken: 'new' });
+    const served = await serve(replyingHandler(), { authToken: 'the-new-cluster-secret' });
     t.after(async () => await served.close());
-    let authToken = 'old';
+    let authToken = 'the-old-cluster-secret';
     const options = { authToken: () => authToken, rejectedRetryMs: 30_000 };
     const { time, connection, events } = await connectTo(t, served.addr, options);
     connection.send(heartbeat(1));
     const rejection = await events.unreachable.first();
     assert.ok(rejection instanceof UnauthenticatedError);
     assert.match(rejection.message, /the tokens differ/);
-    authToken = 'new';
+    authToken = 'the-new-cluster-secret';
     time.advance(29_999);
     connection.send(heartbeat(2));
     await ticks();

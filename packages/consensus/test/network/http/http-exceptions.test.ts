@@ -48,7 +48,7 @@ describe('the service', () => {
     const served = await serve(handler);
     t.after(async () => await served.close());
     await call(served.addr);
-    const upgrade = { ...GOOD_HEADERS, host: 'x', connection: 'Upgrade', upgrade: 'zlayer-consensus' };
+    const upgrade = { ...GOOD_HEADERS, host: 'localhost', connection: 'Upgrade', upgrade: 'zlayer-consensus' };
     const open = async (): Promise<string> =>
       await sendBytes(served.addr, `GET /raft/stream HTTP/1.1\r\n${headerLines(upgrade)}\r\n`);
     handler.identity = fail;

@@ -101,7 +101,7 @@ describe('malformed requests', () => {
 
   test('get a response without waiting for their body', async (t) => {
     const { addr, expectUntouched } = await start(t);
-    const headers = headerLines({ ...GOOD_HEADERS, host: 'x', 'content-length': String(10 * 1024 * 1024) });
+    const headers = headerLines({ ...GOOD_HEADERS, host: 'localhost', 'content-length': String(10 * 1024 * 1024) });
     const response = await sendBytes(addr, `POST /raft/handshake HTTP/1.1\r\n${headers}\r\nhalf`);
     assert.match(response, /^HTTP\/1\.1 200 .*connection: close/is);
     await expectUntouched();

@@ -8,7 +8,7 @@ describe('HttpNetwork conforms to the network port', () => {
 });
 
 describe('HttpNetwork conforms to the network port with a token', () => {
-  const network = { authToken: 'secret' };
-  const service = { authToken: ['other', 'secret'] };
+  const network = { authToken: 'the-cluster-secret' };
+  const service = { authToken: ['another-cluster-secret', 'the-cluster-secret'] };
   runSuite(networkSuite({ create: () => createHttpFixture({ network, service }) }), test);
 });

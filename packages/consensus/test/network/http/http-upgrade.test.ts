@@ -55,7 +55,7 @@ async function sendHeartbeat(t: TestContext, addr: string): Promise<RecordingEve
   return events;
 }
 
-const H2C = 'host: x\r\nconnection: Upgrade, HTTP2-Settings, close\r\nupgrade: h2c\r\n';
+const H2C = 'host: localhost\r\nconnection: Upgrade, HTTP2-Settings, close\r\nupgrade: h2c\r\n';
 
 describe('upgrades', () => {
   test('are intercepted after the first request, on a server without an upgrade listener', async (t) => {
@@ -120,7 +120,7 @@ describe('upgrades', () => {
     await sendHeartbeat(t, addr);
     const response = await sendBytes(
       addr,
-      'GET /ws HTTP/1.1\r\nhost: x\r\nconnection: Upgrade\r\nupgrade: other\r\n\r\n',
+      'GET /ws HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\nupgrade: other\r\n\r\n',
     );
     assert.match(response, /^HTTP\/1\.1 101 Other/);
     assert.deepEqual(seen, ['/ws']);

@@ -74,7 +74,7 @@ export async function openStream(addr: string, from = 1): Promise<Socket> {
   const [host, port] = addr.split(':');
   const socket = connect(Number(port), host);
   socket.on('error', () => socket.destroy());
-  const upgrade = { ...GOOD_HEADERS, 'x-zlayer-from': String(from), host: 'x', connection: 'Upgrade' };
+  const upgrade = { ...GOOD_HEADERS, 'x-zlayer-from': String(from), host: 'localhost', connection: 'Upgrade' };
   socket.write(`GET /raft/stream HTTP/1.1\r\n${headerLines({ ...upgrade, upgrade: 'zlayer-consensus' })}\r\n`);
   const [first] = (await once(socket, 'data')) as [Buffer];
   assert.match(first.toString('latin1'), /^HTTP\/1\.1 101 /);

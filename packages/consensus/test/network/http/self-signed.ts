@@ -12,16 +12,29 @@ const OID_ECDSA_SHA256 = '2a8648ce3d040302';
 const OID_COMMON_NAME = '550403';
 const OID_SUBJECT_ALT_NAME = '551d11';
 const OID_BASIC_CONSTRAINTS = '551d13';
+const OID_EXTENDED_KEY_USAGE = '551d25';
+const OID_CLIENT_AUTH = '2b06010505070302';
 
-/** `uri`, if given, is added as an alternative name. */
-export function makeCertificate(commonName: string, uri?: string): Certificate {
+interface CertificateOptions {
+  /** Limits the certificate to client authentication. */
+  readonly isClientOnly?: boolean;
+}
+
+/** `uri`, if given, is added as an alternative name. The certificate is valid from 2020 until the end of 2049. */
+export function makeCertificate(
+  commonName: string,
+  uri?: string,
+  { isClientOnly = false }: CertificateOptions = {},
+): Certificate {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = sequence(tlv(0x06, hex(OID_ECDSA_SHA256)));
   const name = sequence(tlv(0x31, sequence(tlv(0x06, hex(OID_COMMON_NAME)), tlv(0x0c, Buffer.from(commonName)))));
   const validity = sequence(tlv(0x17, Buffer.from('200101000000Z')), tlv(0x17, Buffer.from('491231235959Z')));
   const uris = uri === undefined ? [] : [tlv(0x86, Buffer.from(uri))];
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
+  const usage = sequence(tlv(0x06, hex(OID_EXTENDED_KEY_USAGE)), tlv(0x04, sequence(tlv(0x06, hex(OID_CLIENT_AUTH)))));
   const extensions = sequence(
+    ...(isClientOnly ? [usage] : []),
     sequence(tlv(0x06, hex(OID_SUBJECT_ALT_NAME)), tlv(0x04, altNames)),
     // Marks the certificate as a CA, so that it can be its own trust anchor.
     sequence(tlv(0x06, hex(OID_BASIC_CONSTRAINTS)), tlv(0x04, sequence(tlv(0x01, hex('ff'))))),
@@ -38,7 +51,7 @@ export function makeCertificate(commonName: string, uri?: string): Certificate {
   );
   const signature = sign('sha256', body, privateKey);
   const certificate = sequence(body, algorithm, tlv(0x03, Buffer.concat([hex('00'), signature])));
-  const base64 = certificate.toString('base64').replaceAll(/(.{64})/g, '$1\n');
+  const base64 = certificate.toString('base64').replaceAll(/(.{64})(?!$)/g, '$1\n');
   return {
     cert: `-----BEGIN CERTIFICATE-----\n${base64}\n-----END CERTIFICATE-----\n`,
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
