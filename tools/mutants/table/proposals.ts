@@ -1,18 +1,19 @@
 /** Bugs in the results that clients receive (§8). */
 import type { Mutant } from '../mutant.ts';
 
-const PROPOSALS = 'packages/consensus/src/engine/proposals.ts';
+const TRACKER = 'packages/consensus/src/engine/batch-tracker.ts';
+const FORWARD = 'packages/consensus/src/rpc/forward-batch.ts';
 
 export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   {
     name: 'proposals-resolved-twice',
-    bug: 'An applied entry also resolves an overwritten proposal that waits at the same index on another node.',
+    bug: 'An applied batch also resolves the proposals of another batch, with results that are not theirs.',
     origin: '§8; similar to hashicorp/raft #145 and cockroach #1677, where a proposal got no result or a wrong one',
     patches: [
       {
-        file: PROPOSALS,
-        search: 'if (call.logId?.term !== applied.term) {',
-        replace: 'if (call.logId === null) {',
+        file: TRACKER,
+        search: 'each.term === entry.logId.term && isSameTag(each.tag, tag)',
+        replace: 'each.count === entry.count',
       },
     ],
     pinned: [17],
@@ -32,24 +33,38 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded-proposal-sent-again',
-    bug: 'A forwarded proposal is resent when its response is lost, and is applied twice.',
+    bug: 'The leader does not recognize a batch that is resent after a lost response, and appends it twice.',
     origin: '§8; etcd #18424',
     patches: [
       {
-        file: 'packages/consensus/src/rpc/forwarder.ts',
-        search: 'await leader.request(encoded, { signal: call.signal });',
-        replace:
-          'await leader.request(encoded, { signal: call.signal })' +
-          '.catch(() => leader.request(encoded, { signal: call.signal }));',
+        file: FORWARD,
+        search: 'decisions.bySequence.get(tag.sequence) ?? ',
+        replace: '',
       },
     ],
     pinned: [2],
   },
   {
     name: 'appended-request-resent',
-    bug: 'A node treats its forwarded and appended request as lost in any new term, so it is applied twice.',
+    bug: "A node treats its batch as lost as soon as it applies an entry of the batch's own term, so it is applied twice.",
     origin: 'a hazard of the forwarding protocol of this library',
-    patches: [{ file: PROPOSALS, search: ' && term < applied.term', replace: '' }],
+    patches: [
+      { file: TRACKER, search: 'batch.term < this.#applied.term', replace: 'batch.term <= this.#applied.term' },
+    ],
+    pinned: [2],
+  },
+  {
+    name: 'batch-appended-in-later-term',
+    bug: 'A leader appends a forwarded batch that names an earlier term. Its sender considers it lost and sends it again.',
+    origin: 'a hazard of the forwarding protocol of this library',
+    patches: [
+      { file: FORWARD, search: 'request.term !== group.core.term', replace: 'request.term > group.core.term' },
+      {
+        file: 'packages/consensus/src/engine/proposals.ts',
+        search: 'batch.term !== core.term',
+        replace: 'batch.term > core.term',
+      },
+    ],
     pinned: [2],
   },
   {

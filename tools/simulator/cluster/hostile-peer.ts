@@ -5,6 +5,7 @@
 
 import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeReport } from '../../../packages/consensus/src/cluster/node-report.ts';
+import { encodeBatch } from '../../../packages/consensus/src/codec/batch.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import { wrapPlain } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -96,11 +97,20 @@ export class HostilePeer {
     const junk = mutateBytes(new Uint8Array(random.below(40)), random, new Uint8Array(4));
     // A member forwards a client's payload that is not a valid request, although its checksum is correct.
     if (members.length > 0 && random.chance(0.5) && !isRequest(junk)) {
+      const from = random.pick(members);
+      const batch = encodeBatch({ nodeId: from, startId: random.below(2 ** 30), sequence: 1 }, [wrapPlain(junk)]);
+      const forwarded = {
+        term: node.core?.hardState.term ?? 1,
+        batch,
+        count: 1,
+        oldestSequence: 1,
+        wantsResults: false,
+      };
       const request: PeerRequest =
         junk.byteLength % 2 === 0
           ? encodeRequest('propose', { payload: wrapPlain(junk) }, 1000)
-          : encodeRequest('forward', { payloads: [wrapPlain(junk)] }, 1000);
-      this.#request(node, random.pick(members), request);
+          : encodeRequest('forward', forwarded, 1000);
+      this.#request(node, from, request);
       return;
     }
     const checksum = { at: { term: 1, index: random.below(100) }, method: 'crc32', value: String(random.below(10)) };

@@ -4,7 +4,6 @@
  */
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../base/errors.ts';
 import type { LogId } from '../core/ids.ts';
-import type { ResultMapper } from '../engine/proposals.ts';
 import { FailedRequest, thrownOf } from '../ports/apply-function.ts';
 import type { Codec } from '../ports/codec.ts';
 
@@ -51,14 +50,8 @@ export class ResultCodec {
     this.#codec = codec;
   }
 
-  /**
-   * Returns a mapper that passes a copy of the response to `mapResult`, or throws the error that the caller must receive.
-   */
-  copying<T>(mapResult: PayloadResultMapper<T>, payload: Uint8Array): ResultMapper<T> {
-    return (logId, response) => mapResult(logId, this.#copy(logId, response), payload);
-  }
-
-  #copy(logId: LogId, response: unknown): unknown {
+  /** Returns a copy of a response for a local caller, or throws the error that the caller must receive. */
+  copy(logId: LogId, response: unknown): unknown {
     checkApplied(logId, response);
     const held = captureResponse(this.#codec, response);
     return held instanceof EncodedResponse ? this.decode(logId, bytesOf(logId, held)) : held;

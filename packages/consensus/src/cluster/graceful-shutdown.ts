@@ -6,23 +6,21 @@ import { voterIds } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { Wait } from '../node/wait.ts';
 import { isLiveLeader } from '../rpc/leadership.ts';
-import type { Proposer } from '../rpc/proposer.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
 /**
  * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election. Takes
  * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
  */
-export async function prepareShutdown(runtime: Runtime, proposer: Proposer): Promise<void> {
+export async function prepareShutdown(runtime: Runtime): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.context;
   const deadline = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
       await transferLeadership(runtime, deadline);
     }
-    await proposer.drain(deadline);
     if (runtime.metrics().pendingProposals > 0) {
-      // The next leader either commits or overwrites them.
+      // The next leader either commits them, or receives them again from this node.
       await new Wait(runtime, deadline.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
     }
   } catch (error) {

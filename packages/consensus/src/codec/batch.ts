@@ -17,12 +17,15 @@ export interface BatchTag {
   readonly nodeId: NodeId;
   /** A random number that differs for each start of the node. */
   readonly startId: number;
-  /** Numbers the batches of one start, from 1. */
+  /** Increases with each batch of one start. */
   readonly sequence: number;
 }
 
 /** The tag of a batch for whose results no node waits. */
 export const NO_TAG: BatchTag = Object.freeze({ nodeId: 0, startId: 0, sequence: 0 });
+
+/** The most requests that a node puts into one batch, whatever `maxPayloadEntries` allows. */
+export const BATCH_REQUESTS_MAX = 1024;
 
 export const BATCH_HEADER_BYTES = 24;
 

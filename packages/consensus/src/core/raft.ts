@@ -18,7 +18,7 @@ import { handlePropose } from './handler/propose.ts';
 import { advanceReads, handleRead } from './handler/read-index.ts';
 import { handleSwitch, handleTick, nextDeadlineMs } from './handler/tick.ts';
 import { abandonTransfer, advanceTransfer, handleTransfer } from './handler/transfer.ts';
-import type { LogId, LogIndex, NodeId } from './ids.ts';
+import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { Input, StepTime } from './input.ts';
 import { assertNever, checkState, type Watermark } from './invariants.ts';
 import { sendCommitNotices, startRound } from './leader/heartbeat-round.ts';
@@ -90,6 +90,15 @@ export class RaftCore {
   get leaderId(): NodeId | null {
     const { leaderId, membership } = this.#core.state;
     return leaderId !== null && membership.effective.membership.nodes.has(leaderId) ? leaderId : null;
+  }
+
+  get term(): Term {
+    return this.#core.state.hardState.term;
+  }
+
+  /** The node to which this node is transferring leadership; `null` if there is no transfer. */
+  get transferTarget(): NodeId | null {
+    return this.#core.state.transfer?.to ?? null;
   }
 
   get lastIndex(): LogIndex {

@@ -34,12 +34,15 @@ import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } 
 /** A proposal's registration with admission control. */
 export class Ticket {
   readonly bytes: number;
+  /** The number of requests: more than one for a forwarded batch. */
+  readonly count: number;
   readonly sinceMs: number;
   /** The number of proposals that were pending when this one arrived. */
   readonly ahead: number;
   readonly isOwn: boolean;
 
-  constructor({ bytes, sinceMs, ahead, isOwn }: Ticket) {
+  constructor({ bytes, count, sinceMs, ahead, isOwn }: Ticket) {
+    this.count = count;
     this.bytes = bytes;
     this.sinceMs = sinceMs;
     this.ahead = ahead;
@@ -53,6 +56,12 @@ export class Ticket {
  * - `elsewhere`: the caller is on another node, whose own admission control keeps its queue short.
  */
 export type CallerLocation = 'here' | 'passing' | 'elsewhere';
+
+/** The size of one request, for which its payload suffices, or of the `count` requests of a forwarded batch. */
+export interface RequestSize {
+  readonly byteLength: number;
+  readonly count?: number;
+}
 
 export interface AdmissionControlDeps {
   readonly clock: Clock;
@@ -130,17 +139,17 @@ export class AdmissionControl {
   }
 
   /**
-   * Admits a proposal, which counts as pending until `leave`. If nothing else is pending, it may exceed the byte limit.
+   * Admits `count` requests, which are pending until `leave`. If nothing else is pending, they may exceed the byte limit.
    * @throws BusyError if one of the three checks fails
    */
   enter(
-    { byteLength }: Uint8Array,
+    { byteLength, count = 1 }: RequestSize,
     timeoutMs: number,
     nowMs: number = this.#deps.clock.nowMs(),
     caller: CallerLocation = 'here',
   ): Ticket {
     const isOwn = caller !== 'elsewhere';
-    const bytes = byteLength + OVERHEAD_BYTES;
+    const bytes = byteLength + count * OVERHEAD_BYTES;
     const isSustained = this.#overload.isSustained(nowMs);
     const delayMs = this.#delayMs(nowMs, isSustained, caller);
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
@@ -159,11 +168,11 @@ export class AdmissionControl {
       throw queueDelayError(delayMs);
     }
     this.#overload.onChange(nowMs, this.#count);
-    this.#throughput.onCall(nowMs, this.#count);
-    const ticket = new Ticket({ bytes, sinceMs: nowMs, ahead: this.#count, isOwn });
+    this.#throughput.onCall(nowMs, this.#count, count);
+    const ticket = new Ticket({ bytes, count, sinceMs: nowMs, ahead: this.#count, isOwn });
     this.#bytes += bytes;
-    this.#count += 1;
-    this.#ownCount += isOwn ? 1 : 0;
+    this.#count += count;
+    this.#ownCount += isOwn ? count : 0;
     return ticket;
   }
 
@@ -171,12 +180,12 @@ export class AdmissionControl {
   leave(ticket: Ticket, respondedMs: number | null): void {
     if (respondedMs !== null) {
       this.#throughput.onResponse(respondedMs, ticket, this.#count > QUEUE_MIN || this.#cachedRejection !== null);
-      this.#overload.onChange(respondedMs, this.#count - 1);
+      this.#overload.onChange(respondedMs, this.#count - ticket.count);
       this.#lastLatencyMs = respondedMs - ticket.sinceMs;
     }
     this.#bytes -= ticket.bytes;
-    this.#count -= 1;
-    this.#ownCount -= ticket.isOwn ? 1 : 0;
+    this.#count -= ticket.count;
+    this.#ownCount -= ticket.isOwn ? ticket.count : 0;
     if (this.#cachedRejection?.isFromLeader === false) {
       this.#cachedRejection = null;
     }

@@ -14,7 +14,7 @@ import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
-import type { AdmissionControl, CallerLocation, Ticket } from './admission.ts';
+import type { AdmissionControl, CallerLocation, RequestSize, Ticket } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
 /** Describes what a call waits for. All calls of one kind share the same object. */
@@ -31,51 +31,44 @@ export interface CallKind {
   readonly countedAs?: 'read' | 'request' | 'change';
 }
 
-export interface Caller {
-  readonly resolve: (value: unknown) => void;
-  readonly reject: (error: unknown) => void;
-}
+const ignore = (): void => undefined;
 
 /**
  * A pending call. Like the other per-request records, it is a class rather than an object literal. Once objects from a
  * literal survive a collection, V8 allocates later ones in the old generation. There they keep their referents alive,
  * and collections take ten times as long.
  */
-export class Call implements Caller {
-  /** Identifies the call in inputs to the core and in the effects that complete it. */
-  readonly id: number;
+export class Call {
+  /** Identifies the call in inputs to the core and in the effects that complete it. `Calls.open` assigns it. */
+  id = 0;
   readonly kind: CallKind;
+  /** The number of requests that the call stands for: more than one for a forwarded batch. */
+  readonly count: number;
   readonly deadlineMs: number;
   readonly timeoutMs: number;
-  readonly resolve: Caller['resolve'];
-  readonly reject: Caller['reject'];
+  resolve: (value: unknown) => void = ignore;
+  reject: (error: unknown) => void = ignore;
   /** See `CallKind`. For a proposal, this becomes true when it is passed to the core or forwarded. */
   mayHaveEffect: boolean;
   /** False once the call has ended. */
   isWaiting = true;
   /** The log ID of the call's entry, once it has been appended. */
   logId: LogId | null = null;
+  /** True if the leader has applied the request, while the call still waits for this node to apply it. */
+  isApplied = false;
   /** The last error that delayed the call. At the deadline it is reported instead of a `TimeoutError`. */
   lastError: Error | null = null;
   ticket: Ticket | null = null;
   /** Removes the listener from the call's abort signal. */
   stopListening: (() => void) | null = null;
 
-  constructor(id: number, kind: CallKind, time: Pick<Call, 'deadlineMs' | 'timeoutMs'>, caller: Caller) {
-    this.id = id;
+  constructor(kind: CallKind, limit: TimeLimit, nowMs: number, count: number = 1) {
     this.kind = kind;
-    this.deadlineMs = time.deadlineMs;
-    this.timeoutMs = time.timeoutMs;
-    this.resolve = caller.resolve;
-    this.reject = caller.reject;
+    this.count = count;
+    this.deadlineMs = limit.deadlineMs ?? nowMs + limit.timeoutMs;
+    this.timeoutMs = limit.timeoutMs;
     this.mayHaveEffect = kind.mayHaveEffect === true;
   }
-}
-
-export interface WaitOptions extends TimeLimit {
-  /** If present, the call is subject to admission control with this payload. */
-  readonly payload?: Uint8Array | null;
-  readonly caller?: CallerLocation;
 }
 
 export interface CallsDeps {
@@ -116,55 +109,59 @@ export class Calls {
   }
 
   /** Registers a call and passes it to `start`, which begins the work. If `start` throws, the call is rejected. */
-  wait<T>(kind: CallKind, options: WaitOptions, start: (call: Call) => void): Promise<T> {
+  wait<T>(kind: CallKind, limit: TimeLimit, start: (call: Call) => void): Promise<T> {
+    const call = new Call(kind, limit, limit.deadlineMs === undefined ? this.#deps.clock.nowMs() : 0);
+    const promise = this.promise<T>(call);
+    try {
+      if (this.open(call, limit.signal)) {
+        start(call);
+      }
+    } catch (error) {
+      this.reject(call.id, error);
+    }
+    return promise;
+  }
+
+  /** Returns a promise that settles with the call. */
+  promise<T>(call: Call): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       // Safe: the code that resolves the call knows its kind, and therefore its result type.
-      const call = this.open(kind, options, resolve as (value: unknown) => void, reject);
-      try {
-        start(call);
-      } catch (error) {
-        this.reject(call.id, error);
-      }
+      call.resolve = resolve as Call['resolve'];
+      call.reject = reject;
     });
   }
 
   /**
-   * Like `wait`, with callbacks instead of a promise.
-   * @throws BusyError, the signal's reason, or the error that stopped the node
+   * Registers a call. With a `size`, it is subject to admission control. Returns false if the
+   * call was rejected instead: with `BusyError`, the signal's reason, or the error that stopped the node.
    */
-  open(
-    kind: CallKind,
-    options: WaitOptions,
-    resolve: (value: unknown) => void,
-    reject: (error: unknown) => void,
-  ): Call {
-    const { signal, timeoutMs, payload = null } = options;
-    if (this.#stopped !== null) {
-      throw this.#stopped;
+  open(call: Call, signal: AbortSignal | undefined, size: RequestSize | null = null, caller?: CallerLocation): boolean {
+    const { kind, count, deadlineMs, timeoutMs } = call;
+    if (this.#stopped !== null || signal?.aborted === true) {
+      call.isWaiting = false;
+      call.reject(this.#stopped ?? signal?.reason);
+      return false;
     }
-    signal?.throwIfAborted();
-    const deadlineMs = options.deadlineMs ?? this.#deps.clock.nowMs() + timeoutMs;
-    let ticket: Ticket | null = null;
     try {
       this.#requireCapacity(kind);
-      if (payload !== null) {
-        ticket = this.#deps.admission.enter(payload, timeoutMs, deadlineMs - timeoutMs, options.caller);
+      if (size !== null) {
+        call.ticket = this.#deps.admission.enter(size, timeoutMs, deadlineMs - timeoutMs, caller);
       }
     } catch (error) {
-      this.#countFailure(kind, error);
-      throw error;
+      this.#countFailure(call, error);
+      call.isWaiting = false;
+      call.reject(error);
+      return false;
     }
     this.#lastId += 1;
-    const id = this.#lastId;
-    const call = new Call(id, kind, { deadlineMs, timeoutMs }, { resolve, reject });
-    call.ticket = ticket;
-    call.stopListening = signal === undefined ? null : this.#listen(id, signal);
-    this.#calls.set(id, call);
+    call.id = this.#lastId;
+    call.stopListening = signal === undefined ? null : this.#listen(call.id, signal);
+    this.#calls.set(call.id, call);
     if (kind.countedAs !== undefined) {
-      this.#counts[kind.countedAs] += 1;
+      this.#counts[kind.countedAs] += count;
     }
     this.#deadlines.note(deadlineMs);
-    return call;
+    return true;
   }
 
   /** Returns a rejected promise while admission control rejects all proposals, and `null` otherwise. */
@@ -244,7 +241,7 @@ export class Calls {
   reject(id: number, error: unknown): void {
     const call = this.#take(id);
     if (call !== undefined) {
-      this.#countFailure(call.kind, error);
+      this.#countFailure(call, error);
       call.reject(error);
     }
   }
@@ -256,8 +253,10 @@ export class Calls {
       return;
     }
     const { leaderId, leaderNode } = this.#deps.hint();
-    const error = new IndeterminateError(reason, { logId: call.logId, leaderId, leaderNode, cause });
-    this.#countFailure(call.kind, error);
+    const { logId, isApplied } = call;
+    const message = isApplied ? 'the leader applied the request, but this node has not applied it yet' : reason;
+    const error = new IndeterminateError(message, { logId, leaderId, leaderNode, cause, isApplied });
+    this.#countFailure(call, error);
     call.reject(error);
   }
 
@@ -281,9 +280,9 @@ export class Calls {
   }
 
   /** Counts failed proposals and reads by error code. */
-  #countFailure({ countedAs }: CallKind, error: unknown): void {
+  #countFailure({ kind: { countedAs }, count }: Call, error: unknown): void {
     if (countedAs === 'read' || countedAs === 'request') {
-      this.#deps.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, 1);
+      this.#deps.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, count);
     }
   }
 
@@ -322,7 +321,7 @@ export class Calls {
     }
     call.isWaiting = false;
     if (call.kind.countedAs !== undefined) {
-      this.#counts[call.kind.countedAs] -= 1;
+      this.#counts[call.kind.countedAs] -= call.count;
     }
     const { admission, clock, observer } = this.#deps;
     const respondedMs = isResolved && call.kind.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;

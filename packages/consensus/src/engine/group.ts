@@ -1,7 +1,7 @@
 /** One Raft group on this node: the core, its input queue and its pending calls. A group performs no I/O. */
 
 import { ApplyQueue, type ApplyQueueDeps } from '../apply/apply-queue.ts';
-import { CorruptionError, NoClusterError } from '../base/errors.ts';
+import { CorruptionError, NoClusterError, type NotLeaderError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
@@ -15,23 +15,18 @@ import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
 import { CORRUPTION_HINT } from '../system/file-io.ts';
 import { AdmissionControl } from './admission.ts';
+import { BatchTracker } from './batch-tracker.ts';
 import { type CallKind, Calls, IndexWaiters } from './calls.ts';
 import { Changes } from './changes.ts';
-import { InputQueue } from './input-queue.ts';
-import { type Proposal, Proposals } from './proposals.ts';
+import { Proposals, type ProposalsDeps } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
 /** The synchronous callbacks of a group. All other output leaves the group as effects. */
-interface GroupHooks {
+interface GroupHooks
+  extends Pick<ProposalsDeps, 'notLeader' | 'check' | 'maxEntryBytes' | 'forward' | 'responses' | 'onInput'> {
   /** Returns the current leader and its address. */
   readonly hint: () => LeaderHint;
-  /** Throws for a request that must not be appended. */
-  readonly check: (payload: Uint8Array) => void;
-  /** Sends a proposal to the leader. */
-  readonly forward: (proposal: Proposal) => void;
-  /** Requests a step. */
-  readonly onInput: () => void;
 }
 
 export interface GroupDeps extends GroupHooks, Pick<ApplyQueueDeps, 'stateMachine'> {
@@ -72,6 +67,11 @@ export class Group {
   readonly admission: AdmissionControl;
   readonly calls: Calls;
   readonly proposals: Proposals;
+  readonly batches: BatchTracker;
+  /** Returns the error that refers a caller to the leader. */
+  readonly notLeader: () => NotLeaderError;
+  /** See `ProposalsDeps.check`. */
+  readonly check: ProposalsDeps['check'];
   readonly reads: Reads;
   readonly changes: Changes;
   readonly applyQueue: ApplyQueue;
@@ -80,13 +80,14 @@ export class Group {
   readonly #core: RaftCore;
   readonly #durableWaiters: IndexWaiters;
   readonly #onInput: () => void;
-  readonly #inputs = new InputQueue();
+  /** The inputs for the next step, in order of arrival. */
+  #inputs: Input[] = [];
   #role: RoleName = 'follower';
   #isStopped = false;
 
   constructor(deps: GroupDeps, initial: InitialState) {
     const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = deps;
-    const { hint, check, forward, onInput } = deps;
+    const { hint, notLeader, check, maxEntryBytes, forward, responses, onInput } = deps;
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
     this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.core = this.#core;
@@ -99,15 +100,24 @@ export class Group {
     const { calls } = this;
     this.#durableWaiters = new IndexWaiters(calls);
     const post = (input: Input): void => this.post(input);
+    this.notLeader = notLeader;
+    this.check = check;
+    this.batches = new BatchTracker(nodeId, initial.applied);
+    const { core, batches } = this;
     this.proposals = new Proposals({
+      nodeId,
+      config,
+      clock,
+      random,
+      core,
       calls,
-      hint,
+      batches,
+      responses,
+      notLeader,
       check,
+      maxEntryBytes,
       forward,
-      post: (proposal) => {
-        this.#inputs.propose(proposal);
-        onInput();
-      },
+      onInput,
     });
     this.reads = new Reads({ nodeId, calls, post, readableIndex: () => applyQueue.readableIndex });
     this.changes = new Changes({ nodeId, calls, post });
@@ -118,13 +128,13 @@ export class Group {
   }
 
   post(input: Input): void {
-    this.#inputs.post(input);
+    this.#inputs.push(input);
     this.#onInput();
   }
 
   /** Reports a durable write. A step is scheduled only if something is waiting for it, which is rare on a follower. */
   onPersisted(seq: number): void {
-    this.#inputs.post({ type: 'persisted', seq });
+    this.#inputs.push({ type: 'persisted', seq });
     if (this.core.awaitsDisk || !this.#durableWaiters.isEmpty || this.applyQueue.isHeldBack) {
       this.#onInput();
     }
@@ -133,9 +143,9 @@ export class Group {
   /** Reports progress of the applier. No step is scheduled: the core receives the new index with its next input. */
   onApplied(): void {
     const { applied, readableIndex } = this.applyQueue;
-    this.proposals.onApplied(applied);
+    this.batches.onApplied(applied);
     this.admission.onApplied(applied.index, this.core.knownCommitIndex);
-    this.#inputs.post({ type: 'applied', logId: applied });
+    this.#inputs.push({ type: 'applied', logId: applied });
     this.reads.onApplied(readableIndex ?? 0);
     this.#durableWaiters.advance(this.applyQueue.settledIndex);
   }
@@ -168,10 +178,9 @@ export class Group {
    */
   step(time: StepTime, execute: (effect: ExternalEffect) => void): void {
     this.reads.onTurn();
-    const inputs = this.#inputs.take(this.proposals, time);
-    if (this.#inputs.hasPending) {
-      this.#onInput();
-    }
+    const proposed = this.proposals.flush(time.nowMs);
+    const inputs = proposed.length === 0 ? this.#inputs : proposed.concat(this.#inputs);
+    this.#inputs = [];
     for (const effect of this.#core.stepAll(inputs, time)) {
       // An earlier effect may have stopped the node.
       if (this.#isStopped) {
@@ -180,6 +189,9 @@ export class Group {
       this.#dispatch(effect, execute);
     }
     this.#durableWaiters.advance(this.applyQueue.settledIndex);
+    if (this.proposals.needsStep) {
+      this.#onInput();
+    }
   }
 
   /** Ends all pending calls. */
@@ -198,7 +210,7 @@ export class Group {
         execute(effect);
         break;
       case 'proposed':
-        this.proposals.onProposed(effect);
+        this.batches.onProposed(effect);
         break;
       case 'read-granted':
         this.reads.onGranted(effect);

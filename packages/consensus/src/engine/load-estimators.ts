@@ -18,8 +18,9 @@ export const QUEUE_MIN = 256;
 /** Responses that are closer together than this belong to the same batch. */
 const BATCH_GAP_MS = 1;
 
-/** When a proposal arrived, and how many were pending at that time. */
+/** When `count` proposals arrived, and how many were pending at that time. */
 interface Arrival {
+  readonly count: number;
   readonly sinceMs: number;
   readonly ahead: number;
 }
@@ -79,17 +80,17 @@ export class ThroughputEstimator {
     return this.#lastLatencyMs;
   }
 
-  /** A proposal was admitted while `ahead` others were pending. */
-  onCall(nowMs: number, ahead: number): void {
+  /** `count` proposals were admitted while `ahead` others were pending. */
+  onCall(nowMs: number, ahead: number, count: number): void {
     this.#busySinceMs = ahead === 0 ? nowMs : this.#busySinceMs;
     // Throughput from before a queue formed says nothing about how fast the queue drains.
-    if (ahead === 0 || ahead === QUEUE_MIN) {
+    if (ahead === 0 || (ahead <= QUEUE_MIN && QUEUE_MIN < ahead + count)) {
       this.#start(nowMs);
     }
   }
 
   /** A proposal completed. `isQueued` is true if a queue is waiting behind it, or if proposals are being rejected. */
-  onResponse(nowMs: number, { sinceMs, ahead }: Arrival, isQueued: boolean): void {
+  onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
     const pauseMs = nowMs - this.#respondedMs;
     if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#stallMs) {
       this.#movingSinceMs = nowMs;
@@ -103,10 +104,10 @@ export class ThroughputEstimator {
     }
     this.#respondedMs = nowMs;
     // Responses at the very start of a window are not counted, because the time spent on them lies before it.
-    this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : 1;
+    this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : count;
     const latencyMs = nowMs - Math.max(sinceMs, this.#movingSinceMs);
     this.#lastLatencyMs = latencyMs;
-    this.#lastPerMs = (ahead + 1) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
+    this.#lastPerMs = (ahead + count) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
     if (sinceMs >= this.#movingSinceMs) {
       // The baseline can rise, but only to about double per sample, so that a single stall has little effect. The first
       // proposal of a burst cannot raise it: a long queue would then look normal and permit an even longer one.

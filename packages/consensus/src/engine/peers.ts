@@ -116,6 +116,15 @@ export class Peers {
     throw new PayloadTooLargeError(payload.byteLength, limitBytes, 'the maxFrameBytes of a majority');
   }
 
+  /** The size of the largest entry that every peer accepts, as far as their limits are known. */
+  get maxEntryBytes(): number {
+    let limitBytes = Number.POSITIVE_INFINITY;
+    for (const { connection } of this.#replicators.values()) {
+      limitBytes = Math.min(limitBytes, connection.maxMessageBytes ?? limitBytes);
+    }
+    return limitBytes - MESSAGE_OVERHEAD_BYTES;
+  }
+
   /** Returns the message of the last connection error for the peer, or `null` if there was none. */
   lastSendError(peer: NodeId): string | null {
     return this.#sendErrors.get(peer) ?? null;

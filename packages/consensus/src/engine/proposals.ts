@@ -1,323 +1,433 @@
 /**
- * Tracks each proposal from the call to its response. A proposal is appended in the next step, by this node or by the
- * leader. It then waits under its log ID until this node applies the entry at that index. If that entry has the same
- * term, the caller gets its response; otherwise the proposal was overwritten and certainly not applied.
+ * The write path, from a call to its batch. Every proposal takes the same route:
+ *
+ * 1. It waits in one queue until the next step in which a leader is available.
+ * 2. The step seals the queued proposals into batches. No proposal is ever delayed to fill a batch.
+ * 3. A leader appends each batch as one entry. A follower forwards it (`rpc/forward-batch.ts`).
+ * 4. The caller gets its result when this node applies the batch (`batch-tracker.ts`). The proposals of a batch that is
+ *    lost in a leader change return to the queue.
+ *
+ * Each proposal keeps its own promise, deadline, signal, log index and failure.
  */
-import type { BatchReceiver } from '../apply/applier.ts';
-import type { TimeLimit } from '../base/deadline.ts';
-import { NotLeaderError } from '../base/errors.ts';
-import { SerialMap } from '../base/serial-map.ts';
-import { encodeBatch, NO_TAG } from '../codec/batch.ts';
-import type { Effect } from '../core/effect.ts';
-import type { Entry } from '../core/entry.ts';
-import { type LogId, type LogIndex, NO_LOG_ID } from '../core/ids.ts';
-import { UnclaimedResults } from '../rpc/unclaimed-results.ts';
-import type { Call, CallKind, Calls } from './calls.ts';
-import { type LeaderHint, rejectionError } from './rejection-error.ts';
 
-/**
- * Converts the state machine's response into the caller's result, before the next entry is applied. It must not retain
- * the response, which may be part of the state. If it throws, the call is rejected with that error.
- */
+import type { PayloadResultMapper, ResultCodec } from '../apply/result-codec.ts';
+import type { TimeLimit } from '../base/deadline.ts';
+import type { ConsensusError, NotLeaderError } from '../base/errors.ts';
+import { isLeaderChange } from '../base/retry.ts';
+import {
+  BATCH_HEADER_BYTES,
+  BATCH_REQUESTS_MAX,
+  type BatchTag,
+  encodeBatch,
+  REQUEST_PREFIX_BYTES,
+} from '../codec/batch.ts';
+import type { ConsensusConfig } from '../config.ts';
+import { type LogId, logId, type NodeId, type Term } from '../core/ids.ts';
+import type { Input } from '../core/input.ts';
+import type { RaftCore } from '../core/raft.ts';
+import type { Clock, Random } from '../ports/clock.ts';
+import type { TraceCarrier } from '../ports/telemetry.ts';
+import { Batch, type BatchTracker } from './batch-tracker.ts';
+import { Call, type CallKind, type Calls } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
+
+/** Converts a copy of the state machine's response into the caller's result. If it throws, the call is rejected. */
 export type ResultMapper<T> = (logId: LogId, response: unknown) => T;
 
-export class Proposal {
-  readonly call: Call;
+/** Where a proposal may be appended, and what its caller waits for. */
+export interface Route {
+  /** If false, the proposal fails with `NotLeaderError` unless this node appends it. */
+  readonly mayForward: boolean;
+  /** If false, a result from the leader completes the call, even if this node has not applied the request yet. */
+  readonly waitsForApply: boolean;
+  /** If true, the result mapper receives the encoded response, to pass it on to another process. */
+  readonly isRemote?: boolean;
+  /** The context of the caller's span. */
+  readonly trace?: TraceCarrier;
+}
+
+export const LEADER_ONLY: Route = Object.freeze({ mayForward: false, waitsForApply: true });
+
+export const REQUEST: CallKind = Object.freeze({ what: 'the request', countedAs: 'request' });
+
+/** A batch of several requests is at most this large, so that small requests do not wait for a large one. */
+const BATCH_BYTES_MAX: number = 256 * 1024;
+
+/**
+ * A step stops taking proposals once they total this size. The limit keeps steps short: every byte is copied and
+ * checksummed, and no heartbeat is sent in the meantime.
+ */
+const STEP_BYTES_MAX: number = 1024 * 1024;
+
+/** The most proposals in calls to the leader. A burst queues on the follower instead of blocking the leader. */
+const FORWARDING_MAX = 2048;
+
+export class Proposal extends Call {
   /** Must not be modified. */
   readonly payload: Uint8Array;
-  /** `null` if the proposal came from another node, which gets the response by applying the entry itself. */
-  readonly mapResult: ResultMapper<unknown> | null;
-  /** Called with the entry's log ID once it is appended, before it is committed. */
-  readonly onAppended: ((at: LogId) => void) | null;
+  readonly route: Route;
+  readonly toResult: PayloadResultMapper<unknown>;
+  /** True if the proposal must be forwarded in a batch of its own. */
+  isAlone: boolean;
+  /** True if this node has checked the request as leader. `decoded` is the result of that check. */
+  isChecked = false;
+  decoded: unknown;
 
   constructor(
-    call: Call,
-    payload: Uint8Array,
-    mapResult: Proposal['mapResult'],
-    onAppended: Proposal['onAppended'] = null,
+    { payload, route, toResult }: Pick<Proposal, 'payload' | 'route' | 'toResult'>,
+    limit: TimeLimit,
+    nowMs: number,
   ) {
-    this.call = call;
+    super(REQUEST, limit, nowMs);
     this.payload = payload;
-    this.mapResult = mapResult;
-    this.onAppended = onAppended;
+    this.route = route;
+    this.toResult = toResult;
+    this.isAlone = route.trace !== undefined;
   }
 }
 
-/** The log ID of an appended proposal, or the reason why it was not appended. */
-export type AppendResult = LogId | { readonly error: unknown };
+/** A batch of this node's proposals. */
+export class LocalBatch extends Batch {
+  readonly proposals: readonly Proposal[];
+  readonly #owner: Proposals;
 
-export interface ProposalOptions extends TimeLimit {
-  /**
-   * True if the proposal already holds an admission ticket, for example because it is being retried after a leader
-   * change.
-   */
-  readonly isCounted?: boolean;
+  constructor(owner: Proposals, tag: BatchTag, term: Term, proposals: readonly Proposal[]) {
+    const payloads = proposals.map(({ payload }) => payload);
+    super(tag, term, encodeBatch(tag, payloads), proposals.length);
+    this.proposals = proposals;
+    this.#owner = owner;
+  }
+
+  get isAwaited(): boolean {
+    return this.proposals.some(({ isWaiting }) => isWaiting);
+  }
+
+  get needsResponses(): boolean {
+    return true;
+  }
+
+  onAppended({ term, index }: LogId): void {
+    let next = index;
+    for (const proposal of this.proposals) {
+      proposal.logId = logId(term, next);
+      next += 1;
+    }
+  }
+
+  onResult(position: number, _at: LogId, response: unknown, nowMs: number): void {
+    const proposal = this.proposals[position];
+    if (proposal !== undefined) {
+      this.#owner.complete(proposal, response, nowMs);
+    }
+  }
+
+  onNotApplied(error: ConsensusError | null): void {
+    this.#owner.retryOrReject(this.proposals, error);
+  }
+
+  onUnknown(reason: string): void {
+    this.#owner.abandon(this.proposals, reason);
+  }
 }
 
-interface ProposalsDeps {
+/** A batch that a follower has forwarded to this leader, while it waits for a step. */
+export interface QueuedBatch extends Batch {
+  /** Returns false if the batch must be dropped. Its call has then ended. */
+  markSubmitted(nowMs: number): boolean;
+}
+
+export interface ProposalsDeps {
+  readonly nodeId: NodeId;
+  readonly config: Pick<ConsensusConfig, 'maxPayloadEntries' | 'maxPayloadBytes'>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly core: Pick<RaftCore, 'isLeader' | 'leaderId' | 'term' | 'transferTarget'>;
   readonly calls: Calls;
-  readonly hint: () => LeaderHint;
-  /** Throws for a request that must not be appended. */
-  readonly check: (payload: Uint8Array) => void;
-  readonly post: (proposal: Proposal) => void;
-  /** Sends the proposal to the leader as soon as one is known. */
-  readonly forward: (proposal: Proposal) => void;
+  readonly batches: BatchTracker;
+  readonly responses: Pick<ResultCodec, 'copy' | 'encode'>;
+  /** Returns the error that refers a caller to the leader. */
+  readonly notLeader: () => NotLeaderError;
+  /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
+  readonly check: (payload: Uint8Array) => unknown;
+  /** The size of the largest entry that every peer accepts. */
+  readonly maxEntryBytes: () => number;
+  /** Sends a batch to the leader, and resolves once it needs no further call. Never rejects. */
+  readonly forward: (batch: LocalBatch) => Promise<void>;
+  /** Requests a step. */
+  readonly onInput: () => void;
 }
-
-const REQUEST: CallKind = Object.freeze({ what: 'the request', countedAs: 'request' });
-
-const ignore = (): void => undefined;
 
 export class Proposals {
   readonly #deps: ProposalsDeps;
-  /** The proposals passed to the core, oldest first. The core emits one `proposed` effect for each. */
-  readonly #submitted: Proposal[] = [];
-  /** Appended proposals, by log index. */
-  readonly #appended = new SerialMap<Proposal>();
-  readonly #unclaimed = new UnclaimedResults();
-  #applied: LogId = NO_LOG_ID;
+  readonly #startId: number;
+  #lastSequence: number;
+  /** The proposals since the last step, and the older ones that it left. */
+  #added: Proposal[] = [];
+  #queue: Proposal[] = [];
+  readonly #fromPeers: QueuedBatch[] = [];
+  #forwardingCount = 0;
+  /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
+  #pause: { readonly term: Term; readonly error: ConsensusError } | null = null;
 
   constructor(deps: ProposalsDeps) {
     this.#deps = deps;
+    this.#startId = Math.floor(deps.random.next() * Number.MAX_SAFE_INTEGER);
+    // If a restarted node draws the same number, as with a seeded generator, its tags still differ from its old ones.
+    this.#lastSequence = Math.max(0, Math.floor(deps.clock.wallMs())) * 1000;
   }
 
-  /** Validates a proposal and queues it for the next step of this node. */
-  add<T>(payload: Uint8Array, options: ProposalOptions, mapResult: ResultMapper<T>): Promise<T> {
-    const { signal, timeoutMs, deadlineMs, isCounted } = options;
-    const { calls, check, post } = this.#deps;
-    const waiting = { signal, timeoutMs, deadlineMs, payload: isCounted === true ? null : payload };
-    return calls.wait(REQUEST, waiting, (call) => {
-      check(payload);
-      post(new Proposal(call, payload, mapResult));
-    });
+  /** Proposes `payload`, which must not be modified afterwards, and resolves with the mapped response. */
+  add<T>(
+    payload: Uint8Array,
+    limit: TimeLimit,
+    toResult: PayloadResultMapper<T>,
+    route: Route = LEADER_ONLY,
+  ): Promise<T> {
+    const { clock, core, calls, onInput } = this.#deps;
+    const proposal = new Proposal({ payload, route, toResult }, limit, clock.nowMs());
+    const caller = route.waitsForApply ? 'here' : 'passing';
+    const promise = calls.promise<T>(proposal);
+    if (calls.open(proposal, limit.signal, payload, caller) && (!core.isLeader || this.#check(proposal))) {
+      this.#added.push(proposal);
+      onInput();
+    }
+    return promise;
   }
 
-  /** Like `add`, but the leader appends the proposal. The response still comes from this node's state machine. */
-  forward<T>(payload: Uint8Array, options: TimeLimit, mapResult: ResultMapper<T>): Promise<T> {
-    const { signal, timeoutMs, deadlineMs } = options;
-    const { calls, forward } = this.#deps;
-    return calls.wait(REQUEST, { signal, timeoutMs, deadlineMs, payload }, (call) =>
-      forward(new Proposal(call, payload, mapResult)),
+  /** Queues a follower's batch, which has been checked, for the next step. */
+  addFromPeer(batch: QueuedBatch): void {
+    this.#fromPeers.push(batch);
+    this.#deps.onInput();
+  }
+
+  /** The size up to which requests are combined into one batch. */
+  get maxBatchBytes(): number {
+    return Math.min(BATCH_BYTES_MAX, this.#deps.config.maxPayloadBytes, this.#deps.maxEntryBytes());
+  }
+
+  /** True if another step would append or forward something. */
+  get needsStep(): boolean {
+    return (
+      this.#fromPeers.length > 0 ||
+      (this.#queue.length > 0 && this.#forwardingCount < FORWARDING_MAX && !this.#isBlocked)
     );
   }
 
-  /** Takes over proposals that were waiting to be forwarded when this node became the leader. */
-  adopt(forwarded: readonly Proposal[]): void {
-    const { calls, check, post } = this.#deps;
-    for (const proposal of forwarded.filter(({ call }) => call.isWaiting)) {
-      try {
-        check(proposal.payload);
-        post(proposal);
-      } catch (error) {
-        calls.reject(proposal.call.id, error);
-      }
-    }
-  }
-
   /**
-   * Appends proposals that a follower forwarded. Resolves with the result for each as soon as all are appended or
-   * rejected, before they are committed. They count towards this node's admission limits until they are applied,
-   * because they delay later proposals.
+   * Seals the batches of one step. A follower forwards them; a leader returns them as inputs for the core. These must
+   * be the first inputs of the step, so that the term cannot change before they are appended.
    */
-  appendForPeer(
-    payloads: readonly Uint8Array[],
-    options: TimeLimit,
-    checkSent: (payload: Uint8Array) => void,
-  ): Promise<AppendResult[]> {
-    const { calls, check, post } = this.#deps;
-    const { timeoutMs, deadlineMs } = options;
-    const { promise, resolve } = Promise.withResolvers<AppendResult[]>();
-    const results = new Array<AppendResult>(payloads.length);
-    let missing = payloads.length;
-    let rejection: AppendResult | null = null;
-    for (const [at, payload] of payloads.entries()) {
-      const onAppended = (result: AppendResult): void => {
-        missing -= results[at] === undefined ? 1 : 0;
-        results[at] ??= result;
-        if (missing === 0) {
-          resolve(results);
-        }
-      };
-      let call: Call | null = null;
-      try {
-        if (rejection === null) {
-          call = calls.open(REQUEST, { timeoutMs, deadlineMs, payload, caller: 'elsewhere' }, ignore, (error) =>
-            onAppended({ error }),
-          );
-          checkSent(payload);
-          check(payload);
-          post(new Proposal(call, payload, null, onAppended));
-        }
-      } catch (error) {
-        if (call === null) {
-          rejection = { error };
-        } else {
-          calls.reject(call.id, error);
-        }
-      }
-      // Once admission control rejects one proposal, the rest of the batch is rejected too.
-      if (rejection !== null) {
-        onAppended(rejection);
-      }
+  flush(nowMs: number): Input[] {
+    const inputs: Input[] = [];
+    this.#flushFromPeers(inputs, nowMs);
+    this.#enqueueAdded();
+    if (this.#queue.length === 0 || this.#isBlocked) {
+      return inputs;
     }
-    return payloads.length === 0 ? Promise.resolve([]) : promise;
-  }
-
-  /**
-   * Retains the results of applied entries while a forwarded batch is in flight, because its entries may be applied
-   * before the leader's response names their log IDs. Returns a function to call once that response has arrived.
-   */
-  expectLogIds(): () => void {
-    return this.#unclaimed.keepFrom(this.#applied.index);
-  }
-
-  /** The leader appended a forwarded proposal at `at`. This node may already have applied that index. */
-  onAppended(proposal: Proposal, at: LogId): void {
-    const { call } = proposal;
-    call.logId = at;
-    if (at.index > this.#applied.index) {
-      if (at.term < this.#applied.term) {
-        this.#deps.calls.reject(call.id, this.#lostError());
+    const { core, batches } = this.#deps;
+    let bytes = 0;
+    while (this.#queue.length > 0 && bytes < STEP_BYTES_MAX && this.#forwardingCount < FORWARDING_MAX) {
+      const batch = this.#seal(nowMs);
+      if (batch === null) {
+        continue;
+      }
+      bytes += batch.payload.byteLength;
+      if (core.isLeader) {
+        inputs.push(batches.propose(batch));
       } else {
-        this.#await(proposal, at.index);
-      }
-      return;
-    }
-    const result = this.#unclaimed.get(at.index);
-    if (result === undefined) {
-      this.#deps.calls.abandon(call.id, 'the log ID of the request arrived after its result was discarded');
-    } else {
-      this.#resolve(proposal, result.logId, result.response);
-    }
-  }
-
-  /** Returns the payloads of a batch for the core, omitting proposals that have ended or are overdue. */
-  submit(batch: readonly Proposal[], nowMs: number): Uint8Array[] {
-    const { calls } = this.#deps;
-    const wanted: Proposal[] = [];
-    for (const proposal of batch) {
-      if (calls.markSubmitted(proposal.call.id, nowMs)) {
-        wanted.push(proposal);
-        this.#submitted.push(proposal);
+        batches.add(batch);
+        void this.#forward(batch);
       }
     }
-    return wanted.map(({ payload }) => encodeBatch(NO_TAG, [payload]));
+    return inputs;
   }
 
-  onProposed({ firstLogId, rejection }: Extract<Effect, { type: 'proposed' }>): void {
-    const { calls, hint } = this.#deps;
-    const proposal = this.#submitted.shift();
-    if (proposal === undefined) {
-      return;
-    }
-    if (rejection === null) {
-      proposal.call.logId = firstLogId;
-      proposal.onAppended?.(firstLogId);
-      this.#await(proposal, firstLogId.index);
-    } else {
-      calls.reject(proposal.call.id, rejectionError(rejection, hint().nodeId));
+  /** Drops the proposals that have ended, and tries a paused leader again. Call once per heartbeat interval. */
+  tick(): void {
+    this.#queue = this.#queue.filter(({ isWaiting }) => isWaiting);
+    this.#pause = null;
+    this.#deps.batches.prune();
+    if (this.needsStep) {
+      this.#deps.onInput();
     }
   }
 
-  /** See `ApplierDeps.claim`. */
-  claim(entry: Entry): BatchReceiver {
-    return {
-      decoded: null,
-      needsResponses: this.isAwaited(entry.logId.index),
-      onResult: (_position, applied, response, nowMs) => this.settle(applied, response, nowMs),
-    };
-  }
-
-  /** True if a caller on this node needs the response of the entry at `index`, or may still need it. */
-  isAwaited(index: LogIndex): boolean {
-    return (this.#appended.get(index)?.mapResult ?? null) !== null || this.#unclaimed.areKept;
-  }
-
-  /** Completes the proposal, if any, that is waiting for the index of an applied entry. */
-  settle(applied: LogId, response: unknown, nowMs?: number): void {
-    if (applied.term !== this.#applied.term) {
-      this.#dropOlder(applied);
-    }
-    this.#applied = applied;
-    const proposal = this.#appended.take(applied.index);
-    if (proposal === undefined) {
-      this.#unclaimed.add(applied, response);
-      return;
-    }
-    this.#resolve(proposal, applied, response, nowMs);
-  }
-
-  /** Abandons the proposals that a snapshot has skipped over. A snapshot does not contain their responses. */
-  onApplied(applied: LogId): void {
-    if (applied.index === this.#applied.index) {
-      return;
-    }
-    this.#applied = applied;
-    for (const { id } of this.#takeAppended(({ index }) => index <= applied.index)) {
-      this.#deps.calls.abandon(id, "a snapshot replaced this node's state before it applied the request");
-    }
-  }
-
-  /**
-   * Called when there has been no leader for too long. A future leader may or may not commit the appended proposals.
-   */
-  abandonAppended(): void {
-    for (const { id } of this.#takeAppended(() => true)) {
-      this.#deps.calls.abandon(id, 'the cluster has no leader');
-    }
-  }
-
-  #takeAppended(isMeant: (at: LogId) => boolean): Call[] {
-    const taken: Call[] = [];
-    for (const { call } of this.#appended.values()) {
-      if (call.logId !== null && isMeant(call.logId)) {
-        this.#appended.take(call.logId.index);
-        taken.push(call);
-      }
-    }
-    return taken;
-  }
-
-  /**
-   * An earlier proposal at the same index has an unknown outcome: a node that still has it may be elected and commit
-   * it.
-   */
-  #await(proposal: Proposal, index: LogIndex): void {
-    const before = this.#appended.set(index, proposal);
-    if (before !== undefined) {
-      this.#deps.calls.abandon(before.call.id, 'another leader appended a different entry at the same index');
-    }
-  }
-
-  /** Terms never decrease along the log, so entries of an earlier term at later indexes can never be committed. */
-  #dropOlder(applied: LogId): void {
-    // There may be thousands of proposals, so they share one error.
-    let error: NotLeaderError | null = null;
-    for (const { id } of this.#takeAppended(({ index, term }) => index > applied.index && term < applied.term)) {
-      error ??= this.#lostError();
-      this.#deps.calls.reject(id, error);
-    }
-  }
-
-  #resolve({ call, mapResult }: Proposal, applied: LogId, response: unknown, nowMs?: number): void {
-    const { calls } = this.#deps;
-    if (!call.isWaiting) {
-      return;
-    }
-    if (call.logId?.term !== applied.term) {
-      this.#deps.calls.reject(call.id, this.#lostError());
+  /** Completes an appended proposal with the response of the state machine. */
+  complete(proposal: Proposal, response: unknown, nowMs?: number): void {
+    const { calls, responses } = this.#deps;
+    // The caller receives this object, so it must be the proposal's own.
+    const at = proposal.logId;
+    if (!proposal.isWaiting || at === null) {
       return;
     }
     try {
-      calls.resolve(call.id, mapResult?.(call.logId, response), nowMs);
+      const copy = proposal.route.isRemote === true ? responses.encode(at, response) : responses.copy(at, response);
+      calls.resolve(proposal.id, proposal.toResult(at, copy, proposal.payload), nowMs);
     } catch (error) {
-      calls.reject(call.id, error);
+      calls.reject(proposal.id, error);
     }
   }
 
-  /** The error for a proposal that was overwritten. It was not applied, so it is safe to retry. */
-  #lostError(): NotLeaderError {
-    const { nodeId, leaderId, leaderNode } = this.#deps.hint();
-    return new NotLeaderError(nodeId, leaderId, leaderNode);
+  /**
+   * Handles proposals that certainly were not applied. After a leader change they return to the queue, and after any
+   * other error they fail. `cause` is `null` if they were lost with their term.
+   */
+  retryOrReject(proposals: readonly Proposal[], cause: ConsensusError | null): void {
+    const { core, calls, notLeader } = this.#deps;
+    const error = cause ?? notLeader();
+    if (!isLeaderChange(error)) {
+      for (const { id } of proposals) {
+        calls.reject(id, error);
+      }
+      return;
+    }
+    if (cause !== null) {
+      this.#pause = { term: core.term, error };
+    }
+    this.requeue(proposals, error);
   }
+
+  /** Returns proposals that were not applied to the queue. `error` is reported if they time out there. */
+  requeue(proposals: readonly Proposal[], error: ConsensusError | null): void {
+    const { calls, notLeader, onInput } = this.#deps;
+    for (const proposal of proposals) {
+      proposal.mayHaveEffect = false;
+      proposal.logId = null;
+      proposal.isChecked = false;
+      proposal.lastError = error;
+      if (!proposal.route.mayForward) {
+        calls.reject(proposal.id, error ?? notLeader());
+      }
+    }
+    // The sort restores the order of the calls if several batches return.
+    this.#queue = [...proposals, ...this.#queue].sort((a, b) => a.id - b.id);
+    onInput();
+  }
+
+  abandon(proposals: readonly Proposal[], reason: string): void {
+    for (const { id } of proposals) {
+      this.#deps.calls.abandon(id, reason);
+    }
+  }
+
+  get #isBlocked(): boolean {
+    const { core } = this.#deps;
+    return core.isLeader ? core.transferTarget !== null : core.leaderId === null || this.#pause?.term === core.term;
+  }
+
+  /** Returns the reason why this node cannot append, or cannot forward either. */
+  #obstacle(): ConsensusError {
+    const { nodeId, core, notLeader } = this.#deps;
+    const to = core.transferTarget;
+    return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
+  }
+
+  /** Moves the new proposals to the queue. Those that cannot wait for another leader fail here. */
+  #enqueueAdded(): void {
+    const added = this.#added;
+    if (added.length === 0) {
+      return;
+    }
+    this.#added = [];
+    if (this.#isBlocked) {
+      const { core, calls } = this.#deps;
+      const obstacle = this.#obstacle();
+      for (const proposal of added) {
+        proposal.lastError = this.#pause?.term === core.term ? this.#pause.error : obstacle;
+        if (!proposal.route.mayForward) {
+          calls.reject(proposal.id, obstacle);
+        }
+      }
+    }
+    if (this.#queue.length === 0) {
+      this.#queue = added;
+      return;
+    }
+    for (const proposal of added) {
+      this.#queue.push(proposal);
+    }
+  }
+
+  #flushFromPeers(inputs: Input[], nowMs: number): void {
+    const { core, batches, notLeader } = this.#deps;
+    for (let bytes = 0; bytes < STEP_BYTES_MAX; ) {
+      const batch = this.#fromPeers.shift();
+      if (batch === undefined) {
+        return;
+      }
+      if (batch.term !== core.term) {
+        batch.onNotApplied(notLeader());
+      } else if (batch.markSubmitted(nowMs)) {
+        bytes += batch.payload.byteLength;
+        inputs.push(batches.propose(batch));
+      }
+    }
+  }
+
+  /** Takes the next batch from the queue. Returns `null` if all proposals that it took have ended. */
+  #seal(nowMs: number): LocalBatch | null {
+    const { nodeId, config, core } = this.#deps;
+    const countMax = Math.min(BATCH_REQUESTS_MAX, config.maxPayloadEntries);
+    const proposals: Proposal[] = [];
+    let freeBytes = this.maxBatchBytes - BATCH_HEADER_BYTES;
+    let taken = 0;
+    for (const proposal of this.#queue) {
+      const bytes = proposal.isAlone && !core.isLeader ? Infinity : proposal.payload.byteLength + REQUEST_PREFIX_BYTES;
+      if (proposals.length === countMax || (proposals.length > 0 && bytes > freeBytes)) {
+        break;
+      }
+      taken += 1;
+      if (this.#submit(proposal, nowMs)) {
+        proposals.push(proposal);
+        freeBytes -= bytes;
+      }
+    }
+    this.#queue.splice(0, taken);
+    if (proposals.length === 0) {
+      return null;
+    }
+    this.#lastSequence += 1;
+    const tag = { nodeId, startId: this.#startId, sequence: this.#lastSequence };
+    const batch = new LocalBatch(this, tag, core.term, proposals);
+    batch.decoded = core.isLeader ? reusable(proposals.map(({ decoded }) => decoded)) : null;
+    return batch;
+  }
+
+  /** Returns false if the proposal has ended, or fails now. */
+  #submit(proposal: Proposal, nowMs: number): boolean {
+    const { core, calls, notLeader } = this.#deps;
+    if (!proposal.isWaiting) {
+      return false;
+    }
+    if (!core.isLeader && !proposal.route.mayForward) {
+      calls.reject(proposal.id, notLeader());
+      return false;
+    }
+    return (!core.isLeader || proposal.isChecked || this.#check(proposal)) && calls.markSubmitted(proposal.id, nowMs);
+  }
+
+  /** Rejects a request that must not be appended before it joins a batch, so that it fails alone. */
+  #check(proposal: Proposal): boolean {
+    try {
+      proposal.decoded = this.#deps.check(proposal.payload);
+      proposal.isChecked = true;
+    } catch (error) {
+      this.#deps.calls.reject(proposal.id, error);
+    }
+    return proposal.isChecked;
+  }
+
+  async #forward(batch: LocalBatch): Promise<void> {
+    this.#forwardingCount += batch.count;
+    await this.#deps.forward(batch);
+    this.#forwardingCount -= batch.count;
+    if (this.needsStep) {
+      this.#deps.onInput();
+    }
+  }
+}
+
+/** Returns the results of `ProposalsDeps.check` for a batch if the applier may use all of them, and otherwise `null`. */
+export function reusable(decoded: unknown[]): unknown[] | null {
+  return decoded.includes(undefined) ? null : decoded;
 }

@@ -15,6 +15,7 @@ import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
 import type { InboundHandler } from '../ports/network.ts';
 import type { Forwarder } from '../rpc/forwarder.ts';
+import { notLeaderError } from '../rpc/leadership.ts';
 import type { RpcServer } from '../rpc/server.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
@@ -142,13 +143,16 @@ export class Runtime {
         stateMachine,
         instanceId: identity.instanceId,
         hint: () => this.leaderHint(),
+        notLeader: () => notLeaderError(this),
+        responses: new ResultCodec(codec),
+        maxEntryBytes: () => this.#components.peers.maxEntryBytes,
         check: (payload) => {
           const { coordinator, peers } = this.#components;
           coordinator.checkDiskSpace();
           stateMachine.checkVersionAccepted(payload);
-          codec.check(peers.requireFitting(payload));
+          return codec.check(peers.requireFitting(payload));
         },
-        forward: (proposal) => this.forwarder.enqueue(proposal),
+        forward: (batch) => this.#components.batchSender.send(batch),
         onInput: () => this.#components.scheduler.schedule(),
       },
       initial,

@@ -13,7 +13,6 @@
  *
  * `StepScheduler` decides when the group processes its inputs. `Watchdog` runs the periodic checks.
  */
-
 import { Applier } from '../apply/applier.ts';
 import { callAll } from '../base/call-all.ts';
 import { BackgroundTask } from '../cluster/background-task.ts';
@@ -26,6 +25,7 @@ import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
+import { BatchSender } from '../rpc/forward-batch.ts';
 import { Forwarder } from '../rpc/forwarder.ts';
 import { Inbound } from '../rpc/inbound.ts';
 import { leaderHandlers } from '../rpc/leader-handlers.ts';
@@ -56,6 +56,7 @@ export interface Components {
   readonly applier: Applier;
   readonly snapshots: Snapshots;
   readonly forwarder: Forwarder;
+  readonly batchSender: BatchSender;
   readonly server: RpcServer;
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
@@ -92,7 +93,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   ]);
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
   const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
-  const scheduler = createScheduler(context, { router, ticker, applier, forwarder });
+  const scheduler = createScheduler(context, { router, ticker, applier });
   return {
     peers,
     inbound,
@@ -107,6 +108,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     applier,
     snapshots,
     forwarder,
+    batchSender: createBatchSender(context, forwarder),
     server,
     reporter,
     coordinator,
@@ -117,7 +119,7 @@ type ConnectionLookup = (peer: NodeId) => PeerConnection | null;
 
 function createScheduler(
   { group, clock, timers, waiters, fail }: NodeContext,
-  { router, ticker, applier, forwarder }: Pick<Components, 'router' | 'ticker' | 'applier' | 'forwarder'>,
+  { router, ticker, applier }: Pick<Components, 'router' | 'ticker' | 'applier'>,
 ): StepScheduler {
   return new StepScheduler({
     group,
@@ -127,7 +129,6 @@ function createScheduler(
     onTurn: () => {
       ticker.arm(group.core.deadlineMs);
       applier.advance();
-      forwarder.onStep();
       waiters.onChange();
     },
     onFailure: fail,
@@ -210,7 +211,7 @@ function createApplier(context: NodeContext, snapshots: () => Snapshots): Applie
       observer,
       codec,
       snapshots: () => snapshots().builder,
-      claim: (entry) => group.proposals.claim(entry),
+      claim: (entry) => group.batches.claim(entry),
       onRequestFailed: (logId, { isUndone, error }) => events.emit({ type: 'request-failed', logId, isUndone, error }),
       onApplied: () => {
         group.onApplied();
@@ -259,13 +260,13 @@ function createForwarder(
   connection: ConnectionLookup,
   syncPeers: () => void,
 ): Forwarder {
-  const { core, calls, proposals, admission } = group;
+  const { core, proposals, batches } = group;
   return new Forwarder({
     config,
     clock,
     timers,
-    calls,
     proposals,
+    batches,
     connection,
     hint: () => movedMembers.locateLeader(group.status),
     contactMs: () => {
@@ -274,7 +275,6 @@ function createForwarder(
       }
       return core.leaderId === null ? null : group.status.electionResetMs;
     },
-    onLeaderBusy: (error) => admission.onLeaderBusy(error),
     onFormerLeaderCallEnd: () => {
       if (stopped() === null) {
         syncPeers();
@@ -283,8 +283,22 @@ function createForwarder(
   });
 }
 
+function createBatchSender(
+  { clock, timers, config, group, stopSignal }: NodeContext,
+  forwarder: Forwarder,
+): BatchSender {
+  return new BatchSender({
+    clock,
+    timers,
+    config,
+    group,
+    stopSignal,
+    call: (request, timeoutMs) => forwarder.call('forward', request, { timeoutMs }),
+  });
+}
+
 function createServer(
-  { address, config, clock, codec, events, group, responses, stateMachine }: NodeContext,
+  { config, clock, codec, events, group, responses, stateMachine }: NodeContext,
   components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder'>,
 ): RpcServer {
   const { movedMembers, snapshots, coordinator, forwarder } = components;
@@ -296,7 +310,6 @@ function createServer(
     leaderHint: () => movedMembers.locateLeader(group.status),
     handlers: {
       ...leaderHandlers({
-        address,
         config,
         clock,
         group,

@@ -620,7 +620,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   async #close(): Promise<void> {
     try {
-      await prepareShutdown(this.#runtime, this.#proposer);
+      await prepareShutdown(this.#runtime);
     } finally {
       await this.raft.shutdown();
     }

@@ -173,7 +173,7 @@ export class Raft<Request, Response> {
     runtime.assertRunning();
     assertInCluster(runtime.group);
     const limit = timeLimit(options, runtime.context.config.proposeTimeoutMs);
-    return runtime.group.proposals.add(payload, limit, runtime.context.responses.copying(mapResult, payload));
+    return runtime.group.proposals.add(payload, limit, mapResult);
   }
 
   /**

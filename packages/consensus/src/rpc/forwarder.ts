@@ -1,23 +1,15 @@
 /** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
 
 import { type TimeLimit, withTimeout } from '../base/deadline.ts';
-import {
-  BusyError,
-  ConsensusError,
-  IndeterminateError,
-  NotLeaderError,
-  TimeoutError,
-  UnreachableError,
-} from '../base/errors.ts';
+import { ConsensusError, IndeterminateError, NotLeaderError, TimeoutError, UnreachableError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Calls } from '../engine/calls.ts';
-import type { Proposal, Proposals } from '../engine/proposals.ts';
+import type { BatchTracker } from '../engine/batch-tracker.ts';
+import type { Proposals } from '../engine/proposals.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { PeerConnection } from '../ports/network.ts';
 import type { Tracing } from '../ports/telemetry.ts';
-import { ForwardQueue } from './forward-queue.ts';
 import {
   callError,
   encodeRequest,
@@ -31,14 +23,13 @@ import {
 export interface ForwarderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly calls: Calls;
-  readonly proposals: Proposals;
+  readonly proposals: Pick<Proposals, 'tick'>;
+  readonly batches: Pick<BatchTracker, 'abandonAll'>;
   readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs' | 'heartbeatIntervalMs'>;
   readonly hint: () => LeaderHint;
   readonly connection: (peer: NodeId) => PeerConnection | null;
   /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
   readonly contactMs: () => number | null;
-  readonly onLeaderBusy: (error: BusyError) => void;
   /** Called when a call ends whose target is no longer the leader, so that an unneeded connection can be closed. */
   readonly onFormerLeaderCallEnd: () => void;
 }
@@ -57,7 +48,6 @@ export class Forwarder {
   /** `null` unless `traceRequests` is active on this node. */
   tracing: Tracing | null = null;
   readonly #deps: ForwarderDeps;
-  readonly #queue: ForwardQueue;
   readonly #inFlight = new Set<LeaderCall>();
   /** The `reject` functions of the promises that `untilIsolated` returned, and when each call began. */
   readonly #clientCalls = new Map<(error: Error) => void, number>();
@@ -68,33 +58,15 @@ export class Forwarder {
   #lastTickMs: number;
 
   constructor(deps: ForwarderDeps) {
-    const { clock, timers, calls, proposals, hint } = deps;
+    const { clock } = deps;
     this.#deps = deps;
     this.#lastContactMs = clock.nowMs();
     this.#lastTickMs = clock.nowMs();
-    this.#queue = new ForwardQueue({
-      clock,
-      timers,
-      calls,
-      proposals,
-      hint,
-      send: (payloads, timeoutMs) => this.call('forward', { payloads }, { timeoutMs }),
-    });
   }
 
   /** True while a response from `peer` is outstanding. Its connection must stay open, even if it has left the cluster. */
   hasCallsTo(peer: NodeId): boolean {
     return [...this.#inFlight].some(({ leaderId }) => leaderId === peer);
-  }
-
-  /** Queues a proposal for the next batch to the leader. See `Proposals.forward`. */
-  enqueue(proposal: Proposal): void {
-    this.#queue.add(proposal);
-  }
-
-  /** Call after every step of the core, in which a leader may have become known. */
-  onStep(): void {
-    this.#queue.wake();
   }
 
   /**
@@ -107,7 +79,7 @@ export class Forwarder {
     request: RequestOf<Name>,
     options: TimeLimit,
   ): Promise<ResponseOf<Name>> {
-    const { timers, hint, connection, onLeaderBusy, onFormerLeaderCallEnd } = this.#deps;
+    const { timers, hint, connection, onFormerLeaderCallEnd } = this.#deps;
     options.signal?.throwIfAborted();
     const { nodeId, leaderId, leaderNode } = hint();
     const leader = leaderId === null ? null : connection(leaderId);
@@ -130,14 +102,7 @@ export class Forwarder {
         }
       }
     });
-    try {
-      return unwrapResponse(method, response, leaderNode.addr).result;
-    } catch (error) {
-      if (error instanceof BusyError) {
-        onLeaderBusy(error);
-      }
-      throw error;
-    }
+    return unwrapResponse(method, response, leaderNode.addr).result;
   }
 
   /** Like `call`, for a client. An unreachable leader is reported as `NOT_LEADER`: another node may reach it. */
@@ -172,7 +137,7 @@ export class Forwarder {
 
   /** Call once per heartbeat interval. */
   tick(): void {
-    const { clock, config, proposals, hint, contactMs } = this.#deps;
+    const { clock, config, proposals, batches, hint, contactMs } = this.#deps;
     const { nodeId, leaderId } = hint();
     const nowMs = clock.nowMs();
     this.#lastContactMs = contactMs() ?? this.#lastContactMs;
@@ -188,9 +153,9 @@ export class Forwarder {
     // Two elections without a leader suggest that this node is partitioned and will not learn any outcome soon.
     this.#leaderlessSinceMs = leaderId === null ? (this.#leaderlessSinceMs ?? nowMs) : null;
     if (nowMs - (this.#leaderlessSinceMs ?? nowMs) >= 2 * config.electionTimeoutMaxMs) {
-      proposals.abandonAppended();
+      batches.abandonAll();
     }
-    this.#queue.tick();
+    proposals.tick();
     if (leaderId !== null && leaderId === this.#leaderId) {
       this.#abortCallsToOthers(leaderId);
     }

@@ -15,11 +15,12 @@ import {
   type ReportResponse,
   reportResponseSchema,
 } from '../cluster/node-report.ts';
+import { BATCH_REQUESTS_MAX } from '../codec/batch.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
 import { fromRemoteFailure, remoteFailure } from '../codec/remote-error.ts';
 import * as is from '../codec/schema.ts';
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { LogId, LogIndex, NodeId, Term } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { Message } from '../core/message.ts';
 import { type Identity, ROLES, type Role } from '../ports/access.ts';
@@ -27,13 +28,32 @@ import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '.
 import type { SnapshotHeader } from '../ports/snapshot-store.ts';
 import type { TraceCarrier } from '../ports/telemetry.ts';
 
-/** The most proposals in one `forward` call. */
-export const FORWARD_BATCH_MAX = 1024;
+/** The encoded response to one request of a forwarded batch, or the error that its caller must receive. */
+export type ForwardResult = Payload | { readonly error: RemoteFailure };
 
-/** The outcome of `count` consecutive proposals of a batch: appended from the log ID `first` on, or rejected. */
-export type ForwardResult =
-  | { readonly count: number; readonly first: LogId }
-  | { readonly count: number; readonly error: RemoteFailure };
+/** The leader's decision about a forwarded batch. */
+type ForwardDecision =
+  | {
+      readonly type: 'appended';
+      readonly firstIndex: LogIndex;
+      readonly results?: readonly ForwardResult[] | undefined;
+    }
+  | { readonly type: 'rejected'; readonly error: RemoteFailure }
+  /** The batch was not appended because of the requests at these positions. */
+  | { readonly type: 'invalid'; readonly errors: readonly { position: number; error: RemoteFailure }[] };
+
+interface ForwardRequest {
+  /** The only term in which the batch may be appended. */
+  readonly term: Term;
+  /** See `codec/batch.ts`. */
+  readonly batch: Uint8Array;
+  readonly count: number;
+  /** The sender will not send a batch with a lower sequence number again. */
+  readonly oldestSequence: number;
+  /** If true, the leader responds once it has applied the batch, and includes the results. */
+  readonly wantsResults: boolean;
+  readonly trace?: TraceCarrier | undefined;
+}
 
 /** A part of a snapshot that is being transferred. */
 export interface SnapshotChunk {
@@ -77,8 +97,8 @@ interface NewMember extends Forwarded {
 /** The request and response types of each method, by access level. */
 interface Signatures {
   peer: {
-    /** Appends a batch of proposals. The caller obtains the results by applying the entries itself. */
-    forward: [{ readonly payloads: readonly Uint8Array[] }, { readonly results: readonly ForwardResult[] }];
+    /** Appends a follower's batch of requests. See `forward-batch.ts`. */
+    forward: [ForwardRequest, ForwardDecision];
     /** ReadIndex (thesis §6.4). Call only the leader of the current term: it counts the call as a confirmation. */
     readIndex: [Empty, LogId];
     snapshot: [SnapshotChunk, SnapshotResponse];
@@ -86,7 +106,7 @@ interface Signatures {
     report: [NodeReport, ReportResponse];
   };
   write: {
-    /** Commits and applies one proposal, and returns the encoded result. */
+    /** Commits and applies one request of a client, and returns the encoded result. */
     propose: [Payload & { readonly trace?: TraceCarrier | undefined }, Payload & { readonly logId: LogId }];
     /** Calls the application's `onCall` handler, which must be idempotent. Its `roleOf` may require another role. */
     call: [Payload, Payload];
@@ -162,10 +182,31 @@ const trace = is.matching<TraceCarrier>(
   'an object of strings',
   (value) => typeof value === 'object' && value !== null && Object.values(value).every((v) => typeof v === 'string'),
 );
-const forwardResult = is.either<Extract<ForwardResult, { error: unknown }>, Extract<ForwardResult, { first: unknown }>>(
+type Decided<Type> = Extract<ForwardDecision, { type: Type }>;
+const forwardResult = is.either<{ error: RemoteFailure }, Payload>(
   'error',
-  is.object({ count: is.counter, error: remoteFailure }),
-  is.object({ count: is.counter, first: is.logId }),
+  is.object({ error: remoteFailure }),
+  is.object({ payload }),
+);
+const forwardDecision = is.either<Decided<'appended'>, Decided<'rejected' | 'invalid'>>(
+  'firstIndex',
+  is.object({
+    type: is.oneOf('appended'),
+    firstIndex: is.counter,
+    results: is.optional(is.array(forwardResult, BATCH_REQUESTS_MAX)),
+  }),
+  is.either<Decided<'rejected'>, Decided<'invalid'>>(
+    'error',
+    is.object({ type: is.oneOf('rejected'), error: remoteFailure }),
+    is.object({
+      type: is.oneOf('invalid'),
+      errors: is.array(is.object({ position: is.counter, error: remoteFailure }), BATCH_REQUESTS_MAX),
+    }),
+  ),
+);
+const batchCount = is.matching<number>(
+  `an integer from 1 to ${BATCH_REQUESTS_MAX}`,
+  (value) => Number.isInteger(value) && Number(value) >= 1 && Number(value) <= BATCH_REQUESTS_MAX,
 );
 const snapshotResponse = is.either<
   Extract<SnapshotResponse, { message: unknown }>,
@@ -188,8 +229,15 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     access: 'peer',
     idempotent: false,
     leaderOnly: true,
-    request: is.object({ payloads: is.array(payload, FORWARD_BATCH_MAX) }),
-    response: is.object({ results: is.array(forwardResult, FORWARD_BATCH_MAX) }),
+    request: is.object({
+      term: is.counter,
+      batch: payload,
+      count: batchCount,
+      oldestSequence: is.counter,
+      wantsResults: is.boolean,
+      trace: is.optional(trace),
+    }),
+    response: forwardDecision,
   },
   readIndex: { ...PEER_CONTROL, leaderOnly: true, request: empty, response: is.logId },
   snapshot: {

@@ -241,11 +241,11 @@ test('still limits a queue when the previous one drained before its throughput w
 
 test('does not raise the baseline latency for bursts that complete together', () => {
   const pace = new ThroughputEstimator(500);
-  pace.onResponse(1, { sinceMs: 1, ahead: 0 }, false);
+  pace.onResponse(1, { count: 1, sinceMs: 1, ahead: 0 }, false);
   for (let sinceMs = 1000; sinceMs < 3000; sinceMs += 200) {
-    pace.onCall(sinceMs, 0);
-    pace.onResponse(sinceMs + 190, { sinceMs, ahead: 0 }, true);
-    pace.onResponse(sinceMs + 195, { sinceMs, ahead: 5000 }, false);
+    pace.onCall(sinceMs, 0, 1);
+    pace.onResponse(sinceMs + 190, { count: 1, sinceMs, ahead: 0 }, true);
+    pace.onResponse(sinceMs + 195, { count: 1, sinceMs, ahead: 5000 }, false);
   }
   assert.equal(pace.shortQueueMs, 50);
 });

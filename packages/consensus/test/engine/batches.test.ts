@@ -24,10 +24,11 @@ test('handles the proposals of one event loop iteration in one step, one write a
   }
   await time.runTurn();
   assert.equal(steps.length, 1);
-  assert.deepEqual(node.logStore.writes, ['append 3-12']);
-  const indexes = [3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
-  assert.deepEqual(appendsIn(peers.takeSent(2)), [indexes]);
-  assert.deepEqual(appendsIn(peers.takeSent(3)), [indexes]);
+  assert.deepEqual(node.logStore.writes, ['append 3-3']);
+  // One entry holds all ten requests.
+  assert.equal(node.runtime.group.core.lastIndex, 12);
+  assert.deepEqual(appendsIn(peers.takeSent(2)), [[3]]);
+  assert.deepEqual(appendsIn(peers.takeSent(3)), [[3]]);
   await time.runTurns();
   assert.equal((await Promise.all(answers)).length, 10);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CorruptionError } from '../../src/base/errors.ts';
+import { CorruptionError, NotLeaderError } from '../../src/base/errors.ts';
 import { resolveConfig } from '../../src/config.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Input } from '../../src/core/input.ts';
@@ -9,7 +9,7 @@ import { type ExternalEffect, Group } from '../../src/engine/group.ts';
 import { loadInitialState } from '../../src/engine/recovery.ts';
 import { StepScheduler } from '../../src/engine/step-scheduler.ts';
 import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
-import { encodeText, FakeStateMachine } from '../support/fake-state-machine.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { steppedCore } from '../support/open-core.ts';
@@ -38,7 +38,10 @@ async function makeKit(found: Partial<InitialState> = {}) {
       random: START_PORTS.random,
       observer: new RecordingObserver(),
       hint: () => ({ nodeId: 1, leaderId: null, leaderNode: null }),
-      forward: () => undefined,
+      notLeader: () => new NotLeaderError(1, null, null),
+      forward: async () => undefined,
+      maxEntryBytes: () => Number.POSITIVE_INFINITY,
+      responses: { copy: () => null, encode: () => new Uint8Array(0) },
       check: () => undefined,
       stateMachine,
       onInput: () => turns.schedule(),
@@ -76,34 +79,14 @@ test('reports corruption when the stores contradict each other', async () => {
   }
 });
 
-test('steps the inputs of one iteration in order', async () => {
+test('steps the inputs of one iteration together, in order', async () => {
   const { time, group, batches, kit } = await makeKit();
-  const ask = (signal?: AbortSignal): Promise<unknown> =>
-    group.proposals.add(encodeText('a'), { timeoutMs: 1000, signal }, () => null);
   group.post(TICK);
-  void ask();
-  void ask();
   group.post({ type: 'transfer', id: 1, to: 2 });
-  await assert.rejects(ask(AbortSignal.abort()));
   group.post({ type: 'step-down' });
-  void ask();
   assert.deepEqual(batches, []);
   await time.runTurns();
-  assert.deepEqual([batches, kit.turns], [[['tick', 'propose', 'propose', 'transfer', 'step-down', 'propose']], 1]);
-});
-
-test('lets protocol events, but no calls, bypass deferred proposals and reads', async () => {
-  const { time, group, batches } = await makeKit();
-  for (let count = 0; count < 3; count += 1) {
-    void group.proposals.add(new Uint8Array(2 ** 20), { timeoutMs: 1000 }, () => null);
-  }
-  group.post({ type: 'read', id: 9, policy: 'read-index' });
-  group.post(TICK);
-  group.onPersisted(1);
-  group.post({ type: 'step-down' });
-  group.post(TICK);
-  await time.runTurns();
-  assert.deepEqual(batches, [['propose', 'tick', 'persisted'], ['propose'], ['propose', 'read', 'step-down', 'tick']]);
+  assert.deepEqual([batches, kit.turns], [[['tick', 'transfer', 'step-down']], 1]);
 });
 
 test('defers a completed write to the next step when nothing waits for it', async () => {

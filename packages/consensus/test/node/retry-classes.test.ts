@@ -1,4 +1,4 @@
-/** Automatic retries match docs/reference/errors.md, and never repeat a request that may have been applied. */
+/** Automatic retries match docs/reference/errors.md, and never apply a request twice. */
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -13,7 +13,7 @@ import {
   QuorumNotEnoughError,
 } from '../../src/base/errors.ts';
 import { Members } from '../../src/cluster/members.ts';
-import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_LOG_ID } from '../../src/core/ids.ts';
 import { type MethodName, unwrapResponse } from '../../src/rpc/methods.ts';
 import { Proposer } from '../../src/rpc/proposer.ts';
 import { Reader } from '../../src/rpc/reader.ts';
@@ -47,7 +47,7 @@ async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promi
   const answer =
     type === 'read'
       ? ok('readIndex', NO_LOG_ID)
-      : ok('propose', { logId: logId(5, 9), payload: codec.encodeResponse('done') });
+      : ok('forward', { type: 'appended', firstIndex: 9, results: [{ payload: codec.encodeResponse('done') }] });
   const line = network.to(2);
   line.onRequest = async () => (line.requests.length === 1 ? failed(error) : answer);
   const options = { timeoutMs: 1000 };
@@ -82,8 +82,10 @@ describe('an error from the leader', () => {
         ['propose', '`propose`'],
         ['read', 'reads'],
       ] as const) {
-        const arrived = arrivalOf(errorOf(code), type === 'read' ? 'readIndex' : 'propose');
-        const isPromised = promised(arrived.code).includes(name);
+        const arrived = arrivalOf(errorOf(code), type === 'read' ? 'readIndex' : 'forward');
+        // The leader recognizes a batch that it has seen, so one with an unknown outcome is sent again.
+        const isResent = type === 'propose' && arrived.code === 'INDETERMINATE';
+        const isPromised = isResent || promised(arrived.code).includes(name);
         const expected = { asked: isPromised ? 2 : 1, isDone: isPromised };
         assert.deepEqual(await askLeader(errorOf(code), type), expected, type);
       }

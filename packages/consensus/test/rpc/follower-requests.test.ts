@@ -1,8 +1,6 @@
 /** The leader stops deferring appends to a follower whose callers are waiting. No time passes in `drive`. */
-
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { wrapPlain } from '../../src/codec/session-bytes.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
 const CALL = { timeoutMs: 5000 };
@@ -26,8 +24,12 @@ async function clusterWithDeferredNode3(): Promise<FakeCluster> {
 
 test('sends a deferred follower its own write immediately', async () => {
   const cluster = await clusterWithDeferredNode3();
-  const { proposals } = cluster.node(3).runtime.group;
-  const writing = proposals.forward(wrapPlain(new TextEncoder().encode('c')), CALL, ({ index }) => index);
+  const {
+    group: { proposals },
+    context,
+  } = cluster.node(3).runtime;
+  const route = { mayForward: true, waitsForApply: true };
+  const writing = proposals.add(context.codec.encodeRequest('c'), CALL, ({ index }) => index, route);
   assert.equal(await drive(cluster.time, writing), cluster.leader.runtime.appliedLogId.index);
   await cluster.close();
 });

@@ -5,21 +5,18 @@ import {
   BusyError,
   IndeterminateError,
   NotLeaderError,
-  SerializationError,
   StorageError,
   TimeoutError,
   UnreachableError,
 } from '../../src/base/errors.ts';
-import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
-import type { PeerRequest, PeerResponse } from '../../src/ports/network.ts';
+import type { PeerRequest } from '../../src/ports/network.ts';
 import { Forwarder } from '../../src/rpc/forwarder.ts';
-import { decodeRequest, encodeRequest } from '../../src/rpc/methods.ts';
+import { encodeRequest } from '../../src/rpc/methods.ts';
 import { FakeConnection, failed, ok } from '../support/fake-network.ts';
 import { basicNode, watch } from '../support/fake-node.ts';
 import { encodeText } from '../support/fake-state-machine.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
-import { makeCalls, WaitingRequests } from '../support/waiting-calls.ts';
 
 const OPTIONS = { timeoutMs: 1000 };
 const PAYLOAD = encodeText('a');
@@ -41,32 +38,23 @@ function makeKit() {
     leaderId: kit.leaderId,
     leaderNode: kit.leaderId === null ? null : basicNode(kit.leaderId),
   });
-  const calls = makeCalls(time, {}, hint);
-  const waiting = new WaitingRequests(calls);
-  const { proposals } = waiting;
-  const busy: BusyError[] = [];
   const forwarder = new Forwarder({
     clock: time,
     timers: time,
-    calls,
-    proposals,
+    proposals: { tick: () => undefined },
+    batches: { abandonAll: () => undefined },
     config: { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 50 },
     hint,
     connection: (id) => connections.get(id) ?? null,
     contactMs: () => time.nowMs(),
     onFormerLeaderCallEnd: () => undefined,
-    onLeaderBusy: (error) => busy.push(error),
   });
   const peer = (nodeId: NodeId): FakeConnection => {
     const found = connections.get(nodeId);
     assert.ok(found !== undefined);
     return found;
   };
-  return Object.assign(kit, { forwarder, waiting, proposals, peer, busy });
-}
-
-function payloadsOf({ body }: PeerRequest): readonly Uint8Array[] {
-  return decodeRequest('forward', body).payloads;
+  return Object.assign(kit, { forwarder, peer });
 }
 
 /** Never responds, and rejects with the signal's reason on abort, as the adapters do. */
@@ -226,87 +214,6 @@ test('names the new leader in INDETERMINATE after a leader change', async () => 
     code: 'INDETERMINATE',
     leaderId: 3,
   });
-});
-
-test('sends the proposals of one tick as one batch and settles each separately', async () => {
-  const { time, forwarder, waiting, proposals, peer } = makeKit();
-  peer(2).onRequest = async () =>
-    ok('forward', {
-      results: [
-        { count: 1, first: logId(3, 7) },
-        { count: 1, error: toRemoteFailure(new SerializationError('not this one')) },
-        { count: 1, error: toRemoteFailure(new UnreachableError('n2:1', 'too far behind')) },
-      ],
-    });
-  const answers = ['a', 'b', 'c'].map((text) =>
-    watch(proposals.forward(encodeText(text), OPTIONS, (_logId, response) => response)),
-  );
-  for (const proposal of waiting.forwarded) {
-    forwarder.enqueue(proposal);
-  }
-  await time.runTurns();
-  proposals.settle(logId(3, 7), 'done a');
-  await settle();
-  assert.deepEqual(peer(2).requests.map(payloadsOf), [[encodeText('a'), encodeText('b'), encodeText('c')]]);
-  assert.deepEqual(answers[0]?.result, { status: 'fulfilled', value: 'done a' });
-  assert.equal((answers[1]?.result as PromiseRejectedResult | null)?.reason.code, 'SERIALIZATION');
-  // Safe to retry: the leader did not append this proposal.
-  assert.equal((answers[2]?.result as PromiseRejectedResult | null)?.reason.code, 'UNREACHABLE');
-});
-
-test('limits the proposals in flight and reports BUSY from the leader to admission control', async () => {
-  const { time, forwarder, waiting, proposals, peer, busy } = makeKit();
-  const answer = Promise.withResolvers<PeerResponse>();
-  peer(2).onRequest = () => answer.promise;
-  const calls = Array.from({ length: 3000 }, () => watch(proposals.forward(PAYLOAD, OPTIONS, () => null)));
-  for (const proposal of waiting.forwarded) {
-    forwarder.enqueue(proposal);
-  }
-  const sent = () => peer(2).requests.flatMap(payloadsOf).length;
-  await time.advance(10);
-  assert.equal(sent(), 2048);
-  answer.resolve(failed(new BusyError('maxQueueDelayMs', 'too many wait', 600)));
-  await time.until(() => calls.every(({ result }) => result !== null));
-  assert.deepEqual([sent(), busy[0]?.retryAfterMs], [3000, 600]);
-});
-
-test('queues proposals until a leader is reachable, and rejects expired ones as not applied', async () => {
-  const kit = makeKit();
-  const { time, forwarder, waiting, proposals, peer } = kit;
-  peer(2).onRequest = () => Promise.reject(new UnreachableError('n2:1', 'it is gone'));
-  const [short, ...long] = [50, 1000, 1000].map((timeoutMs) =>
-    watch(proposals.forward(PAYLOAD, { timeoutMs }, () => null)),
-  );
-  for (const proposal of waiting.forwarded) {
-    forwarder.enqueue(proposal);
-  }
-  await time.advance(100);
-  assert.equal((short?.result as PromiseRejectedResult | null)?.reason.code, 'UNREACHABLE');
-  assert.equal(peer(2).requests.length, 1);
-  peer(3).onRequest = async () => ok('forward', { results: [{ count: 2, first: logId(3, 7) }] });
-  for (const leaderId of [null, 3]) {
-    kit.leaderId = leaderId;
-    forwarder.onStep();
-    await time.advance(100);
-  }
-  proposals.settle(logId(3, 7), null);
-  proposals.settle(logId(3, 8), null);
-  await settle();
-  assert.deepEqual([peer(3).requests.length, ...long.map(({ status }) => status())], [1, 'fulfilled', 'fulfilled']);
-});
-
-test('rejects a batch with INDETERMINATE when the leader returns the wrong number of results', async () => {
-  const { time, forwarder, waiting, proposals, peer } = makeKit();
-  peer(2).onRequest = async () => ok('forward', { results: [{ count: 2, first: logId(3, 7) }] });
-  const rejected = assert.rejects(
-    proposals.forward(PAYLOAD, OPTIONS, () => null),
-    IndeterminateError,
-  );
-  for (const proposal of waiting.forwarded) {
-    forwarder.enqueue(proposal);
-  }
-  await time.runTurns();
-  await rejected;
 });
 
 test('reports an invalid response as INDETERMINATE for a write and UNREACHABLE for a read', async () => {

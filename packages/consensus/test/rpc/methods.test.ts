@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError, IndeterminateError, ProtocolError } from '../../src/base/errors.ts';
+import { BATCH_REQUESTS_MAX } from '../../src/codec/batch.ts';
 import { encodeBody, json } from '../../src/codec/schema.ts';
-import { decodeReply, decodeRequest, encodeRequest, FORWARD_BATCH_MAX, METHODS } from '../../src/rpc/methods.ts';
+import { decodeReply, decodeRequest, encodeRequest, METHODS } from '../../src/rpc/methods.ts';
 import { undeliverableError } from '../../src/rpc/server.ts';
 import { ENCODED_SAMPLES, SAMPLES } from './samples.ts';
 
@@ -39,13 +40,15 @@ test('reports the log ID of an applied proposal whose response is undeliverable'
 });
 
 test('sends payloads raw, after the JSON', () => {
-  const { body } = encodeRequest('forward', { payloads: [Uint8Array.of(1, 2), Uint8Array.of(255)] }, 1000);
-  assert.equal(Buffer.from(body).toString('latin1'), '\x12\0\0\0{"payloads":[2,1]}\x01\x02\xff');
+  const { body } = encodeRequest('call', { payload: Uint8Array.of(1, 255) }, 1000);
+  assert.equal(Buffer.from(body).toString('latin1'), '\x0d\0\0\0{"payload":2}\x01\xff');
 });
 
-test('rejects a batch with more than FORWARD_BATCH_MAX proposals', () => {
-  const payloads = Array.from({ length: FORWARD_BATCH_MAX + 1 }, () => new Uint8Array(0));
-  assert.throws(() => decodeRequest('forward', encodeRequest('forward', { payloads }, 1000).body), ProtocolError);
+test('rejects an empty batch, and one with more than BATCH_REQUESTS_MAX requests', () => {
+  for (const count of [0, BATCH_REQUESTS_MAX + 1]) {
+    const { body } = encodeRequest('forward', { ...SAMPLES.forward[0], count }, 1000);
+    assert.throws(() => decodeRequest('forward', body), ProtocolError);
+  }
 });
 
 test('names the invalid field', () => {

@@ -1,4 +1,5 @@
 /** A sample request and result for every remote method. The compiler rejects a method without one. Also seeds the fuzzer. */
+import { encodeBatch } from '../../src/codec/batch.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { PeerRequest } from '../../src/ports/network.ts';
 import {
@@ -25,13 +26,14 @@ const error = { code: 'BUSY', message: 'overloaded', details: { limit: 'maxQueue
 
 export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>, ResponseOf<Name>] } = {
   forward: [
-    { payloads: [payload, new Uint8Array(0), payload] },
     {
-      results: [
-        { count: 2, first: logId },
-        { count: 1, error },
-      ],
+      term: 1,
+      batch: encodeBatch({ nodeId: 2, startId: 3, sequence: 4 }, [payload, payload]),
+      count: 2,
+      oldestSequence: 4,
+      wantsResults: true,
     },
+    { type: 'appended', firstIndex: 7, results: [{ payload }, { error }] },
   ],
   readIndex: [{}, logId],
   snapshot: [

@@ -74,38 +74,6 @@ describe('the leader', () => {
     await assert.rejects(call(kit, 2, 'propose', oversized), { code: 'PAYLOAD_TOO_LARGE' });
     assert.equal(leader.metrics().lastLogIndex, logId.index);
   });
-
-  test('returns runs of log IDs and errors for a batch', async (t) => {
-    const kit = await startVirtualCluster(t);
-    const { runtime } = kit.cluster.node(1).raft;
-    const { codec, config } = runtime.context;
-    const valid = codec.encodeRequest({ key: 'a', value: 1 });
-    const { index } = runtime.status.last;
-    const payloads = [valid, valid, new Uint8Array(config.maxRequestBytes + 1), valid];
-    const { results } = await call(kit, 2, 'forward', { payloads });
-    assert.deepEqual(
-      results.map((run) => [run.count, 'first' in run ? run.first.index : run.error.code]),
-      [
-        [2, index + 1],
-        [1, 'PAYLOAD_TOO_LARGE'],
-        [1, index + 3],
-      ],
-    );
-  });
-
-  test('rejects each proposal of a batch from a member that it is not replicating to', async (t) => {
-    const kit = await startVirtualCluster(t);
-    const { runtime } = kit.cluster.node(1).raft;
-    kit.cluster.isolate(2);
-    await kit.run(kit.cluster.node(1).propose({ key: 'a', value: 1 }));
-    await kit.time.until(() => runtime.group.core.peers().get(2)?.state !== 'replicate');
-    const payload = runtime.context.codec.encodeRequest({ key: 'a', value: 2 });
-    const { results } = await call(kit, 2, 'forward', { payloads: [payload, payload] });
-    assert.deepEqual(
-      results.map((run) => [run.count, 'error' in run && run.error.code]),
-      [[2, 'UNREACHABLE']],
-    );
-  });
 });
 
 describe('a call through a follower', () => {
