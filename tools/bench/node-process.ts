@@ -6,6 +6,7 @@ import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zl
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { serveRpc } from '../shared/rpc.ts';
+import { type Allocations, countAllocations } from './support/allocations.ts';
 import { slowDown } from './support/disk.ts';
 import {
   type KvRequest,
@@ -28,6 +29,7 @@ let kv = kvInMemory();
 const server = createServer();
 let stopService = async (): Promise<void> => undefined;
 let started: ConsensusNode<KvRequest, KvResponse> | null = null;
+let stopCounting = (): Allocations => ({ heapBytes: 0, fullCollections: 0, cpuUs: 0 });
 
 /** The server listens first, because the node needs its address. */
 async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Promise<NodeMethods['start']['result']> {
@@ -132,5 +134,10 @@ serveRpc<NodeMethods>({
     return null;
   },
   status: async () => status(),
+  async allocations() {
+    const counted = stopCounting();
+    stopCounting = countAllocations();
+    return counted;
+  },
   'live-bytes': () => liveBytes(),
 });

@@ -17,6 +17,7 @@ import { recovery } from './scenarios/recovery.ts';
 import { sessionWrites } from './scenarios/session-writes.ts';
 import { snapshotPause } from './scenarios/snapshot-pause.ts';
 import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
+import { writeCost } from './scenarios/write-cost.ts';
 import type { Scenario } from './support/scenario.ts';
 
 export const DEFAULT_SCENARIOS: readonly Scenario[] = [
@@ -36,7 +37,7 @@ export const DEFAULT_SCENARIOS: readonly Scenario[] = [
   durableRecovery,
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...DEFAULT_SCENARIOS, snapshotUnderLoad, overload, peers];
+export const SCENARIOS: readonly Scenario[] = [...DEFAULT_SCENARIOS, snapshotUnderLoad, writeCost, overload, peers];
 
 /** @throws UsageError if no scenario has this name */
 export function findScenario(name: string): Scenario {

@@ -1,6 +1,7 @@
 /** The RPC methods of a node process. `peers/go/main.go` implements a subset of them. */
 import type { ConsensusConfig } from 'zlayer-consensus';
 import type { LocalIdentity } from 'zlayer-consensus/ports';
+import type { Allocations } from './allocations.ts';
 import type { LoadOptions, LoadResult, OfferOptions, OfferResult } from './load.ts';
 
 export interface NodeSetup {
@@ -75,5 +76,7 @@ export type NodeMethods = {
   readonly status: { readonly params: null; readonly result: NodeStatus };
   /** Runs a garbage collection, and returns the memory that is still in use. */
   readonly 'live-bytes': { readonly params: null; readonly result: number };
+  /** Returns the allocations since the previous call; zeros for the first call, which starts the counting. */
+  readonly allocations: { readonly params: null; readonly result: Allocations };
   readonly stop: VoidMethod<null>;
 };
