@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../tools/shared/node-process.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -28,19 +27,17 @@ server.listen(0, '127.0.0.1', () => console.log(server.address().port));
 `;
 
 describe('docs/operations/running.md', () => {
-  test('shows a graceful shutdown that completes requests in flight', async () => {
+  test('shows a graceful shutdown that completes requests in flight', async (t) => {
     const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
     const drain = blocks.find(({ code }) => code.includes('drainOnSignals'))?.code ?? '';
     const [address] = await freeAddresses(1);
-    const child = spawn(
-      process.execPath,
-      ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', drain + SERVICE],
-      { cwd: ROOT, env: { ...process.env, ADDRESS: address }, stdio: ['ignore', 'pipe', 'inherit'] },
-    );
-    const ended = once(child, 'close');
-    const [port] = await Promise.race([once(child.stdout, 'data'), ended]);
+    const child = new NodeProcess(t, ['--input-type=module-typescript', '--eval', drain + SERVICE], {
+      cwd: ROOT,
+      env: { ADDRESS: address },
+    });
+    const port = await child.nextLine();
     const answer = await fetch(`http://127.0.0.1:${Number(port)}/`);
     assert.deepEqual(await answer.json(), { wasReady: true, isReady: false, lines: 1 });
-    assert.deepEqual(await ended, [null, 'SIGTERM']);
+    assert.deepEqual(await child.exit, [null, 'SIGTERM']);
   });
 });

@@ -88,10 +88,8 @@ describe('a job that is claimed before it runs', () => {
 
   test('is sent by one of three processes', { timeout: 60_000 }, async (t) => {
     const nodes = await startExample(t, 'examples/claimed-job/main.ts');
-    const { lines, value } = await Promise.race(
-      nodes.map(async (node) => ({ lines: node.lines, ...(await node.lines.next()) })),
-    );
+    const { node, value } = await Promise.race(nodes.map(async (node) => ({ node, value: await node.nextLine() })));
     assert.match(value, /^report of \d{4}-\d\d-\d\dT\d\d:\d\d: sending it \.\.\.$/);
-    assert.equal((await lines.next()).value, value.replace('sending it ...', 'sent'));
+    assert.equal(await node.nextLine(), value.replace('sending it ...', 'sent'));
   });
 });

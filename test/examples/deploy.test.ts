@@ -1,13 +1,12 @@
 /** Starts and stops the deployment example as systemd does. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { ConsensusClient } from '../../packages/consensus/src/client/index.ts';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../tools/shared/node-process.ts';
 
 const PROGRAM = new URL('../../examples/deploy/orders.ts', import.meta.url).pathname;
 
@@ -30,13 +29,9 @@ test('the program reads its identity from the environment, reports readiness, an
     TOKENS: directory,
     OPERATIONS: operations,
   };
-  const child = spawn(process.execPath, ['--conditions=zlayer-source', PROGRAM], { env, stdio: 'pipe' });
-  t.after(async () => {
-    child.kill('SIGKILL');
-    await rm(directory, { recursive: true });
-  });
-  const [notified] = await once(child.stdout, 'data');
-  assert.equal(String(notified), '--ready\n');
+  const child = new NodeProcess(t, [PROGRAM], { env });
+  t.after(() => rm(directory, { recursive: true }));
+  assert.equal(await child.nextLine(), '--ready');
   assert.equal((await fetch(`http://${operations}/readyz`)).status, 200);
   const client = new ConsensusClient<string, number>({
     endpoints: [address],
@@ -46,6 +41,5 @@ test('the program reads its identity from the environment, reports readiness, an
   assert.equal((await client.status()).nodeId, 1);
   await assert.rejects(client.removeMember(1), { code: 'PERMISSION_DENIED' });
   await client.close();
-  child.kill('SIGTERM');
-  assert.deepEqual(await once(child, 'exit'), [null, 'SIGTERM']);
+  assert.deepEqual(await child.kill('SIGTERM'), [null, 'SIGTERM']);
 });

@@ -25,7 +25,7 @@ test('a flag that is changed on one node is pushed to the browsers of another, a
   const [first, second, third] = await startExample(t, 'examples/feature-flags/server.ts');
   assert.ok(first !== undefined && second !== undefined && third !== undefined);
   for (const node of [first, second, third]) {
-    assert.deepEqual(await node.lines.next(), { done: false, value: `node ${node.id}: ${node.url}` });
+    assert.equal(await node.nextLine(), `node ${node.id}: ${node.url}`);
   }
   assert.match(await (await fetch(first.url)).text(), /new EventSource\('\/events'\)/);
 

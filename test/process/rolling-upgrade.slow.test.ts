@@ -1,14 +1,12 @@
 /** A rolling upgrade from version 1 of an application to version 2, while all nodes write. */
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
-import { SOURCE_FLAGS } from '../../tools/shared/source-flags.ts';
+import { NodeProcess } from '../../tools/shared/node-process.ts';
 
 type News =
   | { readonly type: 'ready' }
@@ -20,10 +18,10 @@ const IDS = [1, 2, 3];
 
 test('no write is lost or applied twice during a rolling upgrade', async (t) => {
   const place = await mkdtemp(join(tmpdir(), 'zlayer-upgrade-'));
-  const running = new Map<number, ChildProcess>();
+  const running = new Map<number, NodeProcess>();
   t.after(async () => {
     for (const child of running.values()) {
-      child.kill('SIGKILL');
+      await child.kill();
     }
     await rm(place, { recursive: true, force: true });
   });
@@ -34,23 +32,17 @@ test('no write is lost or applied twice during a rolling upgrade', async (t) => 
   const start = async (version: number, id: number): Promise<void> => {
     const directory = join(place, `node-${id}`);
     await mkdir(directory, { recursive: true });
-    const child = fork(join(FIXTURES, 'member.ts'), [`${version}`, `${id}`, directory, ...peers], {
-      execArgv: [...SOURCE_FLAGS],
-    });
-    running.set(id, child);
-    const ready = Promise.withResolvers<void>();
-    child.on('exit', (code) => ready.reject(new Error(`node ${id} ended with ${code}`)));
-    child.on('message', (news: News) => {
-      if (news.type === 'ready') {
-        ready.resolve();
-      } else if (news.type === 'written') {
+    const member = new NodeProcess(t, [join(FIXTURES, 'member.ts'), `${version}`, `${id}`, directory, ...peers]);
+    running.set(id, member);
+    member.child.on('message', (news: News) => {
+      if (news.type === 'written') {
         written.push(news.key);
         slowestMs = Math.max(slowestMs, news.ms);
       }
     });
-    await ready.promise;
+    await nextNews(member, 'ready');
   };
-  const tell = (id: number, what: 'leave' | 'read'): ChildProcess => {
+  const tell = (id: number, what: 'leave' | 'read'): NodeProcess => {
     const child = running.get(id);
     assert.ok(child);
     child.send(what);
@@ -59,12 +51,12 @@ test('no write is lost or applied twice during a rolling upgrade', async (t) => 
 
   await Promise.all(IDS.map((id) => start(1, id)));
   for (const id of IDS) {
-    assert.deepEqual(await once(tell(id, 'leave'), 'exit'), [0, null]);
+    assert.deepEqual(await tell(id, 'leave').exit, [0, null]);
     await start(2, id);
   }
   let counts = new Map<string, number>();
   for (const id of IDS) {
-    counts = await stateOf(tell(id, 'read'));
+    counts = new Map((await nextNews(tell(id, 'read'), 'state')).state);
   }
   // The last state was read after all writers had stopped.
   assert.deepEqual(
@@ -75,11 +67,11 @@ test('no write is lost or applied twice during a rolling upgrade', async (t) => 
   t.diagnostic(`${written.length} writes, the slowest took ${Math.round(slowestMs)} ms`);
 });
 
-async function stateOf(child: ChildProcess): Promise<Map<string, number>> {
+async function nextNews<Type extends News['type']>(member: NodeProcess, type: Type): Promise<News & { type: Type }> {
   for (;;) {
-    const [news] = (await once(child, 'message')) as [News];
-    if (news.type === 'state') {
-      return new Map(news.state);
+    const news = await member.nextMessage<News & { type: Type }>();
+    if (news.type === type) {
+      return news;
     }
   }
 }

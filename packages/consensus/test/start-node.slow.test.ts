@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
@@ -7,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../tools/shared/node-process.ts';
 import { LmdbStateMachine } from '../../lmdb/src/index.ts';
 import { ConfigError, type ConsensusNode, type Logger, startNode } from '../src/index.ts';
 import { MemStateMachine } from '../src/storage/memory/index.ts';
@@ -192,15 +192,11 @@ describe('startNode', () => {
     await rm(directory, { recursive: true });
   });
 
-  test('shuts down when its process receives a termination signal', async () => {
+  test('shuts down when its process receives a termination signal', async (t) => {
     const [address = ''] = await freeAddresses(1);
-    const child = fork(new URL('support/node-until-signal.ts', import.meta.url), [address], { stdio: 'pipe' });
-    const [word] = await once(child, 'message');
-    assert.equal(word, 'started');
-    const events: string[] = [];
-    child.on('message', (event: string) => events.push(event));
-    child.kill('SIGTERM');
-    assert.deepEqual(await once(child, 'close'), [null, 'SIGTERM']);
-    assert.deepEqual(events, ['stopped']);
+    const child = new NodeProcess(t, [new URL('support/node-until-signal.ts', import.meta.url), address]);
+    assert.equal(await child.nextMessage(), 'started');
+    assert.deepEqual(await child.kill('SIGTERM'), [null, 'SIGTERM']);
+    assert.equal(await child.nextMessage(), 'stopped');
   });
 });

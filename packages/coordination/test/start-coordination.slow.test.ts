@@ -1,26 +1,17 @@
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../tools/shared/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('./support/holder-process.ts', import.meta.url));
 
 test('releases its lock and exits on SIGTERM', async (t) => {
   const addresses = await freeAddresses(3);
-  const children = [1, 2, 3].map((id) => fork(PROGRAM, [`${id}`, ...addresses], { silent: true }));
-  t.after(() => {
-    for (const child of children) {
-      child.kill('SIGKILL');
-    }
-  });
-  const whenHeld = (among: readonly ChildProcess[]): Promise<ChildProcess> =>
-    Promise.race(among.map((child) => once(child, 'message').then(() => child)));
-  const first = await whenHeld(children);
-  const next = whenHeld(children.filter((child) => child !== first));
-  const ended = once(first, 'exit');
-  first.kill('SIGTERM');
-  assert.notEqual(await next, first);
-  assert.deepEqual(await ended, [null, 'SIGTERM']);
+  const children = [1, 2, 3].map((id) => new NodeProcess(t, [PROGRAM, `${id}`, ...addresses]));
+  const holders = new Map(children.map((child) => [child, child.nextMessage().then(() => child)]));
+  const first = await Promise.any(holders.values());
+  holders.delete(first);
+  assert.deepEqual(await first.kill('SIGTERM'), [null, 'SIGTERM']);
+  assert.notEqual(await Promise.any(holders.values()), first);
 });

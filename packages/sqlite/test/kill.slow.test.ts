@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { test } from 'node:test';
+import { NodeProcess } from '../../../tools/shared/node-process.ts';
 import { ReplicaFile } from '../src/file/replica-file.ts';
 import { OtherProcess } from './support/other-process.ts';
 import { openReplica, readTexts } from './support/replica.ts';
@@ -11,14 +10,12 @@ test('a killed node retains every reported write while another process has the f
   file.close();
   const other = new OtherProcess(t, path);
   for (let round = 1; round <= 4; round += 1) {
-    const node = fork(new URL('support/appending-process.ts', import.meta.url), [path]);
+    const node = new NodeProcess(t, [new URL('support/appending-process.ts', import.meta.url), path]);
     let acknowledged = 0;
     for (let messageCount = 0; messageCount < round * 17; messageCount += 1) {
-      [acknowledged] = await once(node, 'message');
+      acknowledged = await node.nextMessage<number>();
     }
-    const end = once(node, 'exit');
-    node.kill('SIGKILL');
-    await end;
+    await node.kill();
     const counts = 'SELECT count(*), min(text = id) FROM item';
     const { values } = await other.run(counts);
     assert.ok(Number(values[0]) >= acknowledged && values[1] === 1, `${values} of ${acknowledged}`);

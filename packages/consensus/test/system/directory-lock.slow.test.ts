@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork, spawn, spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { isDirectoryInUse, lockDirectory } from '../../src/system/directory-lock.ts';
 
@@ -21,10 +22,9 @@ function newDirectory(t: TestContext, name = ''): string {
   return directory;
 }
 
-async function startHolder(t: TestContext, directory: string): Promise<ChildProcess> {
-  const holder = fork(HOLDER, [directory], { execArgv: [...SOURCE_FLAGS] });
-  t.after(() => holder.kill('SIGKILL'));
-  assert.deepEqual(await once(holder, 'message'), ['held', undefined]);
+async function startHolder(t: TestContext, directory: string): Promise<NodeProcess> {
+  const holder = new NodeProcess(t, [HOLDER, directory]);
+  assert.equal(await holder.nextMessage(), 'held');
   return holder;
 }
 
@@ -33,8 +33,7 @@ test('excludes other processes until the owner dies, and then removes the stale 
   const holder = await startHolder(t, directory);
   await assert.rejects(lockDirectory(directory), IN_USE);
   assert.equal(await isDirectoryInUse(directory), true);
-  holder.kill('SIGKILL');
-  await once(holder, 'exit');
+  await holder.kill();
   const lock = await lockDirectory(directory);
   assert.equal(lock.warning, undefined);
   assert.equal(readdirSync(directory).length, 1, 'the socket of the dead process is still there');
@@ -47,7 +46,7 @@ test('excludes other processes until the owner dies, and then removes the stale 
 test('keeps the lock while its process is blocked for a long time', async (t) => {
   const directory = newDirectory(t);
   const holder = await startHolder(t, directory);
-  holder.kill('SIGSTOP');
+  holder.child.kill('SIGSTOP');
   await assert.rejects(lockDirectory(directory), IN_USE);
   assert.equal(await isDirectoryInUse(directory), true);
 });
@@ -87,7 +86,7 @@ test('a waiter acquires the lock when the owner is killed', async (t) => {
   const holder = await startHolder(t, directory);
   const waiting = lockDirectory(directory, { lockTimeoutMs: Number.POSITIVE_INFINITY });
   await assert.rejects(lockDirectory(directory, { lockTimeoutMs: 200 }), /is in use .*lockTimeoutMs is 200/);
-  holder.kill('SIGKILL');
+  await holder.kill();
   await (await waiting).release();
 });
 

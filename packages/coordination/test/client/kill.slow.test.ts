@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import type { LockMessage } from '../support/lock-process.ts';
 
 const KILLS = 4;
@@ -17,13 +16,13 @@ test('keeps mutual exclusion and increasing tokens while holders are killed', as
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-lock-'));
   const addresses = await freeAddresses(3);
   const messages: LockMessage[] = [];
-  const processes = new Map<string, ChildProcess>();
+  const processes = new Map<string, NodeProcess>();
   let holds = 0;
   let onLast: (address: string) => void = () => undefined;
   const start = (address: string): void => {
     const path = fileURLToPath(new URL('../support/lock-process.ts', import.meta.url));
-    const child = fork(path, [join(directory, `${addresses.indexOf(address)}`), address, ...addresses]);
-    child.on('message', (message: LockMessage) => {
+    const holder = new NodeProcess(t, [path, join(directory, `${addresses.indexOf(address)}`), address, ...addresses]);
+    holder.child.on('message', (message: LockMessage) => {
       messages.push(message);
       if (message.type === 'held') {
         holds += 1;
@@ -32,14 +31,10 @@ test('keeps mutual exclusion and increasing tokens while holders are killed', as
         onLast(address);
       }
     });
-    processes.set(address, child);
+    processes.set(address, holder);
   };
   const kill = async (address: string): Promise<void> => {
-    const child = processes.get(address);
-    child?.kill('SIGKILL');
-    if (child !== undefined) {
-      await once(child, 'exit');
-    }
+    await processes.get(address)?.kill();
   };
   t.after(async () => {
     await Promise.all(addresses.map(kill));

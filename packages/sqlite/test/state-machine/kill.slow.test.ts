@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 const IN_FLIGHT = 4;
 
@@ -13,16 +12,13 @@ test('a killed node retains every acknowledged transaction exactly once', async 
   t.after(() => rmSync(directory, { recursive: true }));
   let newest = 0;
   for (let round = 1; round <= 3; round += 1) {
-    const node = fork(new URL('../support/node-process.ts', import.meta.url), [directory]);
+    const node = new NodeProcess(t, [new URL('../support/node-process.ts', import.meta.url), directory]);
     const balances: number[] = [];
-    node.on('message', (balance) => balances.push(Number(balance)));
-    const end = once(node, 'exit');
+    node.child.on('message', (balance) => balances.push(Number(balance)));
     while (balances.length < 50 * round) {
-      await Promise.race([once(node, 'message'), end]);
-      assert.equal(node.exitCode, null, 'the node exited unexpectedly: see its output above');
+      await node.nextMessage();
     }
-    node.kill('SIGKILL');
-    await end;
+    await node.kill();
     const [first = 0] = balances;
     assert.ok(first > newest && first <= newest + 1 + IN_FLIGHT, `${first} follows ${newest}`);
     assert.deepEqual(

@@ -30,6 +30,7 @@ export interface FormingResult {
 /** In election timeouts. */
 const DISTURBED = 12;
 const HEALED = 60;
+const SETTLED = 4;
 
 export async function runForming({ seed, nodes: count, isWiped, sink }: FormingOptions): Promise<FormingResult> {
   const random = new SeededRandom(`forming-${seed}`);
@@ -68,10 +69,19 @@ export async function runForming({ seed, nodes: count, isWiped, sink }: FormingO
   look();
   const wiped = isWiped ? random.pick(nodes) : null;
   disturb({ cluster, random, wiped, mistaken, unitMs });
-  await cluster.timeline.run((DISTURBED + HEALED) * unitMs);
+  await runUntilSettled(cluster, unitMs, () => [...ends.values()].includes('waits'));
   const problem = cluster.board.violation?.message ?? cluster.failure?.message ?? null;
   const voters = cluster.membership()?.configs.at(-1) ?? [];
   return { problem, wiped: wiped?.id ?? null, ends, clusters, voters };
+}
+
+/** Runs until no node has been bootstrapping for a while after the faults, since an idle cluster shows nothing new. */
+async function runUntilSettled({ timeline }: SimCluster, unitMs: number, isWaiting: () => boolean): Promise<void> {
+  let settledUnits = 0;
+  for (let unit = DISTURBED + 1; unit <= DISTURBED + HEALED && settledUnits < SETTLED; unit += 1) {
+    await timeline.run(unit * unitMs);
+    settledUnits = isWaiting() ? 0 : settledUnits + 1;
+  }
 }
 
 interface Disturbance {

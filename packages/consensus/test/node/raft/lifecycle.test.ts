@@ -1,9 +1,8 @@
 /** The first start, restarts and shutdown of a `Raft`. */
 
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { describe, test } from 'node:test';
+import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import {
   AlreadyInitializedError,
   FatalError,
@@ -181,16 +180,14 @@ describe('stopping a node', () => {
     }
   });
 
-  test('Y-06 a stopped node does not keep the process alive', async () => {
-    const child = fork(new URL('exit-after-shutdown.ts', import.meta.url));
-    const [code, signal] = await once(child, 'exit');
-    assert.deepEqual([code, signal], [0, null]);
+  test('Y-06 a stopped node does not keep the process alive', async (t) => {
+    const child = new NodeProcess(t, [new URL('exit-after-shutdown.ts', import.meta.url)]);
+    assert.deepEqual(await child.exit, [0, null]);
   });
 
-  test('a pending call keeps the process alive until it settles', async () => {
-    const child = fork(new URL('call-before-exit.ts', import.meta.url));
-    const [code, signal] = await once(child, 'exit');
-    assert.deepEqual([code, signal], [0, null]);
+  test('a pending call keeps the process alive until it settles', async (t) => {
+    const child = new NodeProcess(t, [new URL('call-before-exit.ts', import.meta.url)]);
+    assert.deepEqual(await child.exit, [0, null]);
   });
 
   test('requests from a non-member are rejected and leave nothing in the log', async (t) => {

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import { LmdbStateMachine, openStateReader } from '../../../../lmdb/src/index.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
@@ -94,11 +93,10 @@ describe('openDurableStorage', () => {
 
   test('rejects a second process while the first holds the lock, and admits it once the first is killed', async (t) => {
     const directory = temporary(t);
-    const child = fork(join(import.meta.dirname, 'hold-directory.ts'), [directory], { execArgv: process.execArgv });
-    await once(child, 'message');
+    const child = new NodeProcess(t, [join(import.meta.dirname, 'hold-directory.ts'), directory]);
+    await child.nextMessage();
     await assert.rejects(openDurableStorage({ directory }), { code: 'STORAGE', message: /in use by another process/ });
-    child.kill('SIGKILL');
-    await once(child, 'exit');
+    await child.kill();
     await (await openDurableStorage({ directory })).close();
   });
 });
@@ -145,10 +143,9 @@ describe('D-30 acknowledged data is recovered byte for byte', () => {
   test('after kill -9 immediately following each acknowledgement', async (t) => {
     const directory = temporary(t);
     for (let run = 1; run <= 5; run += 1) {
-      const child = fork(join(import.meta.dirname, 'counter-process.ts'), [directory], { execArgv: process.execArgv });
-      const [sum] = (await once(child, 'message')) as [number];
-      child.kill('SIGKILL');
-      await once(child, 'exit');
+      const child = new NodeProcess(t, [join(import.meta.dirname, 'counter-process.ts'), directory]);
+      const sum = await child.nextMessage();
+      await child.kill();
       assert.equal(sum, run, 'each run finds the write that the previous run had acknowledged');
     }
   });

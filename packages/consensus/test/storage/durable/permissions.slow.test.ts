@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import { FileLogStore } from '../../../src/storage/index.ts';
 import { segmentName } from '../../../src/storage/wal/log-format.ts';
 import { faultEntries, LOG_OPTIONS } from './log-process.ts';
@@ -42,12 +41,9 @@ test('reports a permission error, not a running process, for a stale lock of ano
   skip: process.getuid?.() !== 0,
 }, async (t) => {
   const directory = join(temporaryDirectory(t), 'log');
-  const holder = fork(new URL('../../system/hold-lock.ts', import.meta.url), [directory], {
-    execArgv: process.execArgv,
-  });
-  await once(holder, 'message');
-  holder.kill('SIGKILL');
-  await once(holder, 'exit');
+  const holder = new NodeProcess(t, [new URL('../../system/hold-lock.ts', import.meta.url), directory]);
+  await holder.nextMessage();
+  await holder.kill();
   chmodSync(directory, 0o777);
   const { report } = await runLogProcess({ type: 'read', directory, isUnprivileged: true });
   assert.match(
