@@ -29,7 +29,7 @@ export class ConditionWaiters {
   readonly #deps: ConditionWaitersDeps;
   readonly #listeners = new Set<Listener>();
   #nextMs = Number.NEGATIVE_INFINITY;
-  #lastLatencyMs = Number.POSITIVE_INFINITY;
+  #lastLatencyMs = 0;
   #timer: TimerHandle | null = null;
   #changes = 0;
 

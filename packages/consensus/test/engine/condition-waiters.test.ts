@@ -54,14 +54,14 @@ test('bounds the time spent on many slow predicates without missing the last cha
   for (change = 1; change <= 10; change += 1) {
     waiters.onChange();
   }
-  assert.deepEqual(looks, [0]);
+  assert.deepEqual(looks, [0, 5]);
   change = 11;
   await time.advance(1000);
   assert.deepEqual(
     [looks, seen],
     [
-      [0, 255],
-      [1, 11],
+      [0, 5, 260],
+      [1, 2, 11],
     ],
   );
 });
@@ -75,13 +75,15 @@ test('notifies all waiters immediately when the node stops', () => {
   });
   waiters.onChange();
   waiters.onChange();
+  waiters.onChange();
   waiters.stop();
-  assert.deepEqual([looks, time.timerCount], [2, 0]);
+  assert.deepEqual([looks, time.timerCount], [3, 0]);
 });
 
 test('stops the node when a listener throws in a deferred pass', async () => {
   const { time, kit, waiters } = makeKit();
   waiters.add(() => time.spend(1));
+  waiters.onChange();
   waiters.onChange();
   waiters.add(() => {
     throw new Error('broken');
@@ -89,6 +91,18 @@ test('stops the node when a listener throws in a deferred pass', async () => {
   waiters.onChange();
   await time.advance(100);
   assert.equal(kit.failures.length, 1);
+});
+
+test('does not delay the second pass after the first was hit by a stall', () => {
+  const { time, waiters } = makeKit();
+  const looks: number[] = [];
+  waiters.add(() => {
+    looks.push(time.nowMs());
+    time.spend(200);
+  });
+  waiters.onChange();
+  waiters.onChange();
+  assert.deepEqual(looks, [0, 200]);
 });
 
 test('does not delay the next pass after a single pass was hit by a stall', async () => {
