@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
+import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 
 interface Member {
   readonly node: ConsensusNode<number, number>;
@@ -26,7 +27,7 @@ async function startMember(id: number): Promise<Member> {
     },
   });
   const node = await new ConsensusNodeBuilder<number, number>(id, address)
-    .withConfig({ heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 })
+    .withConfig(REAL_TIME_CONFIG)
     .buildWith(new MemStorage(), stateMachine, new HttpNetwork());
   const service = raftService(node.raft);
   server.on('request', service);
@@ -61,7 +62,7 @@ test('K-01 three nodes over HTTP replicate 100 writes to everyone', { timeout: 3
     assert.equal(one.leaderId(), 1);
     assert.equal(one.voterCount(), 3);
     for (const node of [one, two, three]) {
-      await node.wait(15_000).appliedIndexAtLeast(100);
+      await node.wait().appliedIndexAtLeast(100);
     }
     for (const { node } of members) {
       assert.ok(node.metrics().lastApplied.index >= 100);
@@ -86,9 +87,7 @@ test('K-03 when the leader dies the survivors agree on another one, and writes g
     await first.stop();
     const leaders = await Promise.all(
       survivors.map(async ({ node }) => {
-        await node
-          .wait(15_000)
-          .metrics(({ currentLeader }) => currentLeader !== null && currentLeader !== 1, 'a new leader');
+        await node.wait().metrics(({ currentLeader }) => currentLeader !== null && currentLeader !== 1, 'a new leader');
         return node.leaderId();
       }),
     );
@@ -96,7 +95,7 @@ test('K-03 when the leader dies the survivors agree on another one, and writes g
     const leader = survivors.find(({ node }) => node.nodeId === leaders[0]);
     assert.equal(await leader?.node.propose(1), 2);
     for (const { node } of survivors) {
-      await node.wait(10_000).appliedIndexAtLeast(4);
+      await node.wait().appliedIndexAtLeast(4);
     }
   } finally {
     await stopAll(survivors);
@@ -109,14 +108,14 @@ test('K-04 a second node over HTTP joins as a learner and applies everything', {
   assert.ok(one !== undefined && two !== undefined);
   try {
     await one.bootstrap();
-    await one.wait(5000).currentLeader(1);
+    await one.wait().currentLeader(1);
     await one.addLearner(2, two.address, { blocking: true });
     for (let write = 0; write < 5; write += 1) {
       await one.propose(1);
     }
     assert.deepEqual([one.leaderId(), one.voterIds(), one.learnerIds()], [1, [1], [2]]);
     for (const node of [one, two]) {
-      await node.wait(5000).appliedIndexAtLeast(5);
+      await node.wait().appliedIndexAtLeast(5);
     }
   } finally {
     await stopAll(members);

@@ -7,15 +7,14 @@ import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
 import { MemStateMachine, MemStorage } from '../../packages/consensus/src/storage/memory/index.ts';
 import { closeServer, listen } from '../../packages/consensus/test/network/http/http-fixture.ts';
-
-const CONFIG = { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 };
+import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 
 async function start(t: TestContext, id: number): Promise<ConsensusNode<'add', number>> {
   const server = createServer();
   const address = await listen(server);
   const counter = new MemStateMachine({ initialState: () => ({ count: 0 }), apply: (state) => ++state.count });
   const node = await new ConsensusNodeBuilder<'add', number>(id, address)
-    .withConfig(CONFIG)
+    .withConfig(REAL_TIME_CONFIG)
     .buildWith(new MemStorage(), counter, new HttpNetwork());
   server.on('request', raftService(node.raft));
   t.after(async () => {

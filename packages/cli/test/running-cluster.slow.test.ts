@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
+import { REAL_TIME_CONFIG } from '../../../test/support/real-time.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { closeServer, listen } from '../../consensus/test/network/http/http-fixture.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
@@ -48,7 +49,7 @@ class RunningCluster {
       peers: this.addresses.slice(0, Math.max(3, id)),
       authToken: 'the-cluster-secret',
       logger,
-      config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 400, electionTimeoutMaxMs: 800 },
+      config: REAL_TIME_CONFIG,
       initialState: (): string[] => [],
       apply: (lines, line: string) => lines.push(line),
     });
@@ -109,7 +110,10 @@ describe('the command line on a running cluster', () => {
       .metrics(({ replication }) => replication?.get(dead)?.isReachable === false, 'the node to be unreachable');
     await leader
       .wait()
-      .metrics(({ replication }) => (replication?.get(dead)?.contactAgeMs ?? 0) > 400, 'the election timeout');
+      .metrics(
+        ({ replication }) => (replication?.get(dead)?.contactAgeMs ?? 0) > REAL_TIME_CONFIG.electionTimeoutMinMs,
+        'the election timeout',
+      );
     const seen = await cluster.run('status', follower);
     assert.match(seen, /NO further voter may fail/);
     const rejected = await cluster.tryRun(`can-stop --id ${follower}`, follower);

@@ -1,6 +1,7 @@
 /** Nodes that add themselves to a cluster, without an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { type JoinClient, joinCluster } from '../../src/cluster/join-cluster.ts';
 import { startNode } from '../../src/index.ts';
@@ -65,7 +66,7 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
         ...SILENT,
         info: (_fields, message) => message.includes('give each node its own ID') && logged.resolve(),
       },
-      config: { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 },
+      config: REAL_TIME_CONFIG,
       initialState: () => ({}),
       apply: () => null,
     });

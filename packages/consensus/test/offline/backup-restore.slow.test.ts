@@ -50,7 +50,7 @@ describe('backupStorage and restoreBackup', () => {
     assert.equal(after.hardState.term, after.log.lastLogId.term);
 
     const { node, state } = await workspace.start(1, { directory: restored });
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     assert.deepEqual([state().get('k'), state().get('in the snapshot')], [20, 12]);
     await node.propose({ key: 'new', value: 1 });
   });
@@ -68,7 +68,7 @@ describe('backupStorage and restoreBackup', () => {
     await backupStorage({ directory, file });
     await restoreBackup({ file, directory: workspace.at('restored'), ...NEW });
     const { node } = await workspace.start(1, { directory: workspace.at('restored') });
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
 
     const old = await workspace.start(2);
     await assert.rejects(node.addVoter(2, addressOf(2)), (error) => {
@@ -83,7 +83,7 @@ describe('backupStorage and restoreBackup', () => {
     await write(node, 5);
     const { lastLogIndex } = node.metrics();
     for (const running of [second, third]) {
-      await running.node.wait(5000).appliedIndexAtLeast(lastLogIndex);
+      await running.node.wait().appliedIndexAtLeast(lastLogIndex);
       assert.equal(running.state().get('k'), 5);
     }
     await node.transferLeadership(2);
@@ -105,7 +105,7 @@ describe('backupStorage and restoreBackup', () => {
     const acknowledged: number[] = [];
     for (let i = 0; i < 12; i++) {
       acknowledged.push(value - 1);
-      await node.wait(5000).appliedIndexAtLeast(node.metrics().lastApplied.index + 25);
+      await node.wait().appliedIndexAtLeast(node.metrics().lastApplied.index + 25);
       await backupStorage({ directory: workspace.directory(1), file: workspace.at(`backup-${i}`) });
     }
     load.abort();
@@ -141,7 +141,7 @@ describe('backupStorage and restoreBackup', () => {
     await node.raft.shutdown();
     assert.deepEqual((await verifyStorage({ directory: to.directory })).issues, []);
     const restored = await workspace.start(1, { directory: to.directory });
-    await restored.node.wait(5000).state('leader');
+    await restored.node.wait().state('leader');
     assert.equal(restored.state().get('k'), 25);
   });
 
@@ -270,7 +270,7 @@ describe('backupStorage and restoreBackup', () => {
     await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed' });
     await assert.rejects(workspace.start(1, { directory }), IdentityError);
     const { node } = await workspace.start(1, { directory, config: { clusterName: 'renamed' } });
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
   });
 });
 

@@ -14,7 +14,7 @@ async function survivors(workspace: Workspace): Promise<Record<'short' | 'long' 
   await cp(directory, short, { recursive: true });
   for (const copy of [long, corrupt]) {
     const running = await workspace.start(1);
-    await running.node.wait(5000).state('leader');
+    await running.node.wait().state('leader');
     await write(running.node, 5);
     if (copy === corrupt) {
       await compact(running.node);

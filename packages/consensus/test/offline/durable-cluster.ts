@@ -3,6 +3,7 @@ import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -76,13 +77,7 @@ export class Workspace {
     });
     const storage = await openDurableStorage({ directory });
     const node = await new ConsensusNodeBuilder<Put, number>(id, address)
-      .withConfig({
-        clusterName: 'test',
-        heartbeatIntervalMs: 50,
-        electionTimeoutMinMs: 300,
-        electionTimeoutMaxMs: 600,
-        ...config,
-      })
+      .withConfig({ clusterName: 'test', ...REAL_TIME_CONFIG, ...config })
       .buildWith(storage, stateMachine, this.hub.network(address));
     this.own(node);
     return { node, state: () => stateMachine.state };
@@ -154,7 +149,7 @@ export async function startOnDisk(
     },
   });
   const node = await new ConsensusNodeBuilder<Put, number>(id, addressOf(id))
-    .withConfig({ clusterName: 'test', heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 })
+    .withConfig({ clusterName: 'test', ...REAL_TIME_CONFIG })
     .buildWith(storage, stateMachine, workspace.hub.network(addressOf(id)));
   workspace.own(node);
   return { node, valueAt: (key) => stateMachine.read((view) => view.table<string, number>('values').get(key)) };
@@ -174,9 +169,9 @@ export async function compact(node: KvNode): Promise<void> {
     throw new Error('nothing was applied');
   }
   await node.raft.trigger().snapshot();
-  await node.wait(5000).snapshot(lastApplied);
+  await node.wait().snapshot(lastApplied);
   await node.raft.trigger().purgeLog(lastApplied.index);
-  await node.wait(5000).purged(lastApplied);
+  await node.wait().purged(lastApplied);
 }
 
 /** Simulates a node that is killed right after it has stored a peer's snapshot, before its state and log change. */

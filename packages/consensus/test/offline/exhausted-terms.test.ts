@@ -26,7 +26,7 @@ async function exhaustTerms(workspace: Workspace, isLogToo: boolean): Promise<vo
 }
 
 async function assertServes(running: Running): Promise<void> {
-  await running.node.wait(5000).state('leader');
+  await running.node.wait().state('leader');
   assert.equal(running.state().get('k'), 5);
   await running.node.propose({ key: 'k', value: 6 });
   assert.equal(running.state().get('k'), 6);

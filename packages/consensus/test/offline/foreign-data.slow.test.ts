@@ -74,11 +74,11 @@ describe('a node with data that belongs to another log', () => {
     await assert.rejects(startOnDisk(workspace, 1, restored, oldState), foreign);
     await assert.rejects(startOnDisk(workspace, 2, workspace.directory(2), oldState), foreign);
     const { node, valueAt } = await startOnDisk(workspace, 1, restored);
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     assert.equal(valueAt('k'), 5);
     const second = await startOnDisk(workspace, 2, workspace.directory(2));
     await node.addVoter(2, addressOf(2));
-    await second.node.wait(5000).appliedIndexAtLeast(node.metrics().lastLogIndex);
+    await second.node.wait().appliedIndexAtLeast(node.metrics().lastLogIndex);
     assert.equal(second.valueAt('k'), 5);
   });
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { StorageError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
@@ -31,7 +32,12 @@ describe('inspectStorage', () => {
     assert.deepEqual(await contentOf(directory), before);
     assert.equal(report.isInUse, true);
     assert.deepEqual(report.identity, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
-    assert.deepEqual(report.hardState, { term: currentTerm, votedFor: 1, promiseMs: 300, lostUpTo: null });
+    assert.deepEqual(report.hardState, {
+      term: currentTerm,
+      votedFor: 1,
+      promiseMs: REAL_TIME_CONFIG.electionTimeoutMinMs,
+      lostUpTo: null,
+    });
     assert.deepEqual([report.log.firstIndex, report.log.lastLogId], [33, logId(currentTerm, lastLogIndex)]);
     // The whole log of the only voter is committed, regardless of the saved position.
     assert.deepEqual(report.log.committed, report.log.lastLogId);
@@ -273,7 +279,7 @@ describe('recoverQuorum of a node that was killed while it installed a snapshot'
     assert.equal(plan.isLogDiscarded, true);
     assert.deepEqual((await verifyStorage({ directory })).issues, []);
     const survivor = await workspace.start(3);
-    await survivor.node.wait(5000).state('leader');
+    await survivor.node.wait().state('leader');
     assert.equal(survivor.state().get('k'), 20);
     await survivor.node.propose({ key: 'after', value: 1 });
   });

@@ -31,7 +31,7 @@ describe('a directory whose log has lost entries', () => {
     assert.equal((await compareStorages({ directories: [directory], openStateReader })).best?.mayHaveLostEntries, true);
     await recoverQuorum({ directory, nodeId: 1, openStateReader });
     const { node, valueAt } = await startOnDisk(workspace, 1, directory);
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     assert.equal(valueAt('k'), 5);
   });
 
@@ -40,13 +40,13 @@ describe('a directory whose log has lost entries', () => {
     const accept = async (): Promise<number> => (await runCommand(['accept-log-loss', directory])).code;
     const waiting = await startOnDisk(workspace, 1, directory);
     await waiting.node
-      .wait(5000)
+      .wait()
       .metrics(() => waiting.node.health().reasons.some(({ code }) => code === 'LOG_INCOMPLETE'));
     assert.equal(await accept(), 1, 'the directory is in use');
     await waiting.node.shutdown();
     assert.deepEqual([await accept(), await accept()], [0, 1]);
     const { node, valueAt } = await startOnDisk(workspace, 1, directory);
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     assert.equal(valueAt('k'), 5);
   });
 });

@@ -22,7 +22,7 @@ describe('recoverQuorum', () => {
     const [first, second, third] = await workspace.three();
     await write(first.node, 100);
     const { lastLogIndex, clusterId } = first.node.metrics();
-    await third.node.wait(5000).appliedIndexAtLeast(lastLogIndex);
+    await third.node.wait().appliedIndexAtLeast(lastLogIndex);
     for (const running of [first, second, third]) {
       await workspace.stop(running);
     }
@@ -42,7 +42,7 @@ describe('recoverQuorum', () => {
     assert.deepEqual((await verifyStorage({ directory: workspace.directory(3) })).issues, []);
 
     const survivor = await workspace.start(3);
-    await survivor.node.wait(5000).state('leader');
+    await survivor.node.wait().state('leader');
     assert.equal(survivor.state().get('k'), 100);
     await survivor.node.propose({ key: 'after', value: 1 });
     assert.deepEqual(survivor.node.voterIds(), [3]);
@@ -52,7 +52,7 @@ describe('recoverQuorum', () => {
     const rejection = firstRejection(survivor.node);
     const revived = await workspace.start(1);
     const other = await workspace.start(2);
-    await revived.node.wait(5000).metrics((m) => m.currentLeader !== null, 'a leader of the old cluster');
+    await revived.node.wait().metrics((m) => m.currentLeader !== null, 'a leader of the old cluster');
     await assert.rejects(survivor.node.addVoter(1, addressOf(1)), (error) => {
       return error instanceof PeerRefusedError && error.reason === 'cluster';
     });
@@ -63,7 +63,7 @@ describe('recoverQuorum', () => {
     assert.match((await rejection)?.message ?? '', /was superseded, but node [12] still runs it.*Stop node [12]/);
     const leader = revived.node.isLeader() ? revived.node : other.node;
     const isSuperseded = (): boolean => leader.health().reasons.some(({ code }) => code === 'SUPERSEDED');
-    await leader.wait(5000).metrics(isSuperseded, 'the leader to report SUPERSEDED');
+    await leader.wait().metrics(isSuperseded, 'the leader to report SUPERSEDED');
     await leader.removeMember(3);
     assert.equal(isSuperseded(), false);
     assert.deepEqual(survivor.node.health().reasons, []);
@@ -80,7 +80,7 @@ describe('recoverQuorum', () => {
     }
     await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
     const { node } = await workspace.start(1);
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     const fourth = await workspace.start(4);
     const fifth = await workspace.start(5);
     await node.addVoter(4, addressOf(4));
@@ -88,7 +88,7 @@ describe('recoverQuorum', () => {
     await write(node, 7);
     const { lastLogIndex } = node.metrics();
     for (const running of [fourth, fifth]) {
-      await running.node.wait(5000).appliedIndexAtLeast(lastLogIndex);
+      await running.node.wait().appliedIndexAtLeast(lastLogIndex);
       assert.equal(running.state().get('k'), 7);
     }
     assert.deepEqual(node.voterIds(), [1, 4, 5]);
@@ -101,7 +101,7 @@ describe('recoverQuorum', () => {
     await Promise.all([workspace.stop(second), workspace.stop(third)]);
     const { lastLogIndex } = first.node.metrics();
     const proposal = first.node.propose({ key: 'lonely', value: 1 }, { timeoutMs: 300 }).catch(() => null);
-    await first.node.wait(5000).metrics((m) => m.lastLogIndex > lastLogIndex, 'the entry');
+    await first.node.wait().metrics((m) => m.lastLogIndex > lastLogIndex, 'the entry');
     await proposal;
     await workspace.stop(first);
     const { plan } = await recoverQuorum({ directory: workspace.directory(1), nodeId: 1 });
@@ -186,7 +186,7 @@ describe('recoverQuorum', () => {
     await write(first.node, 10);
     await assert.rejects(first.node.propose({ key: 'poison', value: 7 }));
     // The next leader commits it again, and stops as well.
-    await Promise.any([second, third].map(({ node }) => node.wait(5000).state('shutdown')));
+    await Promise.any([second, third].map(({ node }) => node.wait().state('shutdown')));
     for (const running of [first, second, third]) {
       await workspace.stop(running);
     }

@@ -27,12 +27,12 @@ describe('an on-disk state', () => {
     await backupStorage({ directory, file });
     await restoreBackup({ file, directory: restored, nodeId: 7, address: addressOf(7) });
     const { node, valueAt } = await startOnDisk(workspace, 7, restored);
-    await node.wait(5000).state('leader');
+    await node.wait().state('leader');
     assert.equal(valueAt('k'), 12);
     const second = await startOnDisk(workspace, 1, workspace.at('new'));
     await node.addVoter(1, addressOf(1));
     await write(node, 13);
-    await second.node.wait(5000).appliedIndexAtLeast(node.metrics().lastLogIndex);
+    await second.node.wait().appliedIndexAtLeast(node.metrics().lastLogIndex);
     assert.equal(second.valueAt('k'), 13);
   });
 

@@ -3,6 +3,7 @@
  * cluster shows. It runs in virtual time with seeded randomness, so a test takes the same course on every machine.
  */
 import type { TestContext } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
@@ -103,12 +104,6 @@ const TEST_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   heartbeatIntervalMs: 50,
   electionTimeoutMinMs: 300,
   electionTimeoutMaxMs: 600,
-});
-
-const REAL_TIME_CONFIG: Partial<ConsensusConfig> = Object.freeze({
-  electionTimeoutMinMs: 5000,
-  electionTimeoutMaxMs: 10_000,
-  proposeTimeoutMs: 60_000,
 });
 
 /** Starts the nodes and bootstraps the cluster. All nodes are stopped when the test ends. */

@@ -4,6 +4,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import type { ConsensusConfig } from '../../../consensus/src/config.ts';
 import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
@@ -29,9 +30,7 @@ export interface MemberOptions {
 
 /** Purges the log every 20 entries, but after a snapshot only once the log is about as large as the state. */
 const CONFIG: Partial<ConsensusConfig> = Object.freeze({
-  heartbeatIntervalMs: 50,
-  electionTimeoutMinMs: 1000,
-  electionTimeoutMaxMs: 1500,
+  ...REAL_TIME_CONFIG,
   snapshotLogsSinceLast: 20,
   snapshotLogBytesSinceLast: 0,
   maxInSnapshotLogToKeep: 0,
