@@ -8,7 +8,7 @@ export type { Item, ItemEvent, WatchedItems } from './client/items.ts';
 export type { Keys, LeaseOptions, PutOptions, WatchPrefixOptions } from './client/keys.ts';
 export { KeysClient } from './client/keys-client.ts';
 export type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions } from './client/lock.ts';
-export { checkRequest, KEY_BYTES_MAX, LEASE_TTL_MS_MAX, OPERATIONS_MAX } from './core/check-request.ts';
+export { checkRequest, KEY_BYTES_MAX, KEYS_PER_STEP, LEASE_TTL_MS_MAX, OPERATIONS_MAX } from './core/check-request.ts';
 export type * from './core/requests.ts';
 export type { CoordinationErrorCode } from './errors.ts';
 export { CoordinationError, RevisionCompactedError } from './errors.ts';

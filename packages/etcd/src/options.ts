@@ -47,7 +47,9 @@ export interface EtcdOptions extends LockOptions {
   readonly peerCertFile?: string | undefined;
   readonly peerKeyFile?: string | undefined;
   readonly peerTrustedCaFile?: string | undefined;
-  /** Without `certFile`, serves https clients with a self-signed certificate, `fixtures/client/cert.pem` in `dataDir`. */
+  /**
+   * Without `certFile`, serves https clients with a self-signed certificate, `fixtures/client/cert.pem` in `dataDir`.
+   */
   readonly autoTls?: boolean;
   /** Without `peerCertFile`, encrypts https peer connections with generated certificates, which prove no identity. */
   readonly peerAutoTls?: boolean;
@@ -66,8 +68,8 @@ export interface EtcdOptions extends LockOptions {
   /** Compacts revisions that are older than this many milliseconds. Default: no automatic compaction. */
   readonly retentionMs?: number;
   /**
-   * The size in use, in bytes, above which a member raises the NOSPACE alarm. It is measured once per second. Default 0,
-   * which means no quota.
+   * The size in use, in bytes, above which a member raises the NOSPACE alarm. It is measured once per second. Default
+   * 0, which means no quota.
    */
   readonly quotaBackendBytes?: number;
   /** The maximum size of a gRPC request in bytes. Default 1.5 MiB. The log rejects requests above 8 MiB. */

@@ -100,7 +100,9 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
   };
 }
 
-/** Applies the defaults of `inMemory`, and turns a peer listener on port 0, which envtest requests, into the peer URL. */
+/**
+ * Applies the defaults of `inMemory`, and turns a peer listener on port 0, which envtest requests, into the peer URL.
+ */
 function withFreePorts(options: EtcdOptions): EtcdOptions {
   const { inMemory = false, listenPeerUrls = [], advertisePeerUrl = [], initialCluster = {}, ...rest } = options;
   const peerUrls = [Object.values(initialCluster), advertisePeerUrl].flat();

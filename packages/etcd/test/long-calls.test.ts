@@ -81,3 +81,22 @@ test('renews a lease while the disk is too full for writes', async (t) => {
   const [{ TTL }] = await once(renewals, 'data');
   assert.equal(TTL, 600n);
 });
+
+test('returns the count and the previous values of a deletion that the store defers', async (t) => {
+  const client = await clientOfOne(t);
+  const keys = Array.from({ length: 1100 }, (_, index) => Buffer.from(`k${1000 + index}`));
+  const range = { key: Buffer.from('k'), rangeEnd: Buffer.from('l') };
+  for (const prevKv of [false, true]) {
+    for (let first = 0; first < keys.length; first += 100) {
+      await client.call('KV.Txn', {
+        success: keys.slice(first, first + 100).map((each) => ({ requestPut: { key: each } })),
+      });
+    }
+    const reply: { deleted?: bigint; prevKvs?: { key: Buffer }[] } = await client.call('KV.DeleteRange', {
+      ...range,
+      prevKv,
+    });
+    assert.deepEqual([reply.deleted, reply.prevKvs?.map((each) => each.key)], [1100n, prevKv ? keys : []]);
+    assert.equal(((await client.call('KV.Range', range)) as { count: bigint }).count, 0n);
+  }
+});

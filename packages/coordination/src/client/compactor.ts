@@ -1,4 +1,7 @@
-/** Compacts old revisions periodically on the leader, so that the history does not grow without bound. */
+/**
+ * Compacts old revisions periodically on the leader, so that the history does not grow without bound, and finishes
+ * deferred deletions.
+ */
 import type { Logger } from 'zlayer-consensus';
 import type { LeaseNode } from '../lease/lease-clock.ts';
 import { FailureLog } from '../retry-policy.ts';
@@ -19,12 +22,29 @@ const STEP = 0.1;
 /** Retains at least `retainedRevisions` revisions and at most about 10% more. Runs until the node stops. */
 export function startCompactor({ node, state, timers, retainedRevisions, logger }: CompactorDeps): void {
   const failures = new FailureLog(logger, 'compaction');
+  const sweepFailures = new FailureLog(logger, 'finishing a large deletion');
+  let isSweeping = false;
+  const finishDeletions = async (): Promise<void> => {
+    isSweeping = true;
+    try {
+      while (state.hasUnfinishedDeletion) {
+        await node.propose({ type: 'sweep' }, { forward: false });
+      }
+      sweepFailures.succeeded();
+    } catch (error) {
+      sweepFailures.failed(error);
+    }
+    isSweeping = false;
+  };
   const tick = (): void => {
     const { stopped, state: role } = node.metrics();
     if (stopped !== null) {
       return;
     }
     timers.setTimer(CHECK_INTERVAL_MS, tick);
+    if (role === 'leader' && !isSweeping) {
+      void finishDeletions();
+    }
     const { newest, oldest } = state.revisions;
     if (role === 'leader' && newest - oldest >= (1 + STEP) * retainedRevisions) {
       node.propose({ type: 'compact', revision: newest - retainedRevisions }, { forward: false }).then(

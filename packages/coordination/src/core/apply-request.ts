@@ -1,6 +1,6 @@
 /** Applies committed requests to the store. This code is deterministic, so all nodes reach the same state. */
 import { CoordinationError } from '../errors.ts';
-import { checkRequest } from './check-request.ts';
+import { checkRequest, KEYS_PER_STEP } from './check-request.ts';
 import type {
   CompactRequest,
   GrantRequest,
@@ -68,7 +68,7 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
     case 'put':
       return runPut(state, request);
     case 'delete':
-      return runDelete(state, request);
+      return runDelete(state, request, request.keysPerStep);
     case 'transaction':
       return runTransaction(state, request);
     case 'compact':
@@ -76,7 +76,7 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
     case 'import':
       return runImport(state, request);
     case 'sweep':
-      state.sweepMore();
+      state.sweepMore(request.keysPerStep ?? KEYS_PER_STEP);
       return { type: 'done', revision: state.revision };
     case 'grant':
       return runGrant(state, request);
@@ -141,12 +141,12 @@ function runRenew(state: StateWriter, { leases }: RenewRequest): SingleResponse 
   return { type: 'renew', revision: state.revision, renewed };
 }
 
-function runRevoke(state: StateWriter, { lease, period }: RevokeRequest): SingleResponse {
+function runRevoke(state: StateWriter, { lease, period, keysPerStep = KEYS_PER_STEP }: RevokeRequest): SingleResponse {
   state.checkLease(lease);
   if (period !== undefined && period !== state.lease(lease)?.period) {
     throw new CoordinationError('LEASE_RENEWED', `lease ${lease} was renewed after period ${period}`);
   }
-  state.revoke(lease);
+  state.revoke(lease, keysPerStep);
   return { type: 'done', revision: state.revision };
 }
 

@@ -23,6 +23,9 @@ export const LEASE_TTL_MS_MAX = 9_000_000_000_000;
 /** The maximum number of comparisons or operations in a transaction. As in etcd, a nested one gets the remainder. */
 export const OPERATIONS_MAX = 128;
 
+/** The number of keys that one step of a deferred deletion removes by default. That takes about 25 ms on disk. */
+export const KEYS_PER_STEP = 1000;
+
 export interface RequestLimits {
   readonly operationsMax: number;
 }
@@ -37,6 +40,9 @@ export function checkRequest(
   { operationsMax }: RequestLimits = { operationsMax: OPERATIONS_MAX },
 ): void {
   check(isObject(request), 'a request must be an object');
+  if ('keysPerStep' in request && request.keysPerStep !== undefined) {
+    check(isCount(request.keysPerStep) && request.keysPerStep > 0, "'keysPerStep' must be a positive integer");
+  }
   switch (request.type) {
     case 'range':
       checkRangeRequest(request);

@@ -68,6 +68,12 @@ export interface DeleteRequest extends KeyRange {
   readonly type: 'delete';
   /** Returns the deleted key-value pairs. */
   readonly withPrevious?: boolean;
+  /**
+   * If the range has more keys than this, the deletion is deferred: it takes effect at once and atomically, but only
+   * this many rows are removed now, and the rest by `SweepRequest`s. Watchers receive its revision when that is done.
+   * Ignored in a transaction. Default: no limit.
+   */
+  readonly keysPerStep?: number;
 }
 
 /**
@@ -101,9 +107,14 @@ export interface CompactRequest {
   readonly revision: number;
 }
 
-/** Deletes a bounded part of the compacted history. Every other request also deletes a little of it. */
+/**
+ * Continues the oldest deferred deletion, or else deletes a part of the compacted history. The leader proposes it while
+ * a deletion is unfinished. Every other request also deletes a little history.
+ */
 export interface SweepRequest {
   readonly type: 'sweep';
+  /** The maximum number of keys or changes to process. Default `KEYS_PER_STEP`. */
+  readonly keysPerStep?: number;
 }
 
 /** A key from another store. No two keys may have the same `modRevision` and `subRevision`. */
@@ -113,8 +124,8 @@ export interface ImportedKey extends KeyValue {
 }
 
 /**
- * Adds keys with their revisions and versions, and advances the store to `revision`, which is marked as compacted. It is
- * accepted only while no key has been written, except by imports with the same `revision`. Grant their leases first.
+ * Adds keys with their revisions and versions, and advances the store to `revision`, which is marked as compacted. It
+ * is accepted only while no key has been written, except by imports with the same `revision`. Grant their leases first.
  */
 export interface ImportRequest {
   readonly type: 'import';
@@ -148,6 +159,8 @@ export interface RevokeRequest {
    * new number. Expiry sets this field, so that it cannot revoke a lease whose renewal was already in flight.
    */
   readonly period?: number;
+  /** See `DeleteRequest`. Default `KEYS_PER_STEP`. */
+  readonly keysPerStep?: number;
 }
 
 /**
@@ -217,6 +230,8 @@ export interface DeleteResponse {
   readonly deleted: number;
   /** Empty unless `withPrevious` was set. */
   readonly previous: readonly KeyValue[];
+  /** Set if the deletion was deferred. `deleted` is then 0 and `previous` empty; read the range at `revision - 1`. */
+  readonly isDeferred?: true;
 }
 
 /** The result of a transaction. */

@@ -22,14 +22,19 @@ export function runPut(state: StateWriter, request: PutRequest): PutResponse {
   return put(state, request);
 }
 
-export function runDelete(state: StateWriter, request: DeleteRequest): DeleteResponse {
-  const span = spanOf(request);
-  const previous =
-    request.withPrevious === true
-      ? Array.from(state.range(span), ([key, head]) => keyValueOf(key, state.rowOf(head)))
-      : [];
-  const deleted = state.deleteRange(span);
-  return { type: 'delete', revision: state.revision, deleted, previous };
+export function runDelete(
+  state: StateWriter,
+  request: DeleteRequest,
+  keysMax: number = Number.POSITIVE_INFINITY,
+): DeleteResponse {
+  const rows = state.deleteRange(spanOf(request), keysMax);
+  const { revision } = state;
+  if (rows === null) {
+    return { type: 'delete', revision, deleted: 0, previous: [], isDeferred: true };
+  }
+  // The values stay in the history until this revision is swept.
+  const previous = request.withPrevious === true ? rows.map(([key, head]) => keyValueOf(key, state.rowOf(head))) : [];
+  return { type: 'delete', revision, deleted: rows.length, previous };
 }
 
 /** @throws CoordinationError if any operation of the chosen branch would fail; nothing is changed then */

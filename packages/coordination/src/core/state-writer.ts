@@ -1,17 +1,26 @@
 /** Writes to the multi-version key-value store. `state.ts` describes the tables. */
 import { CoordinationError } from '../errors.ts';
+import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
 import type { ImportedKey, Setting } from './requests.ts';
 import { type Change, type Head, headBefore, type KeyText, keyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
-import { type ChangeKey, type Counters, LAYOUT, type LeaseRow, leaseText, type PastKey, StateReader } from './state.ts';
+import {
+  type ChangeKey,
+  type Counters,
+  LAYOUT,
+  type LeaseRow,
+  leaseText,
+  type PastKey,
+  StateReader,
+  tableRange,
+} from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
 /**
- * A compaction only records its revision. Each later request sweeps this many revisions, so no request blocks for long.
+ * A compaction only records its revision. Each later request sweeps a little, so no request blocks for long: at most
+ * this many revisions, and this many changes more than twice its own. That is more than it adds, so the sweep catches
+ * up.
  */
-const SWEPT_PER_REQUEST = 4;
-
-/** A `SweepRequest` stops after the revision with which it has swept this many changes. */
-const CHANGES_PER_SWEEP = 1000;
+const SWEPT_PER_REQUEST = { revisions: 4, changes: 16 };
 
 /** Every version with a multiple of this number is indexed in `past`, which bounds the cost of a historical read. */
 const INDEXED_VERSIONS = 8;
@@ -46,12 +55,14 @@ export class StateWriter extends StateReader {
 
   /** Writes a key and returns its previous head. `null` keeps the current value or lease. */
   put(key: KeyText, value: Uint8Array | null, lease: bigint | null): Head | undefined {
-    const before = this.#keys.get(key);
+    const before = this.#headForWrite(key);
     const old = before ?? NO_HEAD;
     const oldLease = leaseOf(old);
     const newLease = lease ?? oldLease;
-    const subRevision = this.#appendChange([key, value ?? this.rowOf(old)[0], newLease || 0, ...old]);
-    const { revision } = this;
+    const newValue = value ?? this.rowOf(old)[0];
+    const at = this.#nextChange();
+    const [revision, subRevision] = at;
+    this.#putChange([key, newValue, newLease || 0, ...old], at);
     this.#keys.put(key, [subRevision, before?.[1] ?? revision, revision, old[3] + 1, newLease || 0]);
     if (oldLease === newLease) {
       return before;
@@ -65,13 +76,14 @@ export class StateWriter extends StateReader {
     return before;
   }
 
-  /** Returns the number of deleted keys. */
-  deleteRange(span: Span): number {
-    const keys = [...this.range(span)].map(([key]) => key);
-    for (const key of keys) {
-      this.#delete(key);
-    }
-    return keys.length;
+  /**
+   * Deletes the keys of a span. Returns their last heads, or `null` if there are more than `keysMax` and it deferred.
+   */
+  deleteRange(span: Span, keysMax: number): readonly (readonly [KeyText, Head])[] | null {
+    const rows = firstOf(this.range(span), keysMax + 1);
+    const keys = rows.map(([key]) => key);
+    this.#deleteOrDefer(keys, keysMax, { to: span.to, lease: null });
+    return rows.length > keysMax ? null : rows;
   }
 
   /** @throws CoordinationError `LEASE_NOT_FOUND` */
@@ -87,16 +99,14 @@ export class StateWriter extends StateReader {
 
   /** Starts a new period of the lease, for a grant or a renewal. */
   beginLease(lease: bigint, ttlMs: number): void {
-    const [revision, compactRevision, sweptRevision, period] = this.counters;
-    this.counters = [revision, compactRevision, sweptRevision, period + 1];
+    const [revision, compactRevision, sweptRevision, period, ...rest] = this.counters;
+    this.counters = [revision, compactRevision, sweptRevision, period + 1, ...rest];
     this.#leases.put(leaseText(lease), [ttlMs, period + 1]);
   }
 
-  revoke(lease: bigint): void {
+  revoke(lease: bigint, keysMax: number): void {
     // Delete in key order, as etcd does.
-    for (const key of this.leasedKeys(lease)) {
-      this.#delete(key);
-    }
+    this.#deleteOrDefer(firstOf(this.leasedKeys(lease), keysMax + 1), keysMax, { to: null, lease });
     this.#leases.remove(leaseText(lease));
   }
 
@@ -117,7 +127,7 @@ export class StateWriter extends StateReader {
         this.#leased.put([leaseText(lease), text], 0);
       }
     }
-    this.counters = [revision, revision, revision, this.counters[3]];
+    this.counters = [revision, revision, revision, this.counters[3], 0, []];
   }
 
   putSetting(name: string, setting: Setting): void {
@@ -125,28 +135,32 @@ export class StateWriter extends StateReader {
   }
 
   compact(revision: number): void {
-    const [newest, , sweptRevision, period] = this.counters;
-    this.counters = [newest, revision, sweptRevision, period];
+    const [newest, , ...rest] = this.counters;
+    this.counters = [newest, revision, ...rest];
   }
 
-  sweepMore(): void {
-    for (let changes = 0; changes < CHANGES_PER_SWEEP && this.hasUnsweptHistory; ) {
-      changes += this.#sweep(1);
+  /** See `SweepRequest`. */
+  sweepMore(keysMax: number): void {
+    const [oldest] = this.deletions;
+    if (oldest === undefined) {
+      this.#sweep({ revisions: keysMax, changes: keysMax });
+    } else {
+      this.#continueDeletion(oldest, keysMax);
     }
   }
 
   /** Advances to at least `revision` and compacts all earlier revisions. */
   bumpRevision(revision: number): void {
-    const [newest, , sweptRevision, period] = this.counters;
+    const [newest, , ...rest] = this.counters;
     const bumped = Math.max(revision, newest + 1);
-    this.counters = [bumped, bumped, sweptRevision, period];
+    this.counters = [bumped, bumped, ...rest];
   }
 
   /** Ends the current request. The next change starts a new revision. */
   endRevision(): void {
+    const { revisions, changes } = SWEPT_PER_REQUEST;
+    this.#sweep({ revisions, changes: changes + 2 * this.#changeCount });
     this.#changeCount = 0;
-    // A request sweeps more revisions than it adds, so the sweep always catches up.
-    this.#sweep(SWEPT_PER_REQUEST);
   }
 
   /** Stores the counters. Must be called after the last request. */
@@ -156,48 +170,110 @@ export class StateWriter extends StateReader {
     }
   }
 
-  #delete(key: KeyText): void {
+  /** Deletes the first `keysMax` keys. If there is another, it defers the deletion of all from that one on. */
+  #deleteOrDefer(
+    keys: readonly KeyText[],
+    keysMax: number,
+    { to, lease }: Pick<Span, 'to'> & Pick<DeferredDeletion, 'lease'>,
+  ): void {
+    for (const key of keys.slice(0, keysMax)) {
+      this.#delete(key, this.#nextChange());
+    }
+    const from = keys[keysMax];
+    if (from !== undefined) {
+      const deletion = { revision: this.revision, span: { from, to }, lease, changeCount: this.#changeCount };
+      this.#setDeletions([...this.deletions, deletion]);
+    }
+  }
+
+  /** Visits the next `keysMax` keys of the oldest deletion. It skips those that were put again since. */
+  #continueDeletion(deletion: DeferredDeletion, keysMax: number): void {
+    const { revision, span, lease } = deletion;
+    const keys =
+      lease === null
+        ? firstOf(this.#keys.range(tableRange(span.from, span.to)), keysMax + 1).map(([key]) => key)
+        : firstOf(this.storedKeysOf(lease, span.from), keysMax + 1);
+    let { changeCount } = deletion;
+    for (const key of keys.slice(0, keysMax)) {
+      if (deletionOf([deletion], key, this.#keys.get(key) ?? NO_HEAD) !== undefined) {
+        this.#delete(key, [revision, changeCount]);
+        changeCount += 1;
+      }
+    }
+    const from = keys[keysMax];
+    const rest = from === undefined ? [] : [{ ...deletion, span: { from, to: span.to }, changeCount }];
+    this.#setDeletions([...rest, ...this.deletions.slice(1)]);
+  }
+
+  /** Returns the current head of a key, after completing its deferred deletion if there is one. */
+  #headForWrite(key: KeyText): Head | undefined {
+    const head = this.#keys.get(key);
+    const deletion = head && deletionOf(this.deletions, key, head);
+    if (deletion === undefined) {
+      return head;
+    }
+    const { revision, changeCount } = deletion;
+    this.#delete(key, [revision, changeCount]);
+    this.#setDeletions(
+      this.deletions.map((each) => (each === deletion ? { ...each, changeCount: changeCount + 1 } : each)),
+    );
+    return undefined;
+  }
+
+  #setDeletions(deletions: readonly DeferredDeletion[]): void {
+    const [revision, compactRevision, sweptRevision, period, sweptChanges] = this.counters;
+    this.counters = [revision, compactRevision, sweptRevision, period, sweptChanges, deletions];
+  }
+
+  #delete(key: KeyText, at: ChangeKey): void {
     const before = this.#keys.get(key) ?? NO_HEAD;
-    this.#appendChange([key, null, 0, ...before]);
+    this.#putChange([key, null, 0, ...before], at);
     this.#keys.remove(key);
     if (before[4] !== 0) {
       this.#leased.remove([leaseText(before[4]), key]);
     }
   }
 
-  /** Appends a change to the current revision and returns its sub-revision. */
-  #appendChange(change: Change): number {
-    const subRevision = this.#changeCount;
-    if (subRevision === 0) {
-      const [revision, compactRevision, sweptRevision, period] = this.counters;
-      this.counters = [revision + 1, compactRevision, sweptRevision, period];
-    }
-    this.#changes.put([this.revision, subRevision], change);
-    if (isIndexed(change)) {
-      this.#past.put([change[0], this.revision], subRevision);
+  /** Returns the position of the current request's next change. Its first change starts a new revision. */
+  #nextChange(): ChangeKey {
+    if (this.#changeCount === 0) {
+      const [revision, ...rest] = this.counters;
+      this.counters = [revision + 1, ...rest];
     }
     this.#changeCount += 1;
-    return subRevision;
+    return [this.revision, this.#changeCount - 1];
   }
 
-  /** Deletes up to this many compacted revisions. Returns the number of their changes. */
-  #sweep(revisionsMax: number): number {
-    const [revision, compactRevision, sweptRevision, period] = this.counters;
-    if (sweptRevision === compactRevision) {
-      return 0;
+  #putChange(change: Change, at: ChangeKey): void {
+    this.#changes.put(at, change);
+    if (isIndexed(change)) {
+      this.#past.put([change[0], at[0]], at[1]);
     }
-    let swept = sweptRevision;
-    let changeCount = 0;
-    for (let count = 0; count < revisionsMax && swept < compactRevision; count += 1) {
-      const changes = this.changesBy(swept);
-      for (const [subRevision, change] of changes.entries()) {
-        this.#sweepChange(change, [swept, subRevision]);
+  }
+
+  /** Deletes compacted history within both limits. It stops before the revision of an unfinished deletion. */
+  #sweep(limits: { readonly revisions: number; readonly changes: number }): void {
+    const [revision, compactRevision, sweptRevision, period, sweptChanges, deletions] = this.counters;
+    const end = Math.min(compactRevision, deletions[0]?.revision ?? compactRevision);
+    if (sweptRevision >= end) {
+      return;
+    }
+    let [swept, first] = [sweptRevision, sweptChanges];
+    let changesLeft = limits.changes;
+    for (let count = 0; count < limits.revisions && changesLeft > 0 && swept < end; count += 1) {
+      const changes = this.changesBy(swept, first, changesLeft);
+      for (const change of changes) {
+        this.#sweepChange(change, [swept, first]);
+        first += 1;
       }
-      changeCount += changes.length;
-      swept = changes.length > 0 ? swept + 1 : Math.min(this.#nextChangedRevision(swept), compactRevision);
+      changesLeft -= changes.length;
+      // Otherwise the limit was reached, and the revision may have more changes.
+      if (changesLeft > 0) {
+        swept = first > 0 ? swept + 1 : Math.min(this.#nextChangedRevision(swept), end);
+        first = 0;
+      }
     }
-    this.counters = [revision, compactRevision, swept, period];
-    return changeCount;
+    this.counters = [revision, compactRevision, swept, period, first, deletions];
   }
 
   /** Skips the gap that a recovery leaves in the revisions, which is too wide to step through. */
@@ -225,4 +301,14 @@ export class StateWriter extends StateReader {
 /** True if the change has a row in `past`. */
 function isIndexed([, value, , , , , version]: Change): boolean {
   return value === null || (version > 0 && version % INDEXED_VERSIONS === 0);
+}
+
+function firstOf<T>(items: Iterable<T>, count: number): readonly T[] {
+  const first: T[] = [];
+  for (const item of items) {
+    if (first.push(item) >= count) {
+      break;
+    }
+  }
+  return first;
 }

@@ -19,18 +19,26 @@
  * dirty an additional disk page.
  */
 import { CoordinationError, corruptStateError, RevisionCompactedError } from '../errors.ts';
+import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
 import type { Setting } from './requests.ts';
 import { type Change, type Head, headBefore, isSingleKey, type KeyText, type Row, type Span } from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
-/** The current revision, the compaction revision, the progress of the sweep, and the latest lease period. */
-export type Counters = readonly [revision: number, compactRevision: number, sweptRevision: number, period: number];
+/** The sweep continues at the change `[sweptRevision, sweptChanges]`. `period` is the latest period of any lease. */
+export type Counters = readonly [
+  revision: number,
+  compactRevision: number,
+  sweptRevision: number,
+  period: number,
+  sweptChanges: number,
+  deletions: readonly DeferredDeletion[],
+];
 
 /** As in etcd, an empty store has revision 1 and the first write creates revision 2. */
-const FIRST_COUNTERS: Counters = [1, -1, -1, 0];
+const FIRST_COUNTERS: Counters = [1, -1, -1, 0, 0, []];
 
 /** The version of the table layout. */
-export const LAYOUT = '3';
+export const LAYOUT = '4';
 
 export type LeaseRow = readonly [ttlMs: number, period: number];
 
@@ -72,6 +80,11 @@ export class StateReader {
     return this.counters[1];
   }
 
+  /** The unfinished deletions, oldest first. */
+  get deletions(): readonly DeferredDeletion[] {
+    return this.counters[5];
+  }
+
   get hasUnsweptHistory(): boolean {
     return this.counters[2] < this.compactRevision;
   }
@@ -90,6 +103,16 @@ export class StateReader {
   }
 
   get(key: KeyText, revision: number = this.revision): Head | undefined {
+    const head = this.#storedHead(key, revision);
+    return head === undefined || this.#isDeleted(key, head, revision) ? undefined : head;
+  }
+
+  #isDeleted(key: KeyText, head: Head, revision: number): boolean {
+    const { deletions } = this;
+    return deletions.length > 0 && (deletionOf(deletions, key, head)?.revision ?? Number.POSITIVE_INFINITY) <= revision;
+  }
+
+  #storedHead(key: KeyText, revision: number): Head | undefined {
     const head = this.#keys.get(key);
     if (revision >= this.revision || (head !== undefined && head[2] <= revision)) {
       return head;
@@ -111,15 +134,25 @@ export class StateReader {
       if (head !== undefined) {
         yield [span.from, head];
       }
-    } else if (revision >= this.revision) {
-      yield* this.#keys.range(tableRange(span.from, span.to));
-    } else {
-      yield* this.#pastRange(span, revision);
+      return;
+    }
+    const rows =
+      revision >= this.revision ? this.#keys.range(tableRange(span.from, span.to)) : this.#pastRange(span, revision);
+    for (const row of rows) {
+      if (!this.#isDeleted(row[0], row[1], revision)) {
+        yield row;
+      }
     }
   }
 
-  /** Iterates over the changes of each revision, starting at `fromRevision`, which must not be compacted. */
-  *history(fromRevision: number): IterableIterator<readonly [revision: number, changes: readonly Change[]]> {
+  /**
+   * Iterates over the changes of each revision, starting at `fromRevision`, which must not be compacted. It ends after
+   * the first `changesMax` changes of a revision that has at least that many.
+   */
+  *history(
+    fromRevision: number,
+    changesMax: number,
+  ): IterableIterator<readonly [revision: number, changes: readonly Change[]]> {
     let revision = fromRevision;
     let changes: Change[] = [];
     for (const [[changedAt], change] of this.#changes.range({ from: [fromRevision, 0] })) {
@@ -128,7 +161,9 @@ export class StateReader {
         changes = [];
       }
       revision = changedAt;
-      changes.push(change);
+      if (changes.push(change) === changesMax) {
+        break;
+      }
     }
     if (changes.length > 0) {
       yield [revision, changes];
@@ -136,12 +171,16 @@ export class StateReader {
   }
 
   /**
-   * Returns the changes of one revision in order. It uses point reads, because on disk the first range read after a
-   * write has to sort all buffered writes.
+   * Returns up to `limit` changes of one revision in order, from the sub-revision `first` on. It uses point reads,
+   * because on disk the first range read after a write has to sort all buffered writes.
    */
-  changesBy(revision: number): readonly Change[] {
+  changesBy(revision: number, first = 0, limit: number = Number.POSITIVE_INFINITY): readonly Change[] {
     const changes: Change[] = [];
-    for (let next = this.#changes.get([revision, 0]); next; next = this.#changes.get([revision, changes.length])) {
+    while (changes.length < limit) {
+      const next = this.#changes.get([revision, first + changes.length]);
+      if (next === undefined) {
+        break;
+      }
       changes.push(next);
     }
     return changes;
@@ -158,10 +197,21 @@ export class StateReader {
     }
   }
 
-  /** Returns the keys that are attached to a lease, in key order. */
-  leasedKeys(lease: bigint): readonly KeyText[] {
+  /** Iterates over the keys that are attached to a lease, in key order. */
+  *leasedKeys(lease: bigint): IterableIterator<KeyText> {
+    for (const key of this.storedKeysOf(lease, '')) {
+      if (this.deletions.length === 0 || this.get(key) !== undefined) {
+        yield key;
+      }
+    }
+  }
+
+  /** Like `leasedKeys`, starting at `from` and including the keys of deferred deletions. */
+  protected *storedKeysOf(lease: bigint, from: KeyText): IterableIterator<KeyText> {
     const id = leaseText(lease);
-    return Array.from(this.#leased.range({ from: [id, ''], to: [`${id}\0`, ''] }), ([[, key]]) => key);
+    for (const [[, key]] of this.#leased.range({ from: [id, from], to: [`${id}\0`, ''] })) {
+      yield key;
+    }
   }
 
   setting(name: string): Setting {
@@ -228,7 +278,7 @@ export function hasOtherLayout(tables: ReadTables): boolean {
   return [...tables.table('counters').range()].some(([layout]) => layout !== LAYOUT);
 }
 
-function tableRange<Key extends KeyText | PastKey>(from: Key, to: Key | null): TableRange<Key> {
+export function tableRange<Key extends KeyText | PastKey>(from: Key, to: Key | null): TableRange<Key> {
   return to === null ? { from } : { from, to };
 }
 

@@ -146,7 +146,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   /** Returns the keys that are attached to a lease, in key order. */
   leasedKeys(lease: bigint): readonly Uint8Array[] {
-    return this.#read((state) => state.leasedKeys(lease).map(keyBytes));
+    return this.#read((state) => Array.from(state.leasedKeys(lease), keyBytes));
+  }
+
+  /** True while a deferred deletion needs further `SweepRequest`s. See `DeleteRequest.keysPerStep`. */
+  get hasUnfinishedDeletion(): boolean {
+    return this.#read((state) => state.deletions.length > 0);
   }
 
   /** True if compacted history is still stored on this node. See `SweepRequest`. */

@@ -25,6 +25,10 @@ export class CatchUpReader {
   readonly #onCurrent: (watcher: Watcher) => void;
   /** In the order in which they will be served. */
   readonly #behind = new Set<Watcher>();
+  /** The watchers whose next revision is that of an unfinished deletion. */
+  readonly #waiting = new Set<Watcher>();
+  /** The changes that were read so far, of revisions that take more than one tick to read. */
+  readonly #partial = new Map<number, Change[]>();
   #isScheduled = false;
 
   /**
@@ -48,6 +52,7 @@ export class CatchUpReader {
       this.delete(watcher);
       this.#onCurrent(watcher);
     } else {
+      this.#waiting.delete(watcher);
       this.#behind.add(watcher);
       this.#schedule();
     }
@@ -55,12 +60,25 @@ export class CatchUpReader {
 
   delete(watcher: Watcher): void {
     this.#behind.delete(watcher);
+    this.#waiting.delete(watcher);
+  }
+
+  /** Lets the watchers that wait for a deferred deletion look again. Call it whenever the state has changed. */
+  resume(): void {
+    if (this.#waiting.size > 0) {
+      for (const watcher of this.#waiting) {
+        this.#behind.add(watcher);
+      }
+      this.#waiting.clear();
+      this.#schedule();
+    }
   }
 
   /** Removes and returns all watchers. */
   clear(): readonly Watcher[] {
-    const all = [...this.#behind];
+    const all = [...this.#behind, ...this.#waiting];
     this.#behind.clear();
+    this.#waiting.clear();
     return all;
   }
 
@@ -78,6 +96,9 @@ export class CatchUpReader {
         for (const watcher of served) {
           watcher.fail(error);
         }
+      }
+      if (this.#behind.size === 0) {
+        this.#partial.clear();
       }
       this.#schedule();
     });
@@ -106,28 +127,59 @@ export class CatchUpReader {
         fromRevision = Math.min(fromRevision, watcher.nextRevision);
       }
     }
-    const nextRevision = index.size === 0 ? 0 : offerFrom(fromRevision, state, index);
+    const nextRevision = index.size === 0 ? 0 : this.#offerFrom(fromRevision, state, index);
     for (const watcher of index.clear()) {
       watcher.skipTo(nextRevision);
       if (nextRevision > state.revision) {
         this.#onCurrent(watcher);
+      } else if (isUnfinished(state, watcher.nextRevision)) {
+        this.#waiting.add(watcher);
       } else {
         this.#behind.add(watcher);
       }
     }
   }
-}
 
-/** Offers one chunk of history. Returns the first revision that was not offered. */
-function offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex): number {
-  let keyCount = 0;
-  for (const [revision, changes] of state.history(fromRevision)) {
-    if (keyCount >= KEYS_PER_TICK || index.size === 0) {
+  /** Offers one chunk of history. Returns the first revision that was not offered. */
+  #offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex): number {
+    if (isUnfinished(state, fromRevision)) {
+      return fromRevision;
+    }
+    if (this.#partial.has(fromRevision)) {
+      return this.#offerLarge(fromRevision, state, index);
+    }
+    let keyCount = 0;
+    for (const [revision, changes] of state.history(fromRevision, KEYS_PER_TICK)) {
+      if (keyCount >= KEYS_PER_TICK || index.size === 0 || isUnfinished(state, revision)) {
+        return revision;
+      }
+      if (changes.length === KEYS_PER_TICK) {
+        this.#partial.set(revision, this.#partial.get(revision) ?? [...changes]);
+        return revision;
+      }
+      keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;
+    }
+    return state.revision + 1;
+  }
+
+  /**
+   * Reads more of a large revision, and offers it once it is complete. Returns the first revision that was not offered.
+   */
+  #offerLarge(revision: number, state: StateReader, index: WatcherIndex): number {
+    const changes = this.#partial.get(revision) ?? [];
+    const more = state.changesBy(revision, changes.length, KEYS_PER_TICK);
+    changes.push(...more);
+    if (more.length === KEYS_PER_TICK) {
       return revision;
     }
-    keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;
+    this.#partial.delete(revision);
+    index.offer(state, revision, changes);
+    return revision + 1;
   }
-  return state.revision + 1;
+}
+
+function isUnfinished({ deletions }: StateReader, revision: number): boolean {
+  return deletions.some((deletion) => deletion.revision === revision);
 }
 
 function withWeight(keyCount: number, [, value]: Change): number {

@@ -35,6 +35,8 @@ export class ChangeFeed {
   readonly #synced = new WatcherIndex();
   /** The last revision that was offered to the synced watchers. */
   #offeredRevision = 0;
+  /** The revision after the last request. A request that changes no key repeats it, and has nothing to offer. */
+  #appliedRevision = 0;
   /** The cached revision of the store; `null` if it must be read again. */
   #knownRevision: number | null = null;
   #isClosed = false;
@@ -97,12 +99,21 @@ export class ChangeFeed {
     if (response.type === 'rejected') {
       return;
     }
-    this.#knownRevision = response.revision;
-    if (this.#synced.size === 0) {
+    const { revision } = response;
+    const isNew = revision !== this.#appliedRevision;
+    this.#appliedRevision = revision;
+    this.#knownRevision = revision;
+    this.#catchUp.resume();
+    if (this.#synced.size === 0 || !isNew) {
+      return;
+    }
+    if (state.deletions.at(-1)?.revision === revision) {
+      // Most changes of this revision do not exist yet. The watchers wait for them in the history.
+      this.interrupt();
+      this.#appliedRevision = revision;
       return;
     }
     try {
-      const { revision } = response;
       this.#synced.offer(state, revision, state.changesBy(revision));
       this.#offeredRevision = revision;
     } catch {
@@ -114,6 +125,8 @@ export class ChangeFeed {
   /** Makes all watchers continue from the stored history, for example after a snapshot has replaced the state. */
   interrupt(): void {
     this.#knownRevision = null;
+    this.#appliedRevision = 0;
+    this.#catchUp.resume();
     for (const watcher of this.#synced.clear()) {
       watcher.skipTo(this.#offeredRevision + 1);
       watcher.wake();

@@ -51,8 +51,8 @@ describe('watches that start at a past revision', () => {
     }
     const read = { revisions: 0 };
     class CountingReader extends StateReader {
-      override *history(fromRevision: number): ReturnType<StateReader['history']> {
-        for (const each of super.history(fromRevision)) {
+      override *history(fromRevision: number, changesMax: number): ReturnType<StateReader['history']> {
+        for (const each of super.history(fromRevision, changesMax)) {
           read.revisions += 1;
           yield each;
         }

@@ -82,7 +82,9 @@ export async function runCli(
   }
 }
 
-/** Accepts the flags of `etcdutl snapshot restore`. The peer URL has no effect, because the member sets it at its start. */
+/**
+ * Accepts the flags of `etcdutl snapshot restore`. The peer URL has no effect, because the member sets it at its start.
+ */
 async function restore(file: string | undefined, options: EtcdOptions): Promise<void> {
   if (file === undefined || file.startsWith('-')) {
     throw new TypeError('usage: zlayer-etcd snapshot restore FILE --data-dir DIRECTORY --name NAME');

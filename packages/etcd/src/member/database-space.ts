@@ -1,8 +1,8 @@
 /**
  * The size of the database, its quota and the NOSPACE alarm.
  *
- * As in etcd, a member that exceeds its quota raises the alarm, and all members then reject requests that add data until
- * an operator disarms it. The quota applies to the size in use, because the files never shrink.
+ * As in etcd, a member that exceeds its quota raises the alarm, and all members then reject requests that add data
+ * until an operator disarms it. The quota applies to the size in use, because the files never shrink.
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';

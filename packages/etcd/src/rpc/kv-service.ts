@@ -1,6 +1,12 @@
 /** `etcdserverpb.KV`: reads, writes, transactions and compaction. */
 
-import { checkRequest, type Operation } from 'zlayer-coordination';
+import {
+  checkRequest,
+  type DeleteRequest,
+  type DeleteResponse,
+  KEYS_PER_STEP,
+  type Operation,
+} from 'zlayer-coordination';
 import {
   compactRequest,
   deleteMessage,
@@ -18,6 +24,7 @@ import type { Member } from '../member/member.ts';
 import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, TxnMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { cancellable, stream, unary } from './methods.ts';
+import { unknownOutcome } from './status.ts';
 
 export function kvService(member: Member, operationsMax: number): Service {
   const reader = new RangeReader(member.state);
@@ -34,8 +41,10 @@ export function kvService(member: Member, operationsMax: number): Service {
       return putMessage(response, member.header(response.revision));
     }),
     DeleteRange: cancellable(async (message: DeleteRangeMessage, signal) => {
-      const response = await member.change(deleteRequest(message), signal);
-      return deleteMessage(response, member.header(response.revision));
+      const request = { ...deleteRequest(message), keysPerStep: KEYS_PER_STEP };
+      const response = await member.change(request, signal);
+      const deleted = response.isDeferred ? await readDeleted(member, reader, request, response) : response;
+      return deleteMessage(deleted, member.header(response.revision));
     }),
     Txn: cancellable(async (message: TxnMessage, signal) => {
       const request = transactionRequest(message);
@@ -58,6 +67,32 @@ export function kvService(member: Member, operationsMax: number): Service {
       return { header: member.header(response.revision) };
     }),
   };
+}
+
+/**
+ * Completes the response to a deferred deletion from the revision before it.
+ * @throws StatusError if that fails, for example after a compaction; with a code that no client retries
+ */
+async function readDeleted(
+  member: Member,
+  reader: RangeReader,
+  { type: _type, withPrevious = false, ...range }: DeleteRequest,
+  response: DeleteResponse,
+): Promise<DeleteResponse> {
+  try {
+    const revision = response.revision - 1;
+    if (member.state.revisions.newest < response.revision) {
+      await member.read('linearizable', () => null);
+    }
+    const { count, keyValues } = await reader.read({ ...range, type: 'range', revision, isCountOnly: !withPrevious });
+    return { ...response, deleted: count ?? 0, previous: keyValues };
+  } catch (error) {
+    member.logger.warn(
+      { error },
+      `failed to count the keys that revision ${response.revision} deleted: ${String(error)}`,
+    );
+    throw unknownOutcome();
+  }
 }
 
 function isRead(operation: Operation): boolean {

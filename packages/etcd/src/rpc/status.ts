@@ -52,6 +52,11 @@ export function rejection(code: CoordinationErrorCode, message: string): StatusE
   return new StatusError(...(REJECTIONS[code] ?? [status.INVALID_ARGUMENT, message]));
 }
 
+/** The status of a write that may have been applied. See `statusOf`. */
+export function unknownOutcome(): StatusError {
+  return new StatusError(status.FAILED_PRECONDITION, TIMED_OUT);
+}
+
 /**
  * A write that may have been applied gets a code that no client retries automatically. The Go client retries after
  * DEADLINE_EXCEEDED, and npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. The Go client identifies the error by
@@ -69,7 +74,7 @@ export function statusOf(error: unknown): StatusError {
   }
   switch (error.code) {
     case 'INDETERMINATE':
-      return new StatusError(status.FAILED_PRECONDITION, TIMED_OUT);
+      return unknownOutcome();
     case 'BUSY':
       return new StatusError(status.RESOURCE_EXHAUSTED, 'etcdserver: too many requests');
     case 'NO_SPACE':

@@ -11,7 +11,9 @@ interface StoredKey {
   readonly valueBytes: number;
 }
 
-/** @throws RevisionCompactedError if the revision is compacted during the export, including while the chunks are read */
+/**
+ * @throws RevisionCompactedError if the revision is compacted during the export, including while the chunks are read
+ */
 export async function etcdDatabase(state: CoordinationStateMachine): Promise<BoltFile> {
   const revision = state.revisions.newest;
   const leases = [...state.leases()];
