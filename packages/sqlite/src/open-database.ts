@@ -50,11 +50,8 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
-  // `listen` mounts the node in a server of the application, which a worker cannot reach.
-  // A worker cannot call these functions, which take arguments or are nested in another option.
-  const { listen, authorize, credentials } = options;
-  const tokens = Object.values(credentials ?? {}).map((credential) => credential?.token);
-  const needsCallbacks = [listen, authorize, ...tokens].some((option) => typeof option === 'function');
+  // A worker cannot reach the server of `listen`, nor call `authorize` for each request.
+  const needsCallbacks = options.listen !== undefined || options.authorize !== undefined;
   return await openDatabaseOn(needsCallbacks ? 'application' : 'worker', options);
 }
 

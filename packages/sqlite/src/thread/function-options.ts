@@ -3,16 +3,20 @@
  * to a worker, and the worker must not wait for the application. So the application's thread calls each function at
  * intervals, and the worker's stand-in repeats the latest outcome.
  */
+import type { CommonNodeOptions } from 'zlayer-consensus';
 import { after } from '../system/pause.ts';
 
-export const REFRESH_INTERVAL_MS = 1000;
+const REFRESH_INTERVAL_MS = 1000;
+
+type Credentialed = Pick<CommonNodeOptions, 'credentials'>;
 
 /** What each function returned or threw, by option name. */
 export type Outcomes = Readonly<Record<string, { readonly value: unknown } | { readonly failure: string }>>;
 
 /** Calls every option that is a function. */
-export function callFunctions(options: object): Outcomes {
-  const functions = Object.entries(options).filter(([, option]) => typeof option === 'function');
+export function callFunctions(options: Credentialed): Outcomes {
+  const all = Object.entries({ ...options, credentials: withoutNestedFunctions(options.credentials) });
+  const functions = all.filter((entry): entry is [string, () => unknown] => typeof entry[1] === 'function');
   return Object.fromEntries(
     functions.map(([name, option]) => {
       try {
@@ -24,8 +28,30 @@ export function callFunctions(options: object): Outcomes {
   );
 }
 
+/** The token of a credential can be a function too. Such credentials become one function that returns plain data. */
+function withoutNestedFunctions(credentials: Credentialed['credentials']): unknown {
+  const hasFunctions = Object.values(credentials ?? {}).some((credential) => typeof credential?.token === 'function');
+  if (credentials === undefined || (typeof credentials !== 'function' && !hasFunctions)) {
+    return credentials;
+  }
+  return () => {
+    const current = typeof credentials === 'function' ? credentials() : credentials;
+    const entries = Object.entries(current ?? {});
+    // An invalid result is passed on as it is, for the library to reject.
+    if (!entries.some(([, credential]) => typeof credential?.token === 'function')) {
+      return current;
+    }
+    return Object.fromEntries(
+      entries.map(([name, credential]) => [
+        name,
+        typeof credential.token === 'function' ? { ...credential, token: credential.token() } : credential,
+      ]),
+    );
+  };
+}
+
 /** Passes new outcomes to `send` at intervals, until the returned function is called. */
-export function refreshFunctions(options: object, send: (outcomes: Outcomes) => void): () => void {
+export function refreshFunctions(options: Credentialed, send: (outcomes: Outcomes) => void): () => void {
   const refresh = (): void => {
     send(callFunctions(options));
     cancelTimer = after(REFRESH_INTERVAL_MS, refresh);

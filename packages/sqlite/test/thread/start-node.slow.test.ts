@@ -118,7 +118,7 @@ describe('the node of a database', () => {
     const authToken = (): string => token ?? assert.fail('the token file is missing');
     const validate = t.mock.method(InPlaceState.prototype, 'validate');
     const open = await newCluster(t, 1);
-    const credentials = () => ({ monitor: { role: 'monitor', token: 'the-read-token-of-this-test' } }) as const;
+    const credentials = { monitor: { role: 'monitor', token: () => 'the-read-token-of-this-test' } } as const;
     const database = await open(1, { authToken, credentials, operationsAddress });
     await database.run(sql`CREATE TABLE item (text)`);
     assert.equal(validate.mock.callCount(), 0);
