@@ -1,8 +1,10 @@
 /** Defines the program, runs one command, and maps its outcome to an exit code. */
+
 import { readFileSync } from 'node:fs';
 import { Command, CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
 import { addBackupCommands } from './commands/backup.ts';
+import { addCertificatesCommand } from './commands/certificates.ts';
 import { addClusterCommands } from './commands/cluster.ts';
 import { addInspectCommands } from './commands/inspect.ts';
 import { addRecoveryCommands } from './commands/recover.ts';
@@ -80,10 +82,12 @@ export function createProgram(context: Context): Command {
   addRecoveryCommands(program, context);
   program.commandsGroup('Commands for running clusters:');
   addClusterCommands(program, context);
+  program.commandsGroup('Other commands:');
+  addCertificatesCommand(program, context);
   for (const command of program.commands) {
     command.option('--json', 'print the result as JSON');
   }
-  return program.commandsGroup('Other commands:').helpCommand(true);
+  return program.helpCommand(true);
 }
 
 /** Prints the error and returns the exit code. */
