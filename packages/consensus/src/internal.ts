@@ -63,6 +63,7 @@ export { LogView } from './storage/wal/log-view.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { CORRUPTION_HINT } from './system/file-io.ts';
+export { fileModeFor } from './system/file-modes.ts';
 export { guardLogger } from './system/logging.ts';
 export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';

@@ -70,6 +70,8 @@ export interface CommonNodeOptions extends LockOptions, Pick<AccessOptions, 'cre
    * and must be replaced.
    */
   readonly directory?: string | undefined;
+  /** Lets the directory's group read the data, for a backup agent. Default `false`: only the owner has access. */
+  readonly groupReadable?: boolean | undefined;
   /** The cluster's shared secret. Without it or `tls`, a node communicates only with nodes on the same machine. */
   readonly authToken?: AuthToken;
   /**
@@ -117,6 +119,7 @@ const COMMON: OptionRules<CommonNodeOptions> = {
   join: BOOLEAN,
   autopilot: true,
   directory: STRING,
+  groupReadable: BOOLEAN,
   ...LOCK_OPTIONS,
   authToken: true,
   tls: true,
@@ -220,9 +223,9 @@ function setExitCodeIfFatal(node: ConsensusNode<unknown, unknown>): void {
 }
 
 async function openStorage(options: CommonNodeOptions): Promise<NodeStorage> {
-  const { directory, lockTimeoutMs, allowUnlocked, signal } = options;
+  const { directory, groupReadable, lockTimeoutMs, allowUnlocked, signal } = options;
   if (directory !== undefined) {
-    return await openDurableStorage({ directory, lockTimeoutMs, allowUnlocked, signal });
+    return await openDurableStorage({ directory, groupReadable, lockTimeoutMs, allowUnlocked, signal });
   }
   const { MemStorage } = await import('./storage/memory/mem-storage.ts');
   return new MemStorage();

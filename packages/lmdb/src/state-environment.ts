@@ -1,4 +1,5 @@
 /** Stores the checksummed rows of one state in LMDB, together with its applied position. */
+
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
@@ -10,6 +11,7 @@ import {
   crcIn,
   decodeAppliedState,
   encodeAppliedState,
+  fileModeFor,
   hex,
   putU32,
   type Retry,
@@ -96,6 +98,8 @@ export class StateEnvironment {
       const options = {
         path: directory,
         noSubdir: false,
+        // Undocumented option: by default, all users may read the files.
+        permissionsMode: fileModeFor(join(directory, 'data.mdb')),
         encoder,
         keyEncoder,
         overlappingSync: false,

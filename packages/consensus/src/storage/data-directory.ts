@@ -1,13 +1,15 @@
 /** A node's data directory: its layout, its lock, and the small files stored next to the log and the snapshots. */
+
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
-import { COUNT, checkOptions, required, SIGNAL, STRING } from '../base/validation.ts';
+import { BOOLEAN, COUNT, checkOptions, required, SIGNAL, STRING } from '../base/validation.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../ports/log-store.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
 import { type DirectoryLock, LOCK_OPTIONS, type LockOptions, lockDirectory } from '../system/directory-lock.ts';
 import { CORRUPTION_HINT, isMissing, storageFailure } from '../system/file-io.ts';
+import { setDirectoryAccess } from '../system/file-modes.ts';
 import { retryTransient, systemFileSystem } from '../system/system-file-system.ts';
 import { FileSnapshotStore } from './snapshots/file-snapshot-store.ts';
 import { storeName } from './store-identity.ts';
@@ -18,6 +20,8 @@ import { segmentNumbers } from './wal/log-format.ts';
 export interface DurableStorageOptions extends LockOptions {
   /** A directory on a local disk, used by this node only. It is created if it does not exist. */
   readonly directory: string;
+  /** Lets the directory's group read the data, for a backup agent. Default `false`: only the owner has access. */
+  readonly groupReadable?: boolean | undefined;
   /** The number of snapshots to retain besides the newest, as a fallback if the newest is corrupt. Default 1. */
   readonly olderSnapshots?: number;
   /** Aborts the wait for the lock; the call rejects with the signal's reason. */
@@ -64,13 +68,15 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
   checkOptions('openDurableStorage', options, {
     ...LOCK_OPTIONS,
     directory: required(STRING),
+    groupReadable: BOOLEAN,
     olderSnapshots: COUNT,
     signal: SIGNAL,
   });
-  const { directory, olderSnapshots = 1 } = options;
+  const { directory, groupReadable = false, olderSnapshots = 1 } = options;
   const lock = await lockDirectory(directory, options);
   let knownAddresses: readonly string[];
   try {
+    await retryTransient(() => setDirectoryAccess(resolve(directory), groupReadable));
     if (hasUnfinishedRestore(await systemFileSystem.list(resolve(directory)))) {
       throw new StorageError(`a restore into ${directory} did not finish: restore again, or empty the directory`);
     }

@@ -5,6 +5,7 @@ import { constants, type FileHandle, mkdir, open, readdir, rename, rm, stat, sta
 import { dirname, resolve } from 'node:path';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { isMissing } from './file-io.ts';
+import { modesFor } from './file-modes.ts';
 import { systemClock, systemTimers } from './system-ports.ts';
 
 /**
@@ -17,14 +18,15 @@ export const systemFileSystem: FileSystem = systemFileSystemWith(retryTransient)
 
 /** Creates a file system that passes every call through `retry`, except writes and syncs, which are unsafe to retry. */
 export function systemFileSystemWith(retry: Retry): FileSystem {
-  const openFile = async (path: string, flags: number): Promise<OpenFile> =>
-    new SystemFile(await retry(() => open(path, flags, 0o666)), retry);
+  const openFile = async (path: string, flags: number, mode?: number): Promise<OpenFile> =>
+    new SystemFile(await retry(() => open(path, flags, mode)), retry);
   return Object.freeze({
     makeDirectory: (path: string) => makeDirectory(resolve(path), retry),
     list: async (path: string) => (await retry(() => readdir(path))).sort(),
     exists: async (path: string) => (await retry(() => fileId(path))) !== null,
     openForReading: (path: string) => openFile(path, constants.O_RDONLY),
-    openForWriting: (path: string) => openFile(path, constants.O_RDWR | constants.O_CREAT),
+    openForWriting: async (path: string) =>
+      openFile(path, constants.O_RDWR | constants.O_CREAT, (await modesFor(path)).file),
     openForDurableWriting: (path: string) => openForDurableWriting(path, retry),
     rename: (from: string, to: string) => retry(() => rename(from, to)),
     remove: (path: string) => retry(() => rm(path, { recursive: true, force: true })),
@@ -48,7 +50,7 @@ async function makeDirectory(path: string, retry: Retry): Promise<void> {
       await makeDirectory(parent, retry);
     }
     // Another process that is about to contend for the lock may have created it by now.
-    await retry(() => mkdir(path, { recursive: true }));
+    await retry(async () => mkdir(path, { recursive: true, mode: (await modesFor(path)).directory }));
     await syncDirectory(parent, retry);
   }
 }
@@ -56,7 +58,7 @@ async function makeDirectory(path: string, retry: Retry): Promise<void> {
 /** Creates one directory. Resolves with false if the path already exists or its parent does not. */
 async function tryMakeOne(path: string): Promise<boolean> {
   try {
-    await mkdir(path);
+    await mkdir(path, (await modesFor(path)).directory);
     return true;
   } catch (error) {
     if (['EEXIST', 'ENOENT'].includes(codeOf(error))) {

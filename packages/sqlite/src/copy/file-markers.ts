@@ -6,7 +6,9 @@
  *   db-status  the size and mtime of the database at the last clean close; or 'unverified'; or 'corrupt'
  * ```
  */
+
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { fileModeFor } from 'zlayer-consensus/internal';
 import { syncDirectoryOf } from '../file/database-file.ts';
 
 type Suspicion = 'unverified' | 'corrupt';
@@ -46,7 +48,7 @@ export class FileMarkers {
   }
 
   markAhead(): void {
-    writeFileSync(`${this.#path}-ahead`, '');
+    writeFileSync(`${this.#path}-ahead`, '', { mode: fileModeFor(this.#path) });
     syncDirectoryOf(this.#path);
     this.#isAhead = true;
   }
@@ -58,7 +60,7 @@ export class FileMarkers {
 
   /** The marker persists across restarts until `markInUse` is called. */
   markSuspect(suspicion: Suspicion): void {
-    writeFileSync(`${this.#path}-status`, suspicion, { flush: true });
+    writeFileSync(`${this.#path}-status`, suspicion, { flush: true, mode: fileModeFor(this.#path) });
     syncDirectoryOf(this.#path);
   }
 
@@ -69,7 +71,9 @@ export class FileMarkers {
   /** Records a clean close. An existing 'unverified' or 'corrupt' marker is preserved. */
   markClosed({ isVerified = true }: { readonly isVerified?: boolean } = {}): void {
     if (!existsSync(`${this.#path}-status`)) {
-      writeFileSync(`${this.#path}-status`, isVerified ? this.#stamp() : 'unverified');
+      writeFileSync(`${this.#path}-status`, isVerified ? this.#stamp() : 'unverified', {
+        mode: fileModeFor(this.#path),
+      });
     }
   }
 

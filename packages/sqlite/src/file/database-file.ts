@@ -22,6 +22,7 @@
  *   105  start of its cell content area: the end of the page : u16
  * ```
  */
+
 import {
   closeSync,
   existsSync,
@@ -38,6 +39,7 @@ import { type FileHandle, open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { SnapshotError } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
 import { randomId } from '../system/random-id.ts';
 
@@ -54,7 +56,10 @@ export interface DatabaseFileOptions {
 /** Atomically creates an empty database. Throws if the file exists. */
 export function createDatabaseFile(path: string, options: DatabaseFileOptions = {}): void {
   const unfinished = `${path}-new`;
-  writeFileSync(unfinished, emptyDatabase(options.pageBytes ?? PAGE_BYTES), { flush: true });
+  writeFileSync(unfinished, emptyDatabase(options.pageBytes ?? PAGE_BYTES), {
+    flush: true,
+    mode: fileModeFor(unfinished),
+  });
   try {
     linkSync(unfinished, path);
   } finally {
@@ -114,7 +119,7 @@ export async function writeCopy(
   chunks: AsyncIterable<Uint8Array>,
   copy: string = copyOf(path),
 ): Promise<void> {
-  const file = await open(copy, 'w+');
+  const file = await open(copy, 'w+', fileModeFor(copy));
   try {
     let unsyncedBytes = 0;
     for await (const chunk of chunks) {

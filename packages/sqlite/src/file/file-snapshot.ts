@@ -3,8 +3,10 @@
  * unread page changes, its old contents are saved to a spill file. That file is unlinked, so it disappears when it is
  * closed.
  */
+
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { SnapshotError } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/internal';
 import { nowMs, pause } from '../system/pause.ts';
 import type { Batch, PageReader } from './page-reader.ts';
 import type { Page } from './wal-format.ts';
@@ -37,7 +39,7 @@ export class FileSnapshot {
   constructor(options: FileSnapshotOptions) {
     this.#options = options;
     this.#minPageCount = options.pageCount;
-    this.#descriptor = openSync(options.path, 'w+');
+    this.#descriptor = openSync(options.path, 'w+', fileModeFor(options.path));
     unlinkSync(options.path);
   }
 

@@ -3,8 +3,9 @@
  * the empty database, where SQLite ignores them. The last batch writes the first pages, which makes all of them live at
  * once.
  */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import type { Logger } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/internal';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import type { View } from '../database/view.ts';
 import { PAGE_BYTES } from '../file/database-file.ts';
@@ -146,6 +147,8 @@ class ImportedFile {
       if (database.prepare('PRAGMA auto_vacuum').get()?.['auto_vacuum'] === 0) {
         database.exec('PRAGMA auto_vacuum = incremental');
       }
+      // SQLite would create the file readable by all users.
+      writeFileSync(path, '', { flag: 'wx', mode: fileModeFor(path) });
       database.prepare('VACUUM INTO ?').run(path);
     } finally {
       database.close();

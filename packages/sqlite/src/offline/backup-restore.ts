@@ -1,9 +1,10 @@
 /** The `backup` and `restore` commands. They must not run in the process of a node. */
+
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { createReadStream, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { lockDirectory } from 'zlayer-consensus/internal';
+import { fileModeFor, lockDirectory } from 'zlayer-consensus/internal';
 import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
 import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
 import { FileView } from './inspect-file.ts';
@@ -49,6 +50,8 @@ async function restoreLocked(source: string, directory: string): Promise<void> {
     for (const name of names) {
       rmSync(join(directory, name));
     }
+    // SQLite would create the file readable by all users.
+    writeFileSync(copy, '', { flag: 'wx', mode: fileModeFor(copy) });
     database.prepare('VACUUM INTO ?').run(copy);
   } finally {
     database.close();

@@ -3,8 +3,10 @@
  * the database belongs to, and the applied state at a certain batch. That pair never becomes false, so the metadata may
  * lag behind the database. It then says nothing about the database's later batches.
  */
+
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { IdentityError, StorageError } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/internal';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
 import { syncDirectoryOf } from '../file/database-file.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
@@ -81,7 +83,7 @@ export class NodeMetadata {
       batchId,
       applied: Buffer.from(encodeAppliedState(applied)).toString(),
     };
-    writeFileSync(`${this.#path}-new`, JSON.stringify(metadata), { flush: true });
+    writeFileSync(`${this.#path}-new`, JSON.stringify(metadata), { flush: true, mode: fileModeFor(this.#path) });
     renameSync(`${this.#path}-new`, this.#path);
     syncDirectoryOf(this.#path);
   }

@@ -1,0 +1,68 @@
+/**
+ * The permissions of files with a node's data. They are private to their owner, except in a shared directory: one that
+ * its group may read and that has the setgid bit, which is how Unix marks a directory whose files belong to a group.
+ */
+import { statSync } from 'node:fs';
+import { chmod, lstat, readdir, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { isMissing } from './file-io.ts';
+
+interface Modes {
+  readonly file: number;
+  readonly directory: number;
+}
+
+const PRIVATE: Modes = { file: 0o600, directory: 0o700 };
+const SHARED: Modes = { file: 0o640, directory: 0o2750 };
+
+const SETGID_AND_GROUP_READ = 0o2040;
+const STICKY = 0o1000;
+
+function modesIn(directoryMode: number): Modes {
+  return (directoryMode & SETGID_AND_GROUP_READ) === SETGID_AND_GROUP_READ ? SHARED : PRIVATE;
+}
+
+/** Returns the modes for a new file or directory at `path`. If its parent cannot be read, creating it reports why. */
+export async function modesFor(path: string): Promise<Modes> {
+  return modesIn((await stat(dirname(path)).catch(() => null))?.mode ?? 0);
+}
+
+/** Returns the mode for a new file at `path`, for synchronous callers. */
+export function fileModeFor(path: string): number {
+  return modesIn(statSync(dirname(path), { throwIfNoEntry: false })?.mode ?? 0).file;
+}
+
+/**
+ * Makes a data directory private, or shares it and its content with its group. A directory of another user, such as a
+ * mounted volume, and one for all users, such as `/tmp`, are left as they are.
+ */
+export async function setDirectoryAccess(directory: string, isShared: boolean): Promise<void> {
+  const { mode, uid } = await stat(directory);
+  if (uid !== process.geteuid?.() || (mode & STICKY) !== 0) {
+    return;
+  }
+  if (isShared && modesIn(mode) !== SHARED) {
+    await shareContent(directory);
+  }
+  // Last, so that the next start continues if sharing is interrupted.
+  await chmod(directory, (isShared ? SHARED : PRIVATE).directory);
+}
+
+async function shareContent(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    const path = join(directory, name);
+    try {
+      const stats = await lstat(path);
+      if (stats.uid === process.geteuid?.() && stats.isDirectory()) {
+        await shareContent(path);
+        await chmod(path, SHARED.directory);
+      } else if (stats.uid === process.geteuid?.() && stats.isFile()) {
+        await chmod(path, SHARED.file);
+      }
+    } catch (error) {
+      if (!isMissing(error)) {
+        throw error;
+      }
+    }
+  }
+}
