@@ -109,7 +109,7 @@ function answerTo(message: Message): Message | null {
       return voteResponse(message.term, true, message.lastLogId);
     case 'append-request': {
       const { term, epoch, round, prevLogId, entries } = message;
-      const lastIndex = prevLogId.index + entries.length;
+      const lastIndex = entries.reduce((index, { count }) => index + count, prevLogId.index);
       const rest = { prevIndex: prevLogId.index, matchIndex: lastIndex, conflictHint: null, lastIndex };
       return { type: 'append-response', term, epoch, round, success: true, promiseMs: ELECTION_MIN_MS, ...rest };
     }
