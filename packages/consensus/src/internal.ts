@@ -60,6 +60,7 @@ export {
 } from './storage/wal/log-format.ts';
 /** Used only by the benchmarks, which run from source, so no declarations are published. @internal */
 export { LogView } from './storage/wal/log-view.ts';
+export { adaptLogger, withPlainErrors } from './system/adapt-logger.ts';
 export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { CORRUPTION_HINT } from './system/file-io.ts';

@@ -24,9 +24,10 @@ import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
 import type { StateMachine } from './ports/state-machine.ts';
-import type { Logger } from './ports/telemetry.ts';
+import type { Logger, TextLogger } from './ports/telemetry.ts';
 import { openDurableStorage } from './storage/data-directory.ts';
 import type { MemStateMachineOptions } from './storage/memory/mem-state-machine.ts';
+import { adaptLogger } from './system/adapt-logger.ts';
 import { LOCK_OPTIONS, type LockOptions } from './system/directory-lock.ts';
 import { consoleLogger, guardLogger } from './system/logging.ts';
 import { stopOnSignals } from './system/stop-on-signals.ts';
@@ -105,8 +106,11 @@ export interface CommonNodeOptions extends LockOptions, Pick<AccessOptions, 'cre
   readonly stopOnSignals?: boolean | undefined;
   /** Fields that differ from `DEFAULT_CONFIG`. */
   readonly config?: Partial<ConsensusConfig> | undefined;
-  /** Receives messages for operators. Default: `consoleLogger`, which writes to standard error. */
-  readonly logger?: Logger | undefined;
+  /**
+   * Receives messages for operators: a `Logger`, pino, winston, `console` or NestJS's logger. Default: `consoleLogger`,
+   * which writes to standard error.
+   */
+  readonly logger?: Logger | TextLogger | undefined;
   /** Aborts startup; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -240,7 +244,7 @@ async function buildNode<State, Request, Response>(
   const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls: () => tls.current }) });
   const stateMachine = await stateMachineOf(options);
   if (directory === undefined) {
-    logger.warn(
+    adaptLogger(logger).warn(
       {},
       `node ${id} has no data directory; its data will be lost on shutdown, and it must then be replaced`,
     );

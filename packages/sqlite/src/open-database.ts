@@ -2,6 +2,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
+import { adaptLogger } from 'zlayer-consensus/internal';
 import { Database } from './database/database.ts';
 import { findPending, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
@@ -60,7 +61,8 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   const { from, migrations: given = {}, rememberedMax = 100_000, ...others } = options;
   const { functions, aggregates, extensions, ...nodeOptions } = others;
   const code = { functions, aggregates, extensions };
-  const { directory, config, signal, logger = consoleLogger } = options;
+  const { directory, config, signal } = options;
+  const logger = adaptLogger(options.logger ?? consoleLogger);
   if (typeof directory !== 'string' || directory === '') {
     throw new TypeError('openDatabase requires the option `directory`');
   }

@@ -8,7 +8,7 @@ import type { Codec } from '../ports/codec.ts';
 import type { Network } from '../ports/network.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { Logger, Observer } from '../ports/telemetry.ts';
+import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
 import { ConsensusNode } from './consensus-node.ts';
 import { Raft } from './raft.ts';
 import { startRuntime } from './raft-options.ts';
@@ -16,7 +16,7 @@ import { startRuntime } from './raft-options.ts';
 interface BuilderOptions<Request, Response> extends NodePorts {
   readonly config?: Partial<ConsensusConfig>;
   readonly codec?: Codec<Request, Response>;
-  readonly logger?: Logger;
+  readonly logger?: Logger | TextLogger;
   readonly observer?: Observer;
   readonly onStartProgress?: (progress: StartProgress) => void;
 }
@@ -57,7 +57,7 @@ export class ConsensusNodeBuilder<Request = unknown, Response = unknown> {
   }
 
   /** Sets the logger for messages to operators. By default nothing is logged. */
-  withLogger(logger: Logger): this {
+  withLogger(logger: Logger | TextLogger): this {
     return this.#with({ logger });
   }
 

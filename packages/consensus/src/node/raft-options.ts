@@ -13,7 +13,8 @@ import type { Codec } from '../ports/codec.ts';
 import { isClientId, type Network } from '../ports/network.ts';
 import { type NodeStorage, storageProblems } from '../ports/node-storage.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { Logger, Observer } from '../ports/telemetry.ts';
+import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
+import { adaptLogger } from '../system/adapt-logger.ts';
 import { guardListener, guardLogger, guardObserver, publishEvent } from '../system/logging.ts';
 import { systemClock, systemRandom, systemTimers } from '../system/system-ports.ts';
 
@@ -33,7 +34,7 @@ export interface RaftOptions<Request, Response> {
   /** Encodes requests and responses. Default `msgpackCodec()`. */
   readonly codec?: Codec<Request, Response> | undefined;
   /** Receives messages for operators. By default nothing is logged. */
-  readonly logger?: Logger | undefined;
+  readonly logger?: Logger | TextLogger | undefined;
   /** Receives measurements. Default: none. */
   readonly observer?: Observer | undefined;
   /** Reports progress once a second if the start takes longer than that. */
@@ -152,7 +153,8 @@ function adapterProblems<Request, Response>(options: RaftOptions<Request, Respon
     if (value === undefined && !REQUIRED.includes(field)) {
       continue;
     }
-    const missing = methods.filter((name) => typeof Reflect.get(Object(value), name) !== 'function');
+    const adapter = field === 'logger' && options.logger !== undefined ? adaptLogger(options.logger) : value;
+    const missing = methods.filter((name) => typeof Reflect.get(Object(adapter), name) !== 'function');
     if (missing.length > 0) {
       problems.push({ field, value, rule: `must have ${missing.join(', ')}` });
     }

@@ -52,4 +52,4 @@ export type {
   TakeRecords,
 } from './state-machine.ts';
 export { IN_PLACE_FORMAT } from './state-machine.ts';
-export type { Logger, Observer } from './telemetry.ts';
+export type { Logger, Observer, TextLogger } from './telemetry.ts';

@@ -1,8 +1,8 @@
 /** The interfaces through which a node reports logs, measurements and traces. */
 
 /**
- * Receives log messages for operators; compatible with pino, bunyan and most other loggers. If a method throws, the
- * logger is disabled and a process warning is emitted.
+ * Receives log messages for operators. pino, bunyan, winston and `console` can be passed as they are: each is recognized
+ * and called in its own way. If a method throws, the logger is disabled and a process warning is emitted.
  */
 export interface Logger {
   /** Logs details for troubleshooting. */
@@ -13,6 +13,20 @@ export interface Logger {
   warn(fields: object, message: string): void;
   /** Logs a problem that needs intervention. */
   error(fields: object, message: string): void;
+}
+
+/**
+ * A logger that has `log` instead of `info`, such as NestJS's. Each method receives one string: the message, followed by
+ * the fields as JSON.
+ */
+export interface TextLogger {
+  /** Logs a normal but notable event. */
+  log(text: string): void;
+  // A signature here would keep TypeScript from inferring the parameters of a `Logger` that is written inline.
+  /** Like `log`, for a problem that needs attention while the node continues. */
+  readonly warn: CallableFunction;
+  /** Like `log`, for a problem that needs intervention. */
+  readonly error: CallableFunction;
 }
 
 /** Receives measurements on the hot path, so its methods must be cheap. If one throws, the observer is disabled. */

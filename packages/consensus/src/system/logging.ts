@@ -1,17 +1,19 @@
 /** Logging and diagnostics: guards that isolate a node from failing user callbacks, and the built-in outputs. */
 
 import { channel } from 'node:diagnostics_channel';
-import type { Logger, Observer } from '../ports/telemetry.ts';
+import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
+import { adaptLogger } from './adapt-logger.ts';
 
 const nothing = (): void => undefined;
 const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
 const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
 
 /** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */
-export function guardLogger(logger: Logger | undefined): Logger {
-  if (logger === undefined) {
+export function guardLogger(given: Logger | TextLogger | undefined): Logger {
+  if (given === undefined) {
     return SILENT_LOGGER;
   }
+  const logger = adaptLogger(given);
   const guarded = guard('logger');
   return {
     debug: (fields, message) => guarded(() => logger.debug(fields, message)),

@@ -14,6 +14,8 @@ export type { OpenTelemetryMeter } from './open-telemetry.ts';
 export { reportMetrics } from './open-telemetry.ts';
 export type { OperationsOptions, OperationsService, OperationsTarget } from './operations-service.ts';
 export { operationsService } from './operations-service.ts';
+export type { PromClientRegistry } from './prom-client.ts';
+export { registerMetrics } from './prom-client.ts';
 export type { StatusUpdate } from './status-stream.ts';
 export type { OpenTelemetryApi, TracedClient } from './trace-requests.ts';
 export { traceRequests } from './trace-requests.ts';

@@ -15,30 +15,47 @@ export function prometheusName({ name, type, unit }: MetricSpec): string {
   return `${(METRIC_PREFIX + name).replaceAll('.', '_')}${UNIT_SUFFIXES[unit] ?? ratio}${total}`;
 }
 
+/** One line of a scrape. `suffix` follows the metric's name, and is empty except in a histogram. */
+interface Series {
+  readonly suffix: string;
+  readonly labels: Attributes;
+  readonly value: number;
+}
+
 export function prometheusText(sample: NodeSample): string {
   const lines = METRICS.flatMap((spec) => {
     const name = prometheusName(spec);
     const description = [`# HELP ${name} ${spec.description}`, `# TYPE ${name} ${spec.type}`];
-    const values =
-      spec.type === 'histogram'
-        ? histogramsOf(spec, sample).flatMap(([of, histogram]) =>
-            histogramLines(name, attributesOf(sample, spec, of), histogram),
-          )
-        : readingsOf(spec, sample).map(([of, value]) => `${name}${labelText(attributesOf(sample, spec, of))} ${value}`);
-    return [...description, ...values];
+    return [...description, ...seriesOf(spec, sample).map((series) => seriesLine(name, series))];
   });
   return `${lines.join('\n')}\n`;
 }
 
-export function histogramLines(name: string, labels: Attributes, { counts, sumMs }: Histogram): string[] {
+export function seriesOf(spec: MetricSpec, sample: NodeSample): Series[] {
+  return spec.type === 'histogram'
+    ? histogramsOf(spec, sample).flatMap(([of, histogram]) =>
+        histogramSeries(attributesOf(sample, spec, of), histogram),
+      )
+    : readingsOf(spec, sample).map(([of, value]) => ({ suffix: '', labels: attributesOf(sample, spec, of), value }));
+}
+
+export function histogramLines(name: string, labels: Attributes, histogram: Histogram): string[] {
+  return histogramSeries(labels, histogram).map((series) => seriesLine(name, series));
+}
+
+function histogramSeries(labels: Attributes, { counts, sumMs }: Histogram): Series[] {
   let count = 0;
   const buckets = counts.map((inBucket, bucket) => {
     count += inBucket;
     const endMs = BUCKET_ENDS_MS[bucket];
     const le = endMs === undefined ? '+Inf' : String(endMs / 1000);
-    return `${name}_bucket${labelText({ ...labels, le })} ${count}`;
+    return { suffix: '_bucket', labels: { ...labels, le }, value: count };
   });
-  return [...buckets, `${name}_sum${labelText(labels)} ${sumMs / 1000}`, `${name}_count${labelText(labels)} ${count}`];
+  return [...buckets, { suffix: '_sum', labels, value: sumMs / 1000 }, { suffix: '_count', labels, value: count }];
+}
+
+function seriesLine(name: string, { suffix, labels, value }: Series): string {
+  return `${name}${suffix}${labelText(labels)} ${value}`;
 }
 
 export function labelText(labels: Attributes): string {

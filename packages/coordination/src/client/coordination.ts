@@ -1,9 +1,10 @@
 /** The key-value API on a cluster node, and the background work that each node runs for it. */
+
 import { type CallOptions, type ConsensusNode, consoleLogger, type Logger, type ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import { guardLogger } from 'zlayer-consensus/internal';
 import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
-import type { NodePorts } from 'zlayer-consensus/ports';
+import type { NodePorts, TextLogger } from 'zlayer-consensus/ports';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';
@@ -25,7 +26,7 @@ export interface CoordinateOptions extends NodePorts {
    */
   readonly retainedRevisions?: number | undefined;
   /** Receives a warning when a compaction or the revocation of an expired lease fails. Default: standard error. */
-  readonly logger?: Logger | undefined;
+  readonly logger?: Logger | TextLogger | undefined;
 }
 
 const RETAINED_REVISIONS = 10_000;

@@ -21,7 +21,7 @@ import {
   StoppedError,
   StorageError,
 } from 'zlayer-consensus';
-import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
+import { adaptLogger, fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import {
   type AppliedState,
   type Codec,
@@ -71,7 +71,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   constructor(file: RemoteFile, options: NodeOptions) {
     this.#file = file;
     this.#options = options;
-    this.#logger = options.logger ?? consoleLogger;
+    this.#logger = adaptLogger(options.logger ?? consoleLogger);
     this.#path = join(options.directory, 'db');
     this.#markers = new FileMarkers(this.#path);
   }

@@ -14,7 +14,7 @@ import {
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { releaseBuffer } from 'zlayer-consensus/internal';
+import { adaptLogger, releaseBuffer } from 'zlayer-consensus/internal';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
@@ -30,7 +30,7 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
     node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
-    const lease = new LeaseRenewer(node, options.id, options.logger ?? consoleLogger);
+    const lease = new LeaseRenewer(node, options.id, adaptLogger(options.logger ?? consoleLogger));
     const onStop = (): void => {
       lease.stop();
       stateMachine.stop();

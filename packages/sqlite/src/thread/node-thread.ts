@@ -1,6 +1,7 @@
 /** Entry point of the consensus thread. It keeps sending heartbeats while the application's event loop is blocked. */
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
+import { withPlainErrors } from 'zlayer-consensus/internal';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import { type Outcomes, standIns } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
@@ -32,7 +33,9 @@ const forward =
   (level: keyof Logger): Logger[keyof Logger] =>
   (fields, message) =>
     // As in the library, errors thrown by the logger are ignored.
-    void calls.call('log', [level, JSON.parse(JSON.stringify(fields)), message]).catch(() => undefined);
+    void calls
+      .call('log', [level, JSON.parse(JSON.stringify(withPlainErrors(fields))), message])
+      .catch(() => undefined);
 const logger: Logger = {
   debug: forward('debug'),
   info: forward('info'),

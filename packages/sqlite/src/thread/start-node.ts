@@ -2,6 +2,7 @@
 
 import { Worker } from 'node:worker_threads';
 import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
+import { adaptLogger } from 'zlayer-consensus/internal';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { DatabaseNode } from './database-node.ts';
@@ -43,7 +44,11 @@ function callHere(handlers: Handlers): Call {
   return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
 }
 
-async function startInThread({ logger, signal, ...options }: NodeOptions, state: SqliteStateMachine): Promise<Call> {
+async function startInThread(
+  { logger: given, signal, ...options }: NodeOptions,
+  state: SqliteStateMachine,
+): Promise<Call> {
+  const logger = given && adaptLogger(given);
   const worker = newWorker();
   // The worker keeps the process alive while this is positive: 1 for the running node, plus 1 per call in flight.
   let holdCount = 1;

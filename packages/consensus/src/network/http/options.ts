@@ -13,7 +13,7 @@ import {
 import { FRAME_HEADER_BYTES } from '../../codec/peer-frame.ts';
 import type { Clock, Random, Timers } from '../../ports/clock.ts';
 import { type InboundHandler, MESSAGE_OVERHEAD_BYTES, type NetworkSettings } from '../../ports/network.ts';
-import type { Logger, Observer } from '../../ports/telemetry.ts';
+import type { Logger, Observer, TextLogger } from '../../ports/telemetry.ts';
 import { guardLogger, guardObserver } from '../../system/logging.ts';
 import { backgroundTimers, systemClock, systemRandom } from '../../system/system-ports.ts';
 import { type AuthConfig, type IdentifyCertificate, identifyByAltName } from './auth.ts';
@@ -114,7 +114,7 @@ export interface RaftServiceOptions
     SharedHttpOptions,
     Pick<AccessOptions, 'credentials' | 'authorize' | 'allowedHosts'> {
   /** Receives a rate-limited warning for rejected requests and streams. */
-  readonly logger?: Logger;
+  readonly logger?: Logger | TextLogger;
   /** Receives the service's metrics. Default: the target's observer. */
   readonly observer?: Observer;
 }
