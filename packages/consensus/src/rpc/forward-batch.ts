@@ -155,7 +155,7 @@ export class BatchSender {
       const result = results[position];
       if (result !== undefined && proposal.isWaiting) {
         const response =
-          'error' in result ? new RejectedResult(errorOf(result.error)) : new EncodedResponse(result.payload, null);
+          'error' in result ? new RejectedResult(errorOf(result.error, true)) : new EncodedResponse(result.payload, null);
         this.#complete(proposal, firstIndex + position, response);
       }
     }
@@ -176,9 +176,9 @@ export class BatchSender {
   }
 }
 
-/** The leader reports an error in a decision only if it knows the outcome. */
-function errorOf(failure: RemoteFailure): ConsensusError {
-  return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended: false });
+/** Recreates an error of a decision. One that this release does not know is safe to retry only if nothing was appended. */
+function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): ConsensusError {
+  return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended });
 }
 
 export interface ForwardHandlerDeps {
@@ -272,17 +272,26 @@ export class ForwardHandler {
     return await batch.decision.promise;
   }
 
-  /** The leader cannot remove a request from a batch. It names the bad ones, and the follower sends the rest again. */
+  /**
+   * The leader cannot remove a request from a batch. It names as many bad ones as fit into a response, and the follower
+   * sends the rest again.
+   */
   #check(batch: ForwardedBatch, requests: readonly Uint8Array[]): boolean {
     const decoded: unknown[] = [];
     const errors: { position: number; error: RemoteFailure }[] = [];
     let firstError: unknown;
+    let errorBytes = 0;
     for (const [position, request] of requests.entries()) {
       try {
         decoded.push(this.#deps.check(request));
       } catch (error) {
         firstError ??= error;
-        errors.push({ position, error: toRemoteFailure(error) });
+        const named = { position, error: toRemoteFailure(error) };
+        errorBytes += Buffer.byteLength(JSON.stringify(named)) + ','.length;
+        if (errors.length > 0 && errorBytes > this.#deps.group.proposals.maxBatchBytes) {
+          break;
+        }
+        errors.push(named);
       }
     }
     if (errors.length > 0) {

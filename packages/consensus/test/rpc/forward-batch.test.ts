@@ -183,6 +183,26 @@ test('rejects a bad request alone, and sends the rest of its batch again', async
   assert.deepEqual(await kit.outcomes(...calls), ['3: done a', 'SERIALIZATION', '4: done c']);
 });
 
+test('rejects the bad requests of a batch even if their errors together exceed the message limit', async (t) => {
+  const kit = await start(t);
+  const limitBytes = 1000;
+  const { group, context } = kit.cluster.leader.runtime;
+  t.mock.getter(group.proposals, 'maxBatchBytes', () => limitBytes);
+  const check = context.codec.check.bind(context.codec);
+  t.mock.method(context.codec, 'check', (payload: Uint8Array) => {
+    if (Buffer.from(payload).includes('bad')) {
+      throw new SerializationError('x'.repeat(400));
+    }
+    return check(payload);
+  });
+  kit.intercept = async (send) => {
+    const decision = await send();
+    return JSON.stringify(decision).length > limitBytes ? lost() : decision;
+  };
+  const calls = ['bad', 'bad', 'bad', 'a'].map((text) => kit.propose(text, { timeoutMs: 500 }));
+  assert.deepEqual(await kit.outcomes(...calls), ['SERIALIZATION', 'SERIALIZATION', 'SERIALIZATION', '3: done a']);
+});
+
 test("sends the requests one by one if their batch exceeds the leader's limit", async (t) => {
   const kit = await start(t);
   t.mock.getter(kit.cluster.leader.runtime.group.proposals, 'maxBatchBytes', () => 100);
@@ -203,6 +223,13 @@ test("completes a call that does not wait for the local state with the leader's 
   assert.deepEqual([rejectionOf(short)['isApplied'], waiting.result], [true, null]);
   gate.release();
   assert.deepEqual(await kit.outcomes(waiting), ['3: done a']);
+});
+
+test('reports an unknown outcome for an appended request whose result is an error that it does not know', async (t) => {
+  const kit = await start(t);
+  const error = { code: 'FROM_A_NEWER_RELEASE', message: 'the request failed', details: {} };
+  kit.intercept = async () => ({ type: 'appended', firstIndex: 3, results: [{ error }] });
+  assert.deepEqual(await kit.outcomes(kit.propose('a', { waitForLocalApply: false })), ['INDETERMINATE']);
 });
 
 /** Node 3 proposes, but receives no entries until the leader has purged its batch. */
