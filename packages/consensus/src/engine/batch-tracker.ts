@@ -157,7 +157,7 @@ export class BatchTracker {
     }
   }
 
-  /** Ends a batch that this node will not apply. Call it when `isForwarding` or `firstIndex` has changed. */
+  /** Ends the batch if it is lost or a snapshot may contain it. Call after `isForwarding` or `firstIndex` changes. */
   review(batch: Batch): void {
     if (batch.skippedIndex >= (batch.firstIndex ?? 1)) {
       if (!batch.isForwarding && this.remove(batch)) {

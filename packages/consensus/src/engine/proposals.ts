@@ -59,7 +59,10 @@ const BATCH_BYTES_MAX: number = 256 * 1024;
  */
 const STEP_BYTES_MAX: number = 1024 * 1024;
 
-/** The most proposals in calls to the leader. A burst queues on the follower instead of blocking the leader. */
+/**
+ * No batch is sealed while this many proposals are in calls to the leader. A burst then queues on the follower instead
+ * of blocking the leader.
+ */
 const FORWARDING_MAX = 2048;
 
 export class Proposal extends Call {
@@ -161,8 +164,9 @@ export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #startId: number;
   #lastSequence: number;
-  /** The proposals since the last step, and the older ones that it left. */
+  /** The proposals that were made since the last step. */
   #added: Proposal[] = [];
+  /** The proposals that wait to be sealed, in the order of their calls. May include some that have ended. */
   #queue: Proposal[] = [];
   readonly #fromPeers: QueuedBatch[] = [];
   #forwardingCount = 0;
@@ -315,7 +319,7 @@ export class Proposals {
     return core.isLeader ? core.transferTarget !== null : core.leaderId === null || this.#pause?.term === core.term;
   }
 
-  /** Returns the reason why this node cannot append, or cannot forward either. */
+  /** Returns the reason why this node cannot append: it is not the leader, or is transferring leadership. */
   #obstacle(): ConsensusError {
     const { nodeId, core, notLeader } = this.#deps;
     const to = core.transferTarget;

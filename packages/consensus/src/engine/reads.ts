@@ -82,7 +82,7 @@ export class Reads {
     }
   }
 
-  /** True if no batch is partly applied. */
+  /** True unless a call of `apply` is in progress. */
   get isConsistent(): boolean {
     return this.#deps.readableIndex() !== null;
   }

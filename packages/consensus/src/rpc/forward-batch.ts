@@ -6,7 +6,8 @@
  * If the leader is gone, the follower learns the outcome from the log (`engine/batch-tracker.ts`).
  *
  * The follower normally obtains the results by applying the batch. The response carries them only if a caller does not
- * wait for that, or if the follower lags so far that it may receive a snapshot instead of the batch.
+ * wait for that, if the request is traced, or if the follower lags so far that it may receive a snapshot instead of the
+ * batch.
  */
 
 import { EncodedResponse, RejectedResult, type ResultCodec } from '../apply/result-codec.ts';
@@ -91,7 +92,7 @@ export class BatchSender {
     if (!('thrown' in outcome)) {
       this.#onDecision(batch, outcome);
     } else if (isFirst && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
-      // An error describes only its own attempt. After an earlier one, the batch may be in the log nevertheless.
+      // Only on the first attempt does an error prove that the batch was not appended: an earlier one may have arrived.
       this.#onRejected(batch, outcome.thrown);
     } else {
       isDecided = false;
@@ -132,7 +133,7 @@ export class BatchSender {
       }
       proposals.requeue(batch.proposals, null);
     } else {
-      // The rejection of a former leader is no reason to spare the current one.
+      // A rejection by a former leader must not pause forwarding to the current one.
       proposals.retryOrReject(batch.proposals, batch.term !== core.term && isLeaderChange(error) ? null : error);
     }
   }
@@ -155,7 +156,9 @@ export class BatchSender {
       const result = results[position];
       if (result !== undefined && proposal.isWaiting) {
         const response =
-          'error' in result ? new RejectedResult(errorOf(result.error, true)) : new EncodedResponse(result.payload, null);
+          'error' in result
+            ? new RejectedResult(errorOf(result.error, true))
+            : new EncodedResponse(result.payload, null);
         this.#complete(proposal, firstIndex + position, response);
       }
     }
@@ -176,7 +179,7 @@ export class BatchSender {
   }
 }
 
-/** Recreates an error of a decision. One that this release does not know is safe to retry only if nothing was appended. */
+/** Recreates an error of a decision. An unknown one is safe to retry only if nothing was appended. */
 function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): ConsensusError {
   return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended });
 }
@@ -192,7 +195,7 @@ export interface ForwardHandlerDeps {
 
 /** What the leader has decided about the batches of one start of a follower, in the current term. */
 interface Decisions {
-  /** The follower sends no batch before this one any more. */
+  /** The follower no longer sends batches with a lower sequence number, so their decisions are dropped. */
   oldestSequence: number;
   readonly bySequence: Map<number, Promise<Decision>>;
 }

@@ -58,7 +58,7 @@ export type Handlers<Names extends MethodName, Context = CallContext> = {
   ) => ResponseOf<Name> | Promise<ResponseOf<Name>>;
 };
 
-/** The methods that a `Raft` serves even without a `ConsensusNode`. Members use `propose` to forward single writes. */
+/** The methods that a `Raft` serves even without a `ConsensusNode`. */
 export type EngineMethod = PeerMethod | 'propose';
 
 /** The methods that a `ConsensusNode` adds. */

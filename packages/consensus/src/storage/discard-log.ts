@@ -7,7 +7,7 @@ import type { LogStore } from '../ports/log-store.ts';
  * between the two writes, they must not appear to follow `last`.
  */
 export async function discardLogTo(logStore: LogStore, last: LogId): Promise<void> {
-  // The entry belongs to a history that was not committed, so it may begin before `last`.
+  // Entries are truncated whole. The one that contains the next index conflicts with `last`, so it may begin earlier.
   const [next] = await logStore.read(last.index + 1, last.index + 2, 1);
   await logStore.truncate(next?.logId.index ?? last.index + 1);
   await logStore.purge(last);

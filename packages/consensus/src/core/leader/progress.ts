@@ -54,7 +54,7 @@ export class Progress {
   /** In `probe`: heartbeat responses do not end the pause before this time. Set after a failed snapshot transfer. */
   retryMs: number = Number.NEGATIVE_INFINITY;
   /**
-   * The first index of a pending append of unknown size, which may end earlier than planned. Greater than `matchIndex`;
+   * The first index of a pending append of unknown size, which may not end where planned. Greater than `matchIndex`;
    * `null` in `snapshot`. No further append is sent until the end of this one is known.
    */
   unsizedFrom: LogIndex | null = null;
@@ -199,7 +199,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** Corrects the end of the newest append, which was sent with fewer entries than planned. */
+  /** Corrects the end of the newest append, which ended before or after the planned index. */
   endAt(lastIndex: LogIndex): void {
     const newest = this.#queue.at(-1);
     if (newest !== undefined) {
