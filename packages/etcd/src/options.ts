@@ -41,7 +41,10 @@ export interface EtcdOptions extends LockOptions {
   readonly certFile?: string | undefined;
   readonly keyFile?: string | undefined;
   readonly trustedCaFile?: string | undefined;
-  /** Fails at startup if `trustedCaFile` is missing. That file alone already enables the check. Default `false`. */
+  /**
+   * Lets the common name of a client's certificate identify a user while authentication is enabled. It requires
+   * `trustedCaFile`, which alone already makes certificates mandatory. Default `false`.
+   */
   readonly clientCertAuth?: boolean;
   /** PEM files for peer connections; give all three or none. Any certificate signed by this CA identifies a peer. */
   readonly peerCertFile?: string | undefined;

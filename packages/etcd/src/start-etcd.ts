@@ -11,6 +11,7 @@ import {
   memoryStateMachine,
   OPERATIONS_MAX,
 } from 'zlayer-coordination';
+import { guardService } from './auth/guard.ts';
 import { withAutoTls } from './auto-tls.ts';
 import { httpEndpoints } from './http/endpoints.ts';
 import { Database } from './member/database-space.ts';
@@ -23,9 +24,10 @@ import { samplePeriodically } from './member/sample-periodically.ts';
 import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
+import { authService } from './rpc/auth-service.ts';
 import { type ClientPort, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
-import { GrpcServer } from './rpc/grpc-server.ts';
+import { GrpcServer, type Service } from './rpc/grpc-server.ts';
 import { healthService } from './rpc/health-service.ts';
 import { kvService } from './rpc/kv-service.ts';
 import { leaseService } from './rpc/lease-service.ts';
@@ -170,16 +172,19 @@ function log(line: string): void {
 
 function grpcServer(
   member: Member,
-  { maxRequestBytes = REQUEST_BYTES_MAX, maxTxnOps = OPERATIONS_MAX }: EtcdOptions,
+  { maxRequestBytes = REQUEST_BYTES_MAX, maxTxnOps = OPERATIONS_MAX, clientCertAuth = false }: EtcdOptions,
 ): GrpcServer {
   const server = new GrpcServer(maxRequestBytes);
-  server.add('etcdserverpb.KV', kvService(member, maxTxnOps));
-  server.add('etcdserverpb.Watch', watchService(member));
-  server.add('etcdserverpb.Lease', leaseService(member));
-  server.add('etcdserverpb.Cluster', clusterService(member));
-  server.add('etcdserverpb.Maintenance', maintenanceService(member));
-  server.add('v3lockpb.Lock', lockService(member));
-  server.add('v3electionpb.Election', electionService(member));
-  server.add('grpc.health.v1.Health', healthService(member));
+  const add = (name: string, service: Service): void =>
+    server.add(name, guardService({ member, acceptsCertificates: clientCertAuth }, name, service));
+  add('etcdserverpb.Auth', authService(member));
+  add('etcdserverpb.KV', kvService(member, maxTxnOps));
+  add('etcdserverpb.Watch', watchService(member));
+  add('etcdserverpb.Lease', leaseService(member));
+  add('etcdserverpb.Cluster', clusterService(member));
+  add('etcdserverpb.Maintenance', maintenanceService(member));
+  add('v3lockpb.Lock', lockService(member));
+  add('v3electionpb.Election', electionService(member));
+  add('grpc.health.v1.Health', healthService(member));
   return server;
 }

@@ -98,7 +98,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     assert.notEqual(hash(), before);
     assert.match(etcdctl('defrag'), /^Finished defragmenting/);
     assert.equal(etcdctl('alarm list'), '');
-    assert.match(etcdctl('--user=a:b get h'), /client certificate instead of a user/);
+    assert.match(etcdctl('--user=a:b get h'), /^h\n1\n/);
     assert.match(etcdctl('move-leader 1'), /member not found/);
     assert.match(etcdctl('member remove 1'), /member not found/);
   });

@@ -69,6 +69,8 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly records?: NonNullable<TablesMachine['records']>;
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;
+  /** The settings that were read since they last changed. A server may need them for every request. */
+  readonly #settings = new Map<string, Setting>();
   #leaseTracker: LeaseTracker | null = null;
   /** Set while a recovery is applied. Only then may a compaction name a future revision, to which the store skips. */
   #bumpRevision: number | undefined;
@@ -79,6 +81,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
       if (request.type === 'import') {
         // The revision jumps, so watchers must find out that theirs is compacted.
         this.#feed.interrupt();
+      }
+      if (request.type === 'setting') {
+        this.#settings.clear();
       }
       this.#feed.onApplied(applied, response);
       for (const lease of leasesIn(request)) {
@@ -169,7 +174,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   /** Returns a setting from the local state. Its value must not be modified. */
   setting(name: string): Setting {
-    return this.#read((state) => state.setting(name));
+    const setting = this.#settings.get(name) ?? this.#read((state) => state.setting(name));
+    this.#settings.set(name, setting);
+    return setting;
   }
 
   /** Registers the only tracker. A second one would not see the first one's renewals and would expire live leases. */
@@ -194,6 +201,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   async open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
     this.#feed.open();
+    this.#settings.clear();
     const applied = await this.#machine.open(codec, identity, options);
     this.#requireLayout();
     return applied;
@@ -228,6 +236,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.#machine.restore(meta, codecId, chunks);
     this.#requireLayout();
+    this.#settings.clear();
     this.#feed.interrupt();
     this.#resetLeases();
   }

@@ -44,3 +44,13 @@ describe('the in-memory and on-disk state machines', () => {
     });
   }
 });
+
+test('reads the current value of a setting after a change and after a snapshot', async (t) => {
+  const [leader, follower] = [await Machine.open(backends.memory()), await Machine.open(backends.memory())];
+  t.after(() => Promise.all([leader.end(), follower.end()]));
+  const values = () => [leader, follower].map(({ state }) => state.setting('a').value);
+  assert.deepEqual(values(), [null, null]);
+  await leader.apply({ type: 'setting', name: 'a', version: 0, value: 1 });
+  await follower.copy(leader);
+  assert.deepEqual(values(), [1, 1]);
+});

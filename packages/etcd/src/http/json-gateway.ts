@@ -29,6 +29,25 @@ const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     ...{ 'maintenance/hash': 'Hash', 'maintenance/hashkv': 'HashKV', 'maintenance/snapshot': 'Snapshot' },
     'maintenance/transfer-leadership': 'MoveLeader',
   },
+  'etcdserverpb.Auth': {
+    'auth/enable': 'AuthEnable',
+    'auth/disable': 'AuthDisable',
+    'auth/status': 'AuthStatus',
+    'auth/authenticate': 'Authenticate',
+    'auth/user/add': 'UserAdd',
+    'auth/user/get': 'UserGet',
+    'auth/user/list': 'UserList',
+    'auth/user/delete': 'UserDelete',
+    'auth/user/changepw': 'UserChangePassword',
+    'auth/user/grant': 'UserGrantRole',
+    'auth/user/revoke': 'UserRevokeRole',
+    'auth/role/add': 'RoleAdd',
+    'auth/role/get': 'RoleGet',
+    'auth/role/list': 'RoleList',
+    'auth/role/delete': 'RoleDelete',
+    'auth/role/grant': 'RoleGrantPermission',
+    'auth/role/revoke': 'RoleRevokePermission',
+  },
   'v3lockpb.Lock': { 'lock/lock': 'Lock', 'lock/unlock': 'Unlock' },
   'v3electionpb.Election': {
     ...{ 'election/campaign': 'Campaign', 'election/proclaim': 'Proclaim', 'election/leader': 'Leader' },
@@ -56,7 +75,7 @@ export async function handleJson(
   request: HttpRequest,
   response: HttpResponse,
 ): Promise<void> {
-  const call = new JsonCall(response, description);
+  const call = new JsonCall(request, response, description);
   metrics.add(call, response);
   try {
     const messages = messagesIn(await bodyOf(request, requestBytesMax), description).map((text) => {
@@ -100,6 +119,8 @@ async function bodyOf(request: HttpRequest, requestBytesMax: number): Promise<st
 const HTTP_CODES = new Map<number, number>([
   [status.INVALID_ARGUMENT, 400],
   [status.OUT_OF_RANGE, 400],
+  [status.UNAUTHENTICATED, 401],
+  [status.PERMISSION_DENIED, 403],
   [status.NOT_FOUND, 404],
   [status.FAILED_PRECONDITION, 400],
   [status.RESOURCE_EXHAUSTED, 429],
@@ -110,14 +131,15 @@ const HTTP_CODES = new Map<number, number>([
 
 /** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
 class JsonCall implements Call {
-  readonly headers = {};
+  readonly headers: Call['headers'];
   /** The status with which the call has ended, unless the client cancelled it. */
   code: number = status.CANCELED;
   readonly #response: HttpResponse;
   readonly #body: Writable;
   readonly #method: MethodDescription;
 
-  constructor(response: HttpResponse, method: MethodDescription) {
+  constructor({ headers: { authorization } }: HttpRequest, response: HttpResponse, method: MethodDescription) {
+    this.headers = authorization === undefined ? {} : { authorization };
     this.#response = response;
     this.#body = bodyStreamOf(response);
     this.#method = method;
@@ -125,6 +147,11 @@ class JsonCall implements Call {
 
   get hasEnded(): boolean {
     return this.#body.writableEnded || this.#body.destroyed;
+  }
+
+  /** As in etcd, the gateway takes only tokens. A browser would present a certificate for any page's requests. */
+  certificateName(): null {
+    return null;
   }
 
   send(message: object): void {

@@ -2,7 +2,7 @@
 import { Histogram, histogramLines, labelText, measurementsOf } from 'zlayer-consensus/internal';
 import type { Member } from '../member/member.ts';
 import type { Method } from '../rpc/grpc-server.ts';
-import { status } from '../rpc/status.ts';
+import { nameOfStatus } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -97,7 +97,7 @@ function callMetrics(methods: readonly Method[]): readonly Metric[] {
   const started = methods.map((method): Sample => [labelsOf(method), method.metrics.startedCalls]);
   const handled = methods.flatMap((method) =>
     [...method.metrics.endedCalls].map(
-      ([code, count]): Sample => [{ grpc_code: nameOf(code), ...labelsOf(method) }, count],
+      ([code, count]): Sample => [{ grpc_code: nameOfStatus(code), ...labelsOf(method) }, count],
     ),
   );
   const durations = methods
@@ -121,13 +121,6 @@ function labelsOf({ description: { path, isRequestStream, isResponseStream } }: 
   const [, service = '', method = ''] = path.split('/');
   const type = isRequestStream ? 'bidi_stream' : isResponseStream ? 'server_stream' : 'unary';
   return { grpc_method: method, grpc_service: service, grpc_type: type };
-}
-
-/** Returns Go's name for a status code, such as `NotFound`. */
-function nameOf(code: number): string {
-  const [name = 'UNKNOWN'] = Object.entries(status).find(([, each]) => each === code) ?? [];
-  const words = name.split('_').map((word) => word.charAt(0) + word.slice(1).toLowerCase());
-  return code === status.OK ? name : words.join('');
 }
 
 function linesOf({ name, type, help, samples }: Metric): readonly string[] {

@@ -9,7 +9,6 @@ import { join } from 'node:path';
 import { Histogram } from 'zlayer-consensus/internal';
 import type { CoordinationStateMachine, SingleRequest } from 'zlayer-coordination';
 import { NO_SPACE, StatusError, status } from '../rpc/status.ts';
-import { afterThisTick } from '../system/timers.ts';
 
 /** The part of `Member` that is used here. `alarms` lists the IDs of the members for which NOSPACE is raised. */
 interface SpaceMember {
@@ -52,8 +51,6 @@ export class DatabaseSpace {
   readonly #member: SpaceMember;
   #usedBytes = 0;
   #sweeping: Promise<void> | null = null;
-  /** True if no alarm was found in this event-loop tick, which saves a read for each further write. */
-  #isKnownClear = false;
 
   constructor(member: SpaceMember, database: Database) {
     this.#member = member;
@@ -72,7 +69,7 @@ export class DatabaseSpace {
 
   /** True if `check` has to be called before this request is proposed. */
   mayReject(request: SingleRequest): boolean {
-    return addsData(request) && (this.#isOverQuota || this.#isAlarmRaised());
+    return addsData(request) && (this.#isOverQuota || this.#member.setting('alarms').length > 0);
   }
 
   /**
@@ -123,16 +120,6 @@ export class DatabaseSpace {
 
   get #isOverQuota(): boolean {
     return this.#usedBytes > (this.database.quotaBytes ?? Number.POSITIVE_INFINITY);
-  }
-
-  #isAlarmRaised(): boolean {
-    if (!this.#isKnownClear && this.#member.setting('alarms').length === 0) {
-      this.#isKnownClear = true;
-      afterThisTick(() => {
-        this.#isKnownClear = false;
-      });
-    }
-    return !this.#isKnownClear;
   }
 }
 

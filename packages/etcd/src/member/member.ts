@@ -12,6 +12,7 @@ import {
   type SingleRequest,
   type SingleResponse,
 } from 'zlayer-coordination';
+import { type AuthState, NO_AUTH } from '../auth/auth-state.ts';
 import { rejection, statusOfWrite } from '../rpc/status.ts';
 import { afterThisTick } from '../system/timers.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
@@ -24,12 +25,15 @@ type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['typ
   ? Extract<SingleResponse, { readonly type: R['type'] }>
   : DoneResponse;
 
-/** The lists that this package replicates outside the key space, by name. */
+/** The values that this package replicates outside the key space, by name. */
 interface Settings {
   readonly members: readonly MemberRecord[];
   /** The IDs of the members for which the NOSPACE alarm is raised. */
   readonly alarms: readonly bigint[];
+  readonly auth: AuthState;
 }
+
+const FIRST_SETTINGS: Settings = { members: [], alarms: [], auth: NO_AUTH };
 
 export interface MemberTimeouts {
   /** The request timeout. It is longer than an election, so a leader change causes latency rather than errors. */
@@ -102,7 +106,7 @@ export class Member {
   /** Returns a setting from this member's current state. */
   setting<Name extends keyof Settings>(name: Name): Settings[Name] {
     // Safe: only `changeSetting` writes settings.
-    return (this.state.setting(name).value ?? []) as Settings[Name];
+    return (this.state.setting(name).value ?? FIRST_SETTINGS[name]) as Settings[Name];
   }
 
   /**

@@ -31,6 +31,8 @@ export interface Call {
   readonly headers: IncomingHttpHeaders;
   /** True if the call has ended. Further messages are dropped. */
   readonly hasEnded: boolean;
+  /** Returns the common name of the client's verified certificate, or `null` if it does not identify the caller. */
+  certificateName(): string | null;
   send(message: object): void;
   /** Resolves when the send buffer has drained or the call has ended. */
   whenWritable(): Promise<void>;
@@ -57,6 +59,10 @@ export class GrpcCall implements Call {
 
   get hasEnded(): boolean {
     return this.#stream.hasEnded;
+  }
+
+  certificateName(): string | null {
+    return this.#stream.certificateName();
   }
 
   send(message: object): void {

@@ -66,10 +66,7 @@ export class GrpcServer {
     const path = headers[':path'] ?? '';
     const method = this.find(path);
     if (method === undefined) {
-      const hint = path.startsWith('/etcdserverpb.Auth/')
-        ? '; authenticate with a client certificate instead of a user'
-        : '';
-      endCall(stream, new StatusError(status.UNIMPLEMENTED, `method ${path} is not implemented${hint}`));
+      endCall(stream, new StatusError(status.UNIMPLEMENTED, `method ${path} is not implemented`));
       return NO_LISTENER;
     }
     const timeout = headers['grpc-timeout'];

@@ -1,6 +1,7 @@
 /** A thin wrapper around an HTTP/2 stream, with the operations that gRPC needs. */
 import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import type { Writable } from 'node:stream';
+import type { TLSSocket } from 'node:tls';
 
 /** Receives the client's side of a stream. */
 export interface StreamListener {
@@ -14,6 +15,9 @@ export interface StreamListener {
 
 /** Called for each request when its headers have arrived. */
 export type Accept = (stream: ServerStream, headers: IncomingHttpHeaders) => StreamListener;
+
+/** By connection, because parsing a certificate is slow. */
+const certificateNames = new WeakMap<object, string | null>();
 
 export class ServerStream {
   readonly #stream: ServerHttp2Stream;
@@ -45,6 +49,18 @@ export class ServerStream {
   /** True if nothing more can be sent. */
   get hasEnded(): boolean {
     return this.#hasEnded || this.#stream.destroyed || this.#stream.closed;
+  }
+
+  /** Returns the common name of the client's certificate, or `null` unless it was verified and has exactly one. */
+  certificateName(): string | null {
+    const { session } = this.#stream;
+    if (session !== undefined && !certificateNames.has(session)) {
+      // Safe: only a TLS socket is `authorized`.
+      const socket = session.socket as TLSSocket;
+      const name: unknown = socket.authorized ? socket.getPeerCertificate().subject?.CN : null;
+      certificateNames.set(session, typeof name === 'string' ? name : null);
+    }
+    return (session && certificateNames.get(session)) ?? null;
   }
 
   on(event: 'close', listener: () => void): void {

@@ -10,13 +10,22 @@ export const status = {
   INVALID_ARGUMENT: 3,
   DEADLINE_EXCEEDED: 4,
   NOT_FOUND: 5,
+  PERMISSION_DENIED: 7,
   RESOURCE_EXHAUSTED: 8,
   FAILED_PRECONDITION: 9,
   OUT_OF_RANGE: 11,
   UNIMPLEMENTED: 12,
   INTERNAL: 13,
   UNAVAILABLE: 14,
+  UNAUTHENTICATED: 16,
 } as const;
+
+/** Returns Go's name for a status code, such as `NotFound`. */
+export function nameOfStatus(code: number): string {
+  const [name = 'UNKNOWN'] = Object.entries(status).find(([, each]) => each === code) ?? [];
+  const words = name.split('_').map((word) => word.charAt(0) + word.slice(1).toLowerCase());
+  return code === status.OK ? name : words.join('');
+}
 
 /** An error that ends a call with a gRPC status. */
 export class StatusError extends Error {

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import type { Type } from 'protobufjs';
 import protobuf from 'protobufjs';
 
-const FILES = ['etcd.proto', 'lock.proto', 'election.proto', 'health.proto'].map((name) =>
+const FILES = ['etcd.proto', 'auth.proto', 'lock.proto', 'election.proto', 'health.proto'].map((name) =>
   readFileSync(new URL(`../../proto/${name}`, import.meta.url), 'utf8'),
 );
 

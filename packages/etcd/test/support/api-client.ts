@@ -31,7 +31,7 @@ export class ApiClient {
     return this.#call(descriptionOf(method), request, new Metadata(), { deadline: Date.now() + timeoutMs });
   }
 
-  /** Sends an empty message to a method that is not in this package's schema, such as `Auth/UserList`. */
+  /** Sends an empty message to a method that is not in this package's schema, such as `Maintenance/Downgrade`. */
   callUnknown(method: string): Promise<object> {
     return this.#call(
       { ...descriptionOf('Maintenance.Defragment'), path: `/etcdserverpb.${method}` },
@@ -67,15 +67,15 @@ export class ApiClient {
   }
 
   /** Returns the response stream of a call. */
-  listen(method: string, request: object): ClientReadableStream<object> {
+  listen(method: string, request: object, metadata: Metadata = new Metadata()): ClientReadableStream<object> {
     const { path, request: sent, response: received } = descriptionOf(method);
-    return this.#client.makeServerStreamRequest(path, sent.encode, received.decode, request);
+    return this.#client.makeServerStreamRequest(path, sent.encode, received.decode, request, metadata);
   }
 
   /** Starts a bidirectional streaming call. */
-  openStream(method: string): ClientDuplexStream<object, object> {
+  openStream(method: string, metadata: Metadata = new Metadata()): ClientDuplexStream<object, object> {
     const { path, request: sent, response: received } = descriptionOf(method);
-    return this.#client.makeBidiStreamRequest(path, sent.encode, received.decode);
+    return this.#client.makeBidiStreamRequest(path, sent.encode, received.decode, metadata);
   }
 
   close(): void {

@@ -143,7 +143,7 @@ async function probeMaintenance(client: ApiClient): Promise<Outcomes> {
     Defragment: `${defragmented}, ${after < before ? 'smaller' : 'not smaller'}`,
     'activating the NOSPACE alarm': raised,
     ...alarmed,
-    UserList: codeOf(await client.callUnknown('Auth/UserList')),
+    UserList: codeOf(await client.call('Auth.UserList', {})),
     'Downgrade without a version': codeOf(await client.callUnknown('Maintenance/Downgrade')),
     'ID of an initial member depends only on its name': header?.memberId === BigInt(memberIdOf('n0')) ? 'yes' : 'no',
   };
@@ -184,6 +184,9 @@ async function probeTransport(client: ApiClient, address: string): Promise<Outco
   const headers = { ':path': '/etcdserverpb.KV/Put', 'grpc-encoding': 'gzip' };
   const code = await rawCall(address, headers, gzipSync(encodeMessage('PutRequest', { key })));
   return {
+    'Authenticate while authentication is disabled': statusTextOf(
+      await client.call('Auth.Authenticate', { name: 'a' }),
+    ),
     'Put compressed with gzip': codeOf({ code }),
     '`grpc.health.v1` Check': codeOf(await client.call('Health.Check', {})),
   };

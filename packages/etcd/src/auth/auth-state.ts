@@ -1,0 +1,106 @@
+/** The replicated users and roles, and what they permit. */
+import { StatusError, status } from '../rpc/status.ts';
+
+/** One key, or the keys in `[key, rangeEnd)`. A `rangeEnd` of one zero byte means no upper bound. */
+export interface Keys {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}
+
+export interface Permission extends Keys {
+  /** 0 allows reads, 1 writes, and 2 both. */
+  readonly permType: number;
+}
+
+export interface AuthRole {
+  readonly name: string;
+  readonly permissions: readonly Permission[];
+}
+
+/** A password as scrypt has derived it. The salt also identifies this password in tokens. */
+export interface StoredPassword {
+  readonly salt: string;
+  readonly hash: string;
+}
+
+export interface AuthUser {
+  readonly name: string;
+  /** `null` for a user who can authenticate only with a certificate. */
+  readonly password: StoredPassword | null;
+  readonly roles: readonly string[];
+}
+
+export interface AuthState {
+  /** The secret that signs tokens; `null` while authentication is disabled. */
+  readonly tokenKey: string | null;
+  readonly users: readonly AuthUser[];
+  readonly roles: readonly AuthRole[];
+}
+
+export const NO_AUTH: AuthState = { tokenKey: null, users: [], roles: [] };
+
+/** The name of the role that may do everything, and of the user who must have it. */
+export const ROOT = 'root';
+
+export const PERMISSION_TYPES = { read: 0, write: 1, readWrite: 2 } as const;
+
+/** The codes and messages are those of etcd's `rpctypes`. */
+const ERRORS = {
+  noRootUser: ['FAILED_PRECONDITION', 'root user does not exist'],
+  noRootRole: ['FAILED_PRECONDITION', 'root user does not have root role'],
+  userExists: ['FAILED_PRECONDITION', 'user name already exists'],
+  userEmpty: ['INVALID_ARGUMENT', 'user name is empty'],
+  userNotFound: ['FAILED_PRECONDITION', 'user name not found'],
+  roleExists: ['FAILED_PRECONDITION', 'role name already exists'],
+  roleEmpty: ['INVALID_ARGUMENT', 'role name is empty'],
+  roleNotFound: ['FAILED_PRECONDITION', 'role name not found'],
+  roleNotGranted: ['FAILED_PRECONDITION', 'role is not granted to the user'],
+  permissionNotGiven: ['INVALID_ARGUMENT', 'permission not given'],
+  permissionNotGranted: ['FAILED_PRECONDITION', 'permission is not granted to the role'],
+  permissionDenied: ['PERMISSION_DENIED', 'permission denied'],
+  failed: ['INVALID_ARGUMENT', 'authentication failed, invalid user ID or password'],
+  notEnabled: ['FAILED_PRECONDITION', 'authentication is not enabled'],
+  invalidToken: ['UNAUTHENTICATED', 'invalid auth token'],
+  invalidManagement: ['INVALID_ARGUMENT', 'invalid auth management'],
+  tooManyRequests: ['RESOURCE_EXHAUSTED', 'too many requests'],
+} as const;
+
+export function authError(name: keyof typeof ERRORS): StatusError {
+  const [code, details] = ERRORS[name];
+  return new StatusError(status[code], `etcdserver: ${details}`);
+}
+
+/** True if the permissions of the user's roles together cover all of these keys. */
+export function isPermitted({ roles }: AuthState, user: AuthUser, type: 'read' | 'write', keys: Keys): boolean {
+  const granted = roles
+    .filter(({ name }) => user.roles.includes(name))
+    .flatMap(({ permissions }) => permissions)
+    .filter(({ permType }) => permType === PERMISSION_TYPES[type] || permType === PERMISSION_TYPES.readWrite)
+    .sort((left, right) => Buffer.compare(left.key, right.key));
+  const wantedEnd = endOf(keys);
+  let uncovered = keys.key;
+  for (const permission of granted) {
+    const end = endOf(permission);
+    if (Buffer.compare(permission.key, uncovered) > 0) {
+      return false;
+    }
+    if (end === null) {
+      return true;
+    }
+    if (Buffer.compare(end, uncovered) > 0) {
+      if (wantedEnd !== null && Buffer.compare(end, wantedEnd) >= 0) {
+        return true;
+      }
+      uncovered = end;
+    }
+  }
+  return false;
+}
+
+/** Returns the exclusive upper bound, or `null` if there is none. */
+export function endOf({ key, rangeEnd }: Keys): Uint8Array | null {
+  if (rangeEnd.byteLength === 0) {
+    return Buffer.concat([key, Uint8Array.of(0)]);
+  }
+  return rangeEnd.byteLength === 1 && rangeEnd[0] === 0 ? null : rangeEnd;
+}

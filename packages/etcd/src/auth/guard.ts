@@ -1,0 +1,190 @@
+/**
+ * Checks each request message against its method's rule before the handler sees it.
+ *
+ * The check uses this member's state, which may lag. A denial is therefore confirmed after a linearizable read, so that
+ * a new user or permission works at once on every member, and a read is checked again before it responds, so that it
+ * never returns keys after a revocation has completed.
+ */
+import { ConsensusError } from 'zlayer-consensus';
+import { checkAccess, systemClock } from 'zlayer-consensus/internal';
+import type { Member } from '../member/member.ts';
+import type { Call, CallListener } from '../rpc/grpc-call.ts';
+import type { Handler, Service } from '../rpc/grpc-server.ts';
+import { nameOfStatus, type StatusError, statusOf } from '../rpc/status.ts';
+import { type AuthState, type AuthUser, authError, isPermitted, ROOT } from './auth-state.ts';
+import { userOfToken } from './credentials.ts';
+import { type Access, RULES, type Rule } from './rules.ts';
+
+/** The number of messages of one call that may wait for a denial to be confirmed. Beyond it, the call fails. */
+const WAITING_MAX = 1000;
+
+export interface GuardDeps {
+  readonly member: Member;
+  /** True if the common name of a verified client certificate identifies a user. */
+  readonly acceptsCertificates: boolean;
+}
+
+/** @throws TypeError for a method that has no rule */
+export function guardService(deps: GuardDeps, name: string, service: Service): Service {
+  const guarded = Object.entries(service).map(([method, handler]): [string, Handler] => {
+    // Safe: a rule receives the messages of its own method.
+    const rule = RULES[name]?.[method] as Rule<object> | undefined;
+    if (rule === undefined) {
+      throw new TypeError(`${name}.${method} has no access rule`);
+    }
+    return [method, (call) => new GuardedCall({ ...deps, method, rule }, call, handler).listener];
+  });
+  return Object.fromEntries(guarded);
+}
+
+class GuardedCall implements Call {
+  readonly listener: CallListener;
+  readonly #deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> };
+  readonly #call: Call;
+  readonly #inner: CallListener;
+  /** A token has to be valid only at the start of a call, so that streams outlive it. */
+  readonly #startedAtMs = systemClock.wallMs();
+  /** The messages that arrived since a denial, or `null` for the end of the request. */
+  readonly #waiting: (object | null)[] = [];
+  #isCancelled = false;
+  /** The request, if it only reads. */
+  #read: object | null = null;
+
+  constructor(
+    deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> },
+    call: Call,
+    handler: Handler,
+  ) {
+    this.#deps = deps;
+    this.#call = call;
+    this.#inner = handler(this);
+    this.listener = {
+      onMessage: (message) => this.#receive(message),
+      onEnd: () => this.#receive(null),
+      onCancel: () => this.#cancel(),
+    };
+  }
+
+  get headers(): Call['headers'] {
+    return this.#call.headers;
+  }
+
+  get hasEnded(): boolean {
+    return this.#call.hasEnded;
+  }
+
+  certificateName(): string | null {
+    return this.#call.certificateName();
+  }
+
+  send(message: object): void {
+    const denial = this.#read && this.#denialOf(this.#read);
+    if (denial === null) {
+      this.#call.send(message);
+    } else {
+      this.#reject(denial);
+    }
+  }
+
+  whenWritable(): Promise<void> {
+    return this.#call.whenWritable();
+  }
+
+  end(): void {
+    this.#call.end();
+  }
+
+  fail(error: unknown): void {
+    this.#call.fail(error);
+  }
+
+  #receive(message: object | null): void {
+    if (this.#waiting.length === 0 && (message === null || this.#denialOf(message) === null)) {
+      this.#deliver(message);
+    } else if (this.#waiting.length === WAITING_MAX) {
+      this.#reject(authError('tooManyRequests'));
+    } else if (this.#waiting.push(message) === 1) {
+      this.#confirmDenial().catch((error: unknown) => this.#reject(error));
+    }
+  }
+
+  async #confirmDenial(): Promise<void> {
+    await this.#deps.member.read('linearizable', () => null);
+    for (const message of this.#waiting.splice(0)) {
+      const denial = message && this.#denialOf(message);
+      if (denial === null) {
+        this.#deliver(message);
+      } else if (message !== null && 'createRequest' in message) {
+        // Only this watch fails. The Go client recognizes the reason by this text, and then renews its token.
+        const cancelReason = `rpc error: code = ${nameOfStatus(denial.code)} desc = ${denial.details}`;
+        this.#call.send({
+          header: this.#deps.member.header(),
+          watchId: -1,
+          created: true,
+          canceled: true,
+          cancelReason,
+        });
+      } else {
+        this.#reject(denial);
+      }
+    }
+  }
+
+  #deliver(message: object | null): void {
+    if (this.#isCancelled) {
+      return;
+    }
+    if (message === null) {
+      this.#inner.onEnd();
+      return;
+    }
+    // The handler of a read uses only the first message.
+    this.#read ??= this.#deps.rule.isRead?.(message) === true ? message : null;
+    this.#inner.onMessage(message);
+  }
+
+  #reject(error: unknown): void {
+    this.#call.fail(error);
+    this.#cancel();
+  }
+
+  #cancel(): void {
+    this.#isCancelled = true;
+    this.#inner.onCancel();
+  }
+
+  /** Returns `null` if the message is allowed. Any failure of the check denies it. */
+  #denialOf(message: object): StatusError | null {
+    const { member, method, rule } = this.#deps;
+    try {
+      const auth = member.setting('auth');
+      if (auth.tokenKey === null || rule.role === null) {
+        return null;
+      }
+      const user = this.#userOf(auth);
+      const isRoot = user.roles.includes(ROOT);
+      const access: Access = { user, state: member.state, may: (type, keys) => isPermitted(auth, user, type, keys) };
+      const identity = { name: user.name, role: isRoot ? 'admin' : 'write', address: '' } as const;
+      const authorize = (): boolean => isRoot || (rule.allows?.(access, message) ?? true);
+      checkAccess({ identity, isAnonymous: false, authorize }, { method, role: rule.role });
+      return null;
+    } catch (error) {
+      return ConsensusError.is(error) && error.code === 'PERMISSION_DENIED'
+        ? authError('permissionDenied')
+        : statusOf(error);
+    }
+  }
+
+  #userOf(auth: AuthState): AuthUser {
+    const token = this.headers['token'] ?? this.headers.authorization;
+    if (token !== undefined) {
+      return userOfToken(auth, `${token}`.replace(/^Bearer /, ''), this.#startedAtMs);
+    }
+    const name = this.#deps.acceptsCertificates ? this.certificateName() : null;
+    const user = auth.users.find((each) => each.name === name);
+    if (user === undefined) {
+      throw authError(name === null ? 'userEmpty' : 'permissionDenied');
+    }
+    return user;
+  }
+}

@@ -1,0 +1,223 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { inspect } from 'node:util';
+import { credentials, Metadata } from '@grpc/grpc-js';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { issueToken, userOfToken } from '../src/auth/credentials.ts';
+import { RULES } from '../src/auth/rules.ts';
+import { status } from '../src/rpc/status.ts';
+import { ApiClient } from './support/api-client.ts';
+import { quickDirectory } from './support/quick-directory.ts';
+import { rawCall } from './support/raw-call.ts';
+import { etcdVersion, hasEtcd, RealEtcd } from './support/real-etcd.ts';
+import { startMember } from './support/start-member.ts';
+
+type Step = readonly [user: string | null, method: string, request: object];
+
+const keys = (key: string, rangeEnd = '') => ({ key: Buffer.from(key), rangeEnd: Buffer.from(rangeEnd) });
+const grant = (permType: number, key: string, rangeEnd = ''): Step => [
+  null,
+  'Auth.RoleGrantPermission',
+  { name: 'app', perm: { permType, ...keys(key, rangeEnd) } },
+];
+const ENABLE: Step = [null, 'Auth.AuthEnable', {}];
+
+/** alice may read `[a, e)`, and write `[a, c)` and `w`. */
+const SETUP: readonly Step[] = [
+  ...['root', 'alice'].map((name): Step => [null, 'Auth.UserAdd', { name, password: name }]),
+  ...['root', 'app'].map((name): Step => [null, 'Auth.RoleAdd', { name }]),
+  [null, 'Auth.UserGrantRole', { user: 'root', role: 'root' }],
+  [null, 'Auth.UserGrantRole', { user: 'alice', role: 'app' }],
+  ...[grant(2, 'a', 'c'), grant(0, 'c', 'e'), grant(1, 'w')],
+];
+
+async function login(client: ApiClient, name: string): Promise<Metadata> {
+  const { token }: { token?: string } = await client.call('Auth.Authenticate', { name, password: name });
+  assert.ok(token);
+  return Metadata.fromHttp2Headers({ token });
+}
+
+/** Returns the reply to each step, without its header. */
+async function run(client: ApiClient, steps: readonly Step[]): Promise<readonly string[]> {
+  const tokens = new Map<string | null, Metadata>([[null, new Metadata()]]);
+  const replies: string[] = [];
+  for (const [user, method, request] of steps) {
+    tokens.set(user, tokens.get(user) ?? (await login(client, user ?? '')));
+    const reply = { ...(await client.call(method, request, tokens.get(user))), header: null };
+    replies.push(`${user} ${method} ${inspect('responses' in reply ? 'OK' : reply, { depth: null })}`);
+  }
+  return replies;
+}
+
+async function startEnabled(t: TestContext) {
+  const member = await startMember(t, { advertisePeerUrl: `http://${await freeAddresses(1)}` });
+  await run(member.client, [...SETUP, ENABLE]);
+  return { ...member, address: member.clientAddresses[0] ?? '' };
+}
+
+const skip = !hasEtcd && 'needs Debian package etcd-server';
+
+test(`manages and enforces users and roles like etcd ${etcdVersion}`, { skip }, async (t) => {
+  const alice = (method: string, ...requests: readonly object[]) =>
+    requests.map((each): Step => ['alice', method, each]);
+  const root = (method: string, ...requests: readonly object[]) => requests.map((each): Step => ['root', method, each]);
+  const steps: readonly Step[] = [
+    ENABLE,
+    ...SETUP,
+    ...SETUP.slice(0, 4),
+    ENABLE,
+    [null, 'KV.Range', keys('a')],
+    [null, 'Auth.Authenticate', { name: 'alice', password: 'wrong' }],
+    [null, 'Auth.Authenticate', { name: 'nobody', password: '' }],
+    ...alice('KV.Put', keys('b'), keys('c'), keys('w'), { ...keys('w'), prevKv: true }, keys('w2')),
+    ...alice('KV.Range', keys('d'), keys('a', 'e'), keys('a', 'f'), keys('a', '\0'), keys('w'), keys('0', 'b')),
+    ...alice('KV.DeleteRange', keys('a', 'd'), keys('a', 'c'), { ...keys('w'), prevKv: true }),
+    ...alice(
+      'KV.Txn',
+      { compare: [keys('d')], success: [{ requestPut: keys('a') }] },
+      { compare: [keys('x')] },
+      { failure: [{ requestPut: keys('d') }] },
+      { success: [{ requestRange: keys('x') }] },
+    ),
+    ...root('Lease.LeaseGrant', { ID: 7, TTL: 600 }),
+    ...root('KV.Put', { ...keys('x'), lease: 7 }),
+    ...alice('KV.Put', { ...keys('a'), lease: 7 }),
+    ...alice('Lease.LeaseRevoke', { ID: 7 }),
+    ...alice('Auth.UserGet', { name: 'alice' }, { name: 'root' }),
+    ...alice('Auth.RoleGet', { role: 'app' }, { role: 'root' }),
+    ...alice('Auth.UserGrantRole', { user: 'alice', role: 'root' }),
+    ...root('Auth.UserList', {}),
+    ...root('Auth.UserDelete', { name: 'root' }, { name: 'nobody' }),
+    ...root('Auth.UserRevokeRole', { name: 'root', role: 'root' }, { name: 'alice', role: 'root' }),
+    ...root('Auth.UserGrantRole', { user: 'alice', role: 'other' }),
+    ...root('Auth.RoleRevokePermission', { role: 'app', ...keys('a') }, { role: 'app', ...keys('a', 'c') }),
+    ...alice('KV.Put', keys('b')),
+    ...root('Auth.RoleDelete', { role: 'root' }, { role: 'app' }),
+    ...root('Auth.UserGet', { name: 'alice' }),
+    ...root('Auth.UserChangePassword', { name: 'alice', password: 'new' }),
+    ...alice('KV.Range', keys('d')),
+    ...root('Auth.AuthDisable', {}),
+    [null, 'KV.Range', keys('x')],
+  ];
+  const real = await RealEtcd.start();
+  const realClient = new ApiClient(real.address);
+  t.after(() => {
+    realClient.close();
+    return real.stop();
+  });
+  const { client } = await startMember(t, { advertisePeerUrl: `http://${await freeAddresses(1)}` });
+  assert.deepEqual(await run(client, steps), await run(realClient, steps));
+});
+
+test('denies every method without a user, and the administrative ones without the role root', async (t) => {
+  const { address, client } = await startEnabled(t);
+  const token = `${(await login(client, 'alice')).get('token')}`;
+  const open: string[] = [];
+  for (const [service, rules] of Object.entries(RULES)) {
+    for (const [method, { role }] of Object.entries(rules)) {
+      const send = (headers: object) =>
+        rawCall(address, { ':path': `/${service}/${method}`, ...headers }, Buffer.alloc(0));
+      if (role === null) {
+        open.push(method);
+        continue;
+      }
+      assert.equal(await send({}), status.INVALID_ARGUMENT, method);
+      assert.equal(await send({ token: token.slice(0, -1) }), status.UNAUTHENTICATED, method);
+      if (role === 'admin') {
+        assert.equal(await send({ token }), status.PERMISSION_DENIED, method);
+      }
+    }
+  }
+  assert.deepEqual(open, ['Authenticate', 'AuthStatus', 'Check', 'Watch']);
+});
+
+test('applies key permissions to nested transactions, leases, locks, elections, watches and JSON', async (t) => {
+  const { address, client } = await startEnabled(t);
+  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
+  await client.call('Lease.LeaseGrant', { ID: 7, TTL: 600 }, root);
+  await client.call('KV.Put', { ...keys('x'), lease: 7 }, root);
+  const name = Buffer.from('x');
+  for (const [method, request] of Object.entries({
+    'KV.Txn': { success: [{ requestTxn: { failure: [{ requestDeleteRange: keys('x') }] } }] },
+    'Lease.LeaseTimeToLive': { ID: 7, keys: true },
+    'Lease.LeaseLeases': {},
+    'Maintenance.Alarm': { action: 1, alarm: 1 },
+    'Lock.Lock': { name },
+    'Lock.Unlock': keys('x'),
+    'Election.Campaign': { name: Buffer.from('a'), lease: 7 },
+    'Election.Leader': { name },
+    'Election.Resign': { leader: keys('x') },
+  })) {
+    const reply: { code?: number } = await client.call(method, request, alice);
+    assert.equal(reply.code, status.PERMISSION_DENIED, method);
+  }
+  assert.ok('key' in (await client.call('Lock.Lock', { name: Buffer.from('a') }, alice)));
+
+  const watch = client.openStream('Watch.Watch', alice).on('error', () => undefined);
+  watch.write({ createRequest: keys('x') });
+  watch.write({ createRequest: keys('a') });
+  const reasons = await watch
+    .take(2)
+    .map(({ cancelReason }) => cancelReason)
+    .toArray();
+  watch.cancel();
+  assert.deepEqual(reasons, ['rpc error: code = PermissionDenied desc = etcdserver: permission denied', '']);
+
+  const range = async (key: string, headers: Record<string, string>) =>
+    (await fetch(`http://${address}/v3/kv/range`, { method: 'POST', headers, body: `{"key":"${btoa(key)}"}` })).status;
+  const authorization = `${alice.get('token')}`;
+  assert.deepEqual(
+    [await range('a', { authorization }), await range('x', { authorization }), await range('a', {})],
+    [200, 403, 400],
+  );
+});
+
+test('ends a streaming read when its permission is revoked', async (t) => {
+  const { client } = await startEnabled(t);
+  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
+  await client.call('KV.Put', keys('a/1'), root);
+  const observed = client.listen('Election.Observe', { name: Buffer.from('a') }, alice);
+  await once(observed, 'data');
+  const failed = once(observed, 'error');
+  await client.call('Auth.UserRevokeRole', { name: 'alice', role: 'app' }, root);
+  await client.call('KV.Put', keys('a/1'), root);
+  assert.equal((await failed)[0].code, status.PERMISSION_DENIED);
+});
+
+test('identifies a user by certificate only with clientCertAuth', async (t) => {
+  const folder = quickDirectory();
+  t.after(() => rmSync(folder, { recursive: true }));
+  const { cert, key } = makeCertificate('alice');
+  const [certFile, keyFile] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
+  writeFileSync(certFile, cert);
+  writeFileSync(keyFile, key);
+  const codes: unknown[] = [];
+  for (const clientCertAuth of [true, false]) {
+    const { clientAddresses } = await startMember(t, {
+      ...{ certFile, keyFile, trustedCaFile: certFile, clientCertAuth },
+      ...{ listenClientUrls: ['https://127.0.0.1:0'], listenPeerUrls: ['http://127.0.0.1:0'] },
+    });
+    const channel = credentials.createSsl(Buffer.from(cert), Buffer.from(key), Buffer.from(cert));
+    const client = new ApiClient(clientAddresses[0] ?? '', channel);
+    await run(client, [...SETUP, ENABLE]);
+    for (const name of ['a', 'x']) {
+      const { code = status.OK }: { code?: number } = await client.call('KV.Put', keys(name));
+      codes.push(code);
+    }
+    client.close();
+  }
+  assert.deepEqual(codes, [status.OK, status.PERMISSION_DENIED, status.INVALID_ARGUMENT, status.INVALID_ARGUMENT]);
+});
+
+test('rejects a token after its expiry, or with another key', () => {
+  const user = { name: 'a', password: { salt: 's', hash: 'h' }, roles: [] };
+  const auth = { tokenKey: 'key', users: [user], roles: [] };
+  const token = issueToken('key', user);
+  assert.equal(userOfToken(auth, token, 0), user);
+  assert.throws(() => userOfToken(auth, token, Number.MAX_SAFE_INTEGER), /invalid auth token/);
+  assert.throws(() => userOfToken({ ...auth, tokenKey: 'other' }, token, 0), /invalid auth token/);
+});
