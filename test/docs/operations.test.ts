@@ -7,23 +7,30 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Sends itself SIGTERM during a request, and completes the request with a write after the server has closed. */
+/** Sends itself SIGTERM during a request, and completes the request with a write after `untilNoticedMs` is over. */
 const SERVICE = `
 import { createServer } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
-import { startNode } from 'zlayer-consensus';
+import { createNode } from 'zlayer-consensus';
 
 const address = process.env.ADDRESS;
 const apply = (lines, line) => lines.push(line);
-const node = await startNode({ id: 1, address, peers: [address], initialState: () => [], apply });
-const server = createServer(async (_request, response) => {
+const server = createServer();
+const listen = (service) => server.on('request', (request, response) => service(request, response, () => serve(response)));
+const node = await createNode({ id: 1, address, peers: [address], initialState: () => [], apply, listen });
+async function serve(response) {
   const wasReady = isReady();
   process.kill(process.pid, 'SIGTERM');
-  while (server.listening) await setImmediate();
+  while (isReady()) await setImmediate();
+  // Timers with the same delay fire in order, so the shutdown is now waiting for this response.
+  await setTimeout(1);
   response.end(JSON.stringify({ wasReady, isReady: isReady(), lines: await node.propose('late') }));
-});
-const isReady = drainOnSignals(node, server, 1);
-server.listen(0, '127.0.0.1', () => console.log(server.address().port));
+}
+const isReady = drainOnSignals(node, server, { untilNoticedMs: 1, requestsMs: 60_000 });
+await new Promise((resolve) => server.listen(Number(address.split(':')[1]), '127.0.0.1', resolve));
+await node.ready;
+while (!isReady()) await setImmediate();
+console.log(server.address().port);
 `;
 
 describe('docs/operations/running.md', () => {

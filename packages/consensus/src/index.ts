@@ -64,8 +64,14 @@ export type { LeaderInfo } from './rpc/leadership.ts';
 export type { ProposeOptions } from './rpc/proposer.ts';
 export type { ReadConsistency, ReadOptions } from './rpc/reader.ts';
 export type { CallHandler, OnCallOptions } from './rpc/service.ts';
-export type { CommonNodeOptions, CustomStateOptions, MemoryStateOptions, NodeOptions } from './start-node.ts';
-export { startNode } from './start-node.ts';
+export type {
+  CommonNodeOptions,
+  CreatedNode,
+  CustomStateOptions,
+  MemoryStateOptions,
+  NodeOptions,
+} from './start-node.ts';
+export { createNode, startNode } from './start-node.ts';
 export type { DurableStorage, DurableStorageOptions } from './storage/data-directory.ts';
 export { openDurableStorage } from './storage/data-directory.ts';
 export { consoleLogger } from './system/logging.ts';

@@ -1,4 +1,4 @@
-/** `startNode`: assembles and starts a typical node, with storage, HTTP transport and monitoring, in one call. */
+/** `startNode` and `createNode`: assemble and start a typical node, with storage, HTTP transport and monitoring. */
 
 import { ConfigError, ConsensusError } from './base/errors.ts';
 import {
@@ -115,6 +115,19 @@ export interface CommonNodeOptions extends LockOptions, Pick<AccessOptions, 'cre
   readonly signal?: AbortSignal | undefined;
 }
 
+/** The result of `createNode`: a running node that may not belong to a cluster yet. */
+export interface CreatedNode<Request, Response, State = unknown> extends ConsensusNode<Request, Response, State> {
+  /**
+   * Resolves when `startNode` would: at once on a node that is already a member, even without a majority, and otherwise
+   * when the node has formed or joined a cluster that has a leader. Until then, calls may fail with `NO_CLUSTER`.
+   *
+   * If it rejects, the node has been shut down. The reason is a `ConfigError` for invalid `peers` or `metadata`, an
+   * `IdentityError`, the reason of `signal`, or the error with which the node stopped. It is never reported as an
+   * unhandled rejection; a failure is logged instead.
+   */
+  readonly ready: Promise<void>;
+}
+
 const COMMON: OptionRules<CommonNodeOptions> = {
   id: true,
   address: true,
@@ -175,7 +188,8 @@ const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, 
  * ```
  *
  * @param options - The node's identity, peers, data directory and state.
- * @returns The node, once it accepts reads and writes.
+ * @returns The node, once it is a member. On the first start that requires all `peers`; a restart waits for no other
+ * node. Use `createNode` where startup must not wait.
  * @throws TypeError for an unknown option or an option of the wrong type
  * @throws ConfigError (`CONFIG`) that lists every invalid value
  * @throws IdentityError (`IDENTITY`) if the cluster knows this node with a different store; replace the node
@@ -184,7 +198,55 @@ const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, 
 export async function startNode<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
 ): Promise<ConsensusNode<Request, Response, State>> {
-  checkOptions('startNode', options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
+  const { node, ready } = await launch('startNode', options);
+  await ready;
+  bindToProcess(node, options);
+  return node;
+}
+
+/**
+ * Like `startNode`, but resolves as soon as the node has loaded its data and `listen` has been called, without waiting
+ * for other nodes. Use it in a framework that opens its port only after initialization: peers cannot reach the node
+ * until then, so `startNode` would wait forever.
+ *
+ * ```ts
+ * const node = await createNode({
+ *   id: 1,
+ *   address: '10.0.0.1:9000',
+ *   peers: ['10.0.0.1:9000', '10.0.0.2:9000', '10.0.0.3:9000'],
+ *   directory: '/var/lib/visits',
+ *   authToken: process.env['CLUSTER_TOKEN'] ?? '',
+ *   initialState: () => ({ visits: 0 }),
+ *   apply: (state) => ++state.visits,
+ * });
+ * await node.ready;
+ * ```
+ *
+ * @param options - The same as for `startNode`.
+ * @returns The running node. It forms or joins its cluster in the background; see `ready`.
+ * @throws the errors of `startNode`, except those with which `ready` rejects
+ */
+export async function createNode<State, Request, Response>(
+  options: NodeOptions<State, Request, Response>,
+): Promise<CreatedNode<Request, Response, State>> {
+  const { node, ready } = await launch('createNode', options);
+  bindToProcess(node, options);
+  ready.catch((error: unknown) => {
+    const wasRequested = options.signal?.aborted === true || (ConsensusError.is(error) && error.code === 'STOPPED');
+    if (!wasRequested) {
+      const { logger, nodeId } = node.raft.runtime.context;
+      logger.error({ nodeId, error }, `node ${nodeId} could not form or join its cluster, and was shut down`);
+    }
+  });
+  return Object.assign(node, { ready });
+}
+
+/** Starts the node and its servers, and begins to form or join the cluster. A failure releases everything. */
+async function launch<State, Request, Response>(
+  caller: string,
+  options: NodeOptions<State, Request, Response>,
+): Promise<{ readonly node: ConsensusNode<Request, Response, State>; readonly ready: Promise<void> }> {
+  checkOptions(caller, options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
   const operations = operationsService(() => started, { ...accessOptionsOf(options), metricsOnly: true });
@@ -192,6 +254,11 @@ export async function startNode<State, Request, Response>(
   // Lock the directory before listening: a previous process that still holds the lock also holds the ports.
   const storage = await openStorage(options);
   let probeServer: ProbeServer | null = null;
+  const closeAndThrow = async (error: unknown): Promise<never> => {
+    probeServer?.close();
+    await (started === null ? storage.logStore.close() : started.shutdown());
+    throw error;
+  };
   try {
     probeServer = operationsAddress === undefined ? null : await ProbeServer.open(operations, operationsAddress);
     const node = await buildNode(options, storage, tls);
@@ -202,18 +269,19 @@ export async function startNode<State, Request, Response>(
     }
     probeServer?.closeWith(node);
     await serve(node, options, tls);
-    await bootstrapOrJoin(node, options);
-    node.signal.addEventListener('abort', () => setExitCodeIfFatal(node), { once: true });
-    setExitCodeIfFatal(node);
-    if (options.stopOnSignals === true) {
-      const stopListening = stopOnSignals(() => node.shutdown());
-      node.signal.addEventListener('abort', stopListening, { once: true });
-    }
-    return node;
+    return { node, ready: bootstrapOrJoin(node, options).catch(closeAndThrow) };
   } catch (error) {
-    probeServer?.close();
-    await (started === null ? storage.logStore.close() : started.shutdown());
-    throw error;
+    return await closeAndThrow(error);
+  }
+}
+
+/** Connects the node to the exit code of the process and, if requested, to its signals. */
+function bindToProcess(node: ConsensusNode<unknown, unknown>, options: CommonNodeOptions): void {
+  node.signal.addEventListener('abort', () => setExitCodeIfFatal(node), { once: true });
+  setExitCodeIfFatal(node);
+  if (options.stopOnSignals === true && !node.signal.aborted) {
+    const stopListening = stopOnSignals(() => node.shutdown());
+    node.signal.addEventListener('abort', stopListening, { once: true });
   }
 }
 

@@ -44,7 +44,7 @@ type AnyQueryFunction = QueryFunction<unknown, unknown>;
 const asResponse: ResultMapper<unknown> = (_logId, response) => response;
 
 /**
- * One node of a cluster, created by `startNode` or `ConsensusNodeBuilder`.
+ * One node of a cluster, created by `startNode`, `createNode` or `ConsensusNodeBuilder`.
  *
  * Every node accepts every call, and forwards it to the leader if necessary. Calls that wait take a `signal` and a
  * `timeoutMs`, which defaults to the configuration's `proposeTimeoutMs`.
