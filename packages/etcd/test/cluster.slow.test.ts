@@ -39,7 +39,7 @@ describe('three members with certificates', () => {
       EtcdProcess.start([
         ...[`--name=${name}`, `--data-dir=${join(root, name)}`, `--initial-cluster=${cluster}`],
         ...[`--peer-cert-file=${certFile}`, `--peer-key-file=${keyFile}`, `--peer-trusted-ca-file=${certFile}`],
-        ...['--listen-client-urls=https://127.0.0.1:0', '--election-timeout=500', '--heartbeat-interval=100'],
+        ...['--listen-client-urls=https://127.0.0.1:0', '--election-timeout=2000', '--heartbeat-interval=100'],
         ...[`--cert-file=${certFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${certFile}`],
         ...flags,
       ]);

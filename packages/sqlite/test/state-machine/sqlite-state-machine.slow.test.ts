@@ -6,11 +6,11 @@ import type { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
 /** Long enough for a busy machine, where an election would leave the outcome of a membership change unknown. */
-const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
 
 interface Member {
   readonly node: ConsensusNode<Uint8Array, ApplyOutcome>;
@@ -25,7 +25,7 @@ class Cluster {
   readonly #nodes: ConsensusNode<Uint8Array, ApplyOutcome>[] = [];
 
   constructor(t: TestContext, config: Partial<ConsensusConfig> = {}) {
-    this.#config = { ...CONFIG, ...config };
+    this.#config = { ...REAL_TIME_CONFIG, ...config };
     t.after(async () => {
       await Promise.all(this.#nodes.map((node) => node.shutdown()));
       rmSync(this.#directory, { recursive: true });

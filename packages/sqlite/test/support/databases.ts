@@ -4,13 +4,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { Logger } from 'zlayer-consensus';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
 import { type DatabaseOptions, openDatabase, openDatabaseOn } from '../../src/open-database.ts';
 import type { NodeThread } from '../../src/thread/start-node.ts';
 
-/** Long enough for a busy machine. */
-export const CONFIG = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 100 };
+export const CONFIG: Readonly<Record<keyof typeof REAL_TIME_CONFIG, number>> = {
+  ...REAL_TIME_CONFIG,
+  heartbeatIntervalMs: 100,
+};
 
 export const SILENT: Logger = {
   debug: () => undefined,
