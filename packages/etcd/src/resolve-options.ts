@@ -1,11 +1,12 @@
 /** Validates a member's options and derives the configuration of its node and its listeners. */
 
-import { randomBytes, X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { type CommonNodeOptions, ConfigError } from 'zlayer-consensus';
+import { systemRandom } from 'zlayer-consensus/internal';
 import type { MemberTimeouts } from './member/member.ts';
 import { memberIdOf } from './member/member-id.ts';
 import { type MemberMetadata, metadataOf } from './member/member-list.ts';
@@ -204,7 +205,7 @@ function peerCredentials(
     if (urls.length > 1) {
       throw invalidOption('trustedCaFile', options.trustedCaFile, `requires ${files} too, or allowUnauthenticated`);
     }
-    return { authToken: randomBytes(32).toString('hex') };
+    return { authToken: systemRandom.uniqueId() };
   }
   return remote === undefined ? {} : { authToken };
 }

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
+import { get } from 'node:http';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { connect as connectSocket } from 'node:net';
 import { platform } from 'node:process';
@@ -101,4 +102,23 @@ describe('a client port', () => {
     await buffer(invalid);
     assert.equal(await (await fetch(`http://${port.address}/`)).text(), 'a page');
   });
+});
+
+test('rejects HTTP requests with a foreign Host or Origin', async (t) => {
+  const options = { host: '127.0.0.1', port: 0, allowedHosts: ['etcd.example'] };
+  const own = await openClientPort(
+    options,
+    () => assert.fail(),
+    (_request, response) => response.end(),
+    consoleLogger,
+  );
+  t.after(() => own.close());
+  for (const [headers, status] of [
+    [{ host: 'etcd.example:2379' }, 200],
+    [{ host: 'page.example:2379', origin: 'http://page.example:2379' }, 403],
+    [{ host: 'localhost:2379', origin: 'http://page.example:2379' }, 403],
+  ] as const) {
+    const [response] = await once(get(`http://${own.address}/v3/kv/range`, { headers, agent: false }), 'response');
+    assert.equal(response.resume().statusCode, status, JSON.stringify(headers));
+  }
 });

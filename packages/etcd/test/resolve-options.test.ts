@@ -82,6 +82,6 @@ test('does not leave the peer port open when clients need a certificate', () => 
   const initialCluster = { default: 'http://localhost:1', other: 'http://localhost:2' };
   assert.throws(() => resolveOptions({ trustedCaFile, initialCluster }), /requires peerCertFile/);
   const [first, second] = [1, 2].map(() => resolveOptions({ trustedCaFile }).node.authToken);
-  assert.match(String(first), /^[\da-f]{64}$/);
+  assert.match(String(first), /^[\da-f-]{36}$/);
   assert.notEqual(first, second, 'a single member gets a token that nobody knows');
 });
