@@ -164,10 +164,12 @@ export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #startId: number;
   #lastSequence: number;
-  /** The proposals that were made since the last step. */
+  /** The proposals that were made or requeued since the last step. */
   #added: Proposal[] = [];
   /** The proposals that wait to be sealed, in the order of their calls. May include some that have ended. */
   #queue: Proposal[] = [];
+  /** True if `#added` holds proposals that belong before others. */
+  #hasRequeued = false;
   readonly #fromPeers: QueuedBatch[] = [];
   #forwardingCount = 0;
   /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
@@ -302,9 +304,9 @@ export class Proposals {
       if (!proposal.route.mayForward) {
         calls.reject(proposal.id, error ?? notLeader());
       }
+      this.#added.push(proposal);
     }
-    // The sort restores the order of the calls if several batches return.
-    this.#queue = [...proposals, ...this.#queue].sort((a, b) => a.id - b.id);
+    this.#hasRequeued = true;
     onInput();
   }
 
@@ -345,10 +347,14 @@ export class Proposals {
     }
     if (this.#queue.length === 0) {
       this.#queue = added;
-      return;
+    } else {
+      for (const proposal of added) {
+        this.#queue.push(proposal);
+      }
     }
-    for (const proposal of added) {
-      this.#queue.push(proposal);
+    if (this.#hasRequeued) {
+      this.#hasRequeued = false;
+      this.#queue.sort((a, b) => a.id - b.id);
     }
   }
 
