@@ -13,11 +13,11 @@ import {
   type StoredMembership,
 } from '../core/membership/membership.ts';
 import type { ChangeManner } from '../engine/changes.ts';
-import { rejectionError } from '../engine/rejection-error.ts';
+import { notLeaderError, rejectionError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { CHANGE_OPTIONS, type ChangeMembershipOptions } from '../node/raft-calls.ts';
 import { Wait } from '../node/wait.ts';
-import { isCoreLeader, notLeaderError, waitUntil } from '../rpc/leadership.ts';
+import { isCoreLeader, waitUntil } from '../rpc/leadership.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } from './node-info.ts';
 import { faultTolerance } from './policies.ts';

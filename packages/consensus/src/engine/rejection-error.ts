@@ -15,12 +15,42 @@ import type { NodeId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from '../core/rejection.ts';
+import type { Status } from '../core/status.ts';
 
 /** This node's ID and the leader that it knows of. */
 export interface LeaderHint {
   readonly nodeId: NodeId;
   readonly leaderId: NodeId | null;
   readonly leaderNode: BasicNode | null;
+}
+
+interface LeaderView {
+  readonly status: Status;
+  leaderHint(): LeaderHint;
+}
+
+/** Returns the error that refers a caller to the leader, if another node is known to lead. */
+export function notLeaderError(node: LeaderView): NotLeaderError {
+  const { nodeId, leaderId, leaderNode } = node.leaderHint();
+  const isSelf = leaderId === nodeId;
+  return explainNonMember(node, new NotLeaderError(nodeId, isSelf ? null : leaderId, isSelf ? null : leaderNode));
+}
+
+/**
+ * On a non-member, replaces "no leader is known" by an error that lists the members: waiting for an election would not
+ * help, because no leader contacts that node. Returns all other errors unchanged.
+ */
+export function explainNonMember<Failure>(node: LeaderView, error: Failure): Failure | NotLeaderError {
+  const { nodeId } = node.status;
+  if (!(error instanceof NotLeaderError) || error.leaderId !== null) {
+    return error;
+  }
+  const { nodes } = node.status.membership.membership;
+  if (nodes.size === 0 || nodes.has(nodeId)) {
+    return error;
+  }
+  const members = [...nodes].map(([id, { addr }]) => `node ${id} at ${addr}`).join(', ');
+  return new NotLeaderError(nodeId, null, null, `it is not a member (removed, or not yet added); use ${members}`);
 }
 
 type Rejection = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;

@@ -1,9 +1,9 @@
 /** Leadership checks, and the retry policy for calls that need a leader. */
 
 import type { Deadline, TimeLimit } from '../base/deadline.ts';
-import { NotLeaderError } from '../base/errors.ts';
 import { isLeaderChange, type RetryPolicy, retry } from '../base/retry.ts';
 import type { NodeId } from '../core/ids.ts';
+import { explainNonMember } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 
 /** The ID and address of a leader. */
@@ -41,31 +41,6 @@ export function leaderInfo(runtime: Runtime): LeaderInfo | null {
   }
   const { leaderId, leaderNode } = runtime.leaderHint();
   return leaderId === null || leaderNode === null ? null : { id: leaderId, address: leaderNode.addr };
-}
-
-/** @internal */
-export function notLeaderError(runtime: Runtime): NotLeaderError {
-  const { nodeId, leaderId, leaderNode } = runtime.leaderHint();
-  const isSelf = leaderId === nodeId;
-  return explainNonMember(runtime, new NotLeaderError(nodeId, isSelf ? null : leaderId, isSelf ? null : leaderNode));
-}
-
-/**
- * On a non-member, replaces "no leader is known" by an error that lists the members: waiting for an election would not
- * help, because no leader contacts that node. Returns all other errors unchanged.
- * @internal
- */
-export function explainNonMember<Failure>(runtime: Runtime, error: Failure): Failure | NotLeaderError {
-  const { nodeId } = runtime.context;
-  if (!(error instanceof NotLeaderError) || error.leaderId !== null) {
-    return error;
-  }
-  const { nodes } = runtime.status.membership.membership;
-  if (nodes.size === 0 || nodes.has(nodeId)) {
-    return error;
-  }
-  const members = [...nodes].map(([id, { addr }]) => `node ${id} at ${addr}`).join(', ');
-  return new NotLeaderError(nodeId, null, null, `it is not a member (removed, or not yet added); use ${members}`);
 }
 
 /**

@@ -7,9 +7,10 @@ import { checkFunction, checkIndex, checkLogId, checkOptions, type OptionRules }
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { CallKind } from '../engine/calls.ts';
 import type { ReadPosition } from '../engine/reads.ts';
+import { notLeaderError } from '../engine/rejection-error.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { copyOfData } from './copy-data.ts';
-import { isCoreLeader, isLiveLeader, notLeaderError, retryOnLeader } from './leadership.ts';
+import { isCoreLeader, isLiveLeader, retryOnLeader } from './leadership.ts';
 
 /**
  * How fresh the state must be for a read.
