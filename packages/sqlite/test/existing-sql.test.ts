@@ -63,6 +63,15 @@ describe('a script with its own transaction', () => {
   });
 });
 
+test('rows have the current column names, whatever those are', async (t) => {
+  const database = await openAlone(t);
+  const all = database.prepare('SELECT * FROM item');
+  await database.exec("INSERT INTO item VALUES (1, x'00')");
+  assert.deepEqual(all.get(), { id: 1, text: Buffer.of(0) });
+  await database.exec('ALTER TABLE item RENAME text TO __proto__');
+  assert.deepEqual(all.all(), [{ id: 1, ['__proto__']: Buffer.of(0) }]);
+});
+
 test('pragmas that tune storage are accepted, and change nothing', async (t) => {
   const database = await openAlone(t);
   await database.exec(`PRAGMA journal_mode = DELETE; pragma main.wal_autocheckpoint(1); PRAGMA optimize;

@@ -98,6 +98,7 @@ export class ReadTransaction {
   constructor(path: string, busyTimeoutMs: number, code: UserCode) {
     this.database = connect(path, code, { timeout: busyTimeoutMs });
     this.connection = Connection.of(this.database);
+    this.connection.hasStableSchema = true;
     this.database.exec('PRAGMA query_only = on');
     this.#begin = this.database.prepare('BEGIN');
     // SQLite takes its snapshot at the first read, not at BEGIN.

@@ -36,6 +36,8 @@ export interface AcquireOptions {
 
 interface Compiled extends CheckedStatement {
   readonly placeholders: Placeholders;
+  /** The names of its columns, which are valid while `#releaseCount` is `releaseCount`. */
+  names?: { readonly all: readonly string[]; readonly releaseCount: number };
 }
 
 /** SQLite's result code for a write on a read-only connection. */
@@ -60,6 +62,12 @@ export class Connection {
   #owner: AcquireOptions | null = null;
   /** False if that transaction has certainly created no temporary object. */
   #mayHaveTemporary = false;
+  /**
+   * Set it if the connection sees the same schema until `release`. Column names are then cached, and rows are read as
+   * arrays, which is about twice as fast as converting the objects of `node:sqlite`.
+   */
+  hasStableSchema = false;
+  #releaseCount = 0;
 
   private constructor(database: DatabaseSync) {
     connections.set(database, this);
@@ -101,26 +109,31 @@ export class Connection {
   /** Ends the access of the current transaction, if any, and all open iterators, which would pin the current state. */
   release(): void {
     this.#owner = null;
+    this.#releaseCount += 1;
     this.#rows.end();
   }
 
   /** With `asArrays`, here and below, a row is an array of values instead of an object. */
   get(query: Sql, asArrays: boolean = false): unknown {
-    const row = this.#run(query, asArrays, (statement, values) => statement.get(...values));
-    return row === undefined ? undefined : toRow(row);
+    return this.#run(query, asArrays || this.hasStableSchema, (compiled, values) => {
+      const row = compiled.statement.get(...values);
+      return row === undefined ? undefined : this.#toResultRow(row, compiled, asArrays);
+    });
   }
 
   all(query: Sql, asArrays: boolean = false): unknown[] {
-    return this.#run(query, asArrays, (statement, values) => allRows(statement, query.text, values)).map(toRow);
+    return this.#run(query, asArrays || this.hasStableSchema, (compiled, values) =>
+      allRows(compiled.statement, query.text, values).map((row) => this.#toResultRow(row, compiled, asArrays)),
+    );
   }
 
   run(query: Sql): StatementResultingChanges {
-    return this.#run(query, false, (statement, values) => this.#runForChanges(statement, values, query));
+    return this.#run(query, false, ({ statement }, values) => this.#runForChanges(statement, values, query));
   }
 
   /** Unless `query.readsBigInts` is set, an integer beyond 2^53 is rounded, as ORMs expect of better-sqlite3. */
   execute(query: Sql): StatementResult {
-    return this.#run(query, true, (statement, values) => {
+    return this.#run(query, true, ({ statement }, values) => {
       if (statement.columns().length === 0) {
         return { columns: [], rows: [], changes: this.#runForChanges(statement, values, query) };
       }
@@ -195,12 +208,35 @@ export class Connection {
     return skipGap(text.slice(length));
   }
 
-  #run<T>(query: Sql, asArrays: boolean, action: (statement: StatementSync, values: readonly SqlValue[]) => T): T {
+  #run<T>(query: Sql, asArrays: boolean, action: (compiled: Compiled, values: readonly SqlValue[]) => T): T {
     checkSql(query);
-    const { statement, placeholders } = this.#prepared.get(query.text) ?? this.#prepareAndCache(query.text);
+    const compiled = this.#prepared.get(query.text) ?? this.#prepareAndCache(query.text);
+    const { statement, placeholders } = compiled;
     statement.setReadBigInts(query.readsBigInts);
     statement.setReturnArrays(asArrays);
-    return withStatement(query.text, () => action(statement, toArguments(placeholders, query)));
+    return withStatement(query.text, () => action(compiled, toArguments(placeholders, query)));
+  }
+
+  /** Call after the statement has run, because only then has SQLite recompiled it for a new schema. */
+  #toResultRow(found: unknown, compiled: Compiled, asArrays: boolean): unknown {
+    if (asArrays || !Array.isArray(found)) {
+      return toRow(found);
+    }
+    if (compiled.names?.releaseCount !== this.#releaseCount) {
+      compiled.names = { all: compiled.statement.columns().map(({ name }) => name), releaseCount: this.#releaseCount };
+    }
+    const row: Record<string, SqlValue> = {};
+    let index = 0;
+    for (const name of compiled.names.all) {
+      const value = toValue(found[index++]);
+      if (name === '__proto__') {
+        // An assignment would change the row's prototype.
+        Object.defineProperty(row, name, { value, enumerable: true, writable: true, configurable: true });
+      } else {
+        row[name] = value;
+      }
+    }
+    return row;
   }
 
   #runForChanges(
