@@ -15,7 +15,9 @@ const WRITES = new Map([
 async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const scratch = await makeScratch();
   try {
-    const cluster = await HttpCluster.open(3, { directory: scratch.directory });
+    // A busy machine must not end the run with a rejected write or an election.
+    const config = { maxQueueDelayMs: 60_000, electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000 };
+    const cluster = await HttpCluster.open(3, { directory: scratch.directory, config });
     for (const inFlight of chosenLevels(settings, [...WRITES.keys()])) {
       const writes = (WRITES.get(inFlight) ?? 0) / (settings.isQuick ? 20 : 1);
       await countWrites(cluster, inFlight, writes);
