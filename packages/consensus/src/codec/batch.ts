@@ -9,8 +9,10 @@
  *   24  for each request:  bytes : u32 | request
  * ```
  */
+
 import type { NodeId } from '../core/ids.ts';
 import { ByteReader, corruptionErrorIn, type MakeError, putCounter, putU32 } from './bytes.ts';
+import { allocatePayload } from './record.ts';
 
 /** Identifies a batch, so that the node that proposed it recognizes it in the log. */
 export interface BatchTag {
@@ -40,8 +42,7 @@ export function encodeBatch(tag: BatchTag, requests: readonly Uint8Array[]): Uin
   for (const request of requests) {
     size += REQUEST_PREFIX_BYTES + request.byteLength;
   }
-  const { buffer, byteOffset } = Buffer.allocUnsafe(size);
-  const batch = new Uint8Array(buffer, byteOffset, size);
+  const batch = allocatePayload(size);
   putCounter(batch, 0, tag.nodeId);
   putCounter(batch, 8, tag.startId);
   putCounter(batch, 16, tag.sequence);

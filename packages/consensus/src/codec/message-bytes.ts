@@ -9,7 +9,7 @@ import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteR
 import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
 import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { crcIn } from './crc.ts';
-import { crcOfRecords, decodeEntries, encodeEntries } from './record.ts';
+import { crcOfRecords, decodeEntries, recordOf } from './record.ts';
 
 /** The wire number of each message type. A number is never reused. */
 export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
@@ -34,8 +34,8 @@ const MESSAGE_BYTES_MAX = 96;
 const invalid = protocolErrorIn('message');
 
 /**
- * Encodes a message as a list of chunks, which must not be modified. The entries of an append are a separate chunk,
- * which `encodeEntries` caches so that it is shared between peers and the log.
+ * Encodes a message as a list of chunks, which must not be modified. Each entry of an append is a separate chunk,
+ * which is shared between the peers and the log.
  */
 export function encodeMessage(message: Message): Uint8Array[] {
   const writer = beginChecksummed('message', MESSAGE_BYTES_MAX);
@@ -43,8 +43,7 @@ export function encodeMessage(message: Message): Uint8Array[] {
   writer.counter(message.term);
   writeFields(writer, message);
   const head = finishChecksummed(writer);
-  const hasEntries = message.type === 'append-request' && message.entries.length > 0;
-  return hasEntries ? [head, encodeEntries(message.entries)] : [head];
+  return message.type === 'append-request' ? [head, ...message.entries.map(recordOf)] : [head];
 }
 
 /**
@@ -203,7 +202,7 @@ function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
   writer.logId(message.prevLogId);
   writer.counter(message.commitIndex);
   writer.u32(message.entries.length);
-  writer.u32(encodeEntries(message.entries).byteLength);
+  writer.u32(message.entries.reduce((sum, entry) => sum + recordOf(entry).byteLength, 0));
 }
 
 function readAppendRequest(reader: ByteReader, bytes: Uint8Array): AppendRequest {

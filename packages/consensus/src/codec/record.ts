@@ -19,7 +19,6 @@ import {
   MAX_ENTRY_COUNT,
   membershipEntry,
   normalEntry,
-  sourceListsOf,
 } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
 import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
@@ -38,6 +37,7 @@ const RECORD_FORMAT_VERSION = 1;
 const KIND_NUMBERS: Readonly<Record<EntryKind, number>> = { normal: 1, membership: 2, blank: 3 };
 
 const CRC_BYTES = 4;
+const VERSION_AT = 4;
 /** Below this average record size, recomputing a checksum is faster than combining the records' checksums. */
 const JOINED_BYTES_MIN = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
@@ -45,10 +45,32 @@ const HIGH_MAX = 0x1f_ffff;
 
 const corruption = corruptionErrorIn('log record');
 
-/** Caches an array's encoding. A `WeakMap` would keep the bytes alive for one more garbage collection. */
-const ENCODED = Symbol('records');
+/** Caches an entry's record. A `WeakMap` would keep the bytes alive for one more garbage collection. */
+const RECORD: unique symbol = Symbol('record');
 
-type Entries = readonly Entry[] & { readonly [ENCODED]?: Uint8Array };
+/** Marks a payload that is preceded by space for a record header. */
+const HAS_HEADER_SPACE: unique symbol = Symbol('hasHeaderSpace');
+
+type CachingEntry = Entry & { readonly [RECORD]?: Uint8Array };
+type Payload = Uint8Array & { readonly [HAS_HEADER_SPACE]?: true };
+
+/** Allocates an uninitialized payload that `recordOf` can turn into a record without copying it. */
+export function allocatePayload(size: number): Uint8Array {
+  const record = allocate(RECORD_HEADER_BYTES + size);
+  // Version 0 means that no entry uses the header yet.
+  record[VERSION_AT] = 0;
+  const payload = record.subarray(RECORD_HEADER_BYTES);
+  Reflect.defineProperty(payload, HAS_HEADER_SPACE, { value: true });
+  return payload;
+}
+
+/**
+ * Returns the record of an entry, which must not be modified. The log and all peers share it: an entry is encoded at
+ * most once, and not at all if it comes from `decodeEntries`.
+ */
+export function recordOf(entry: CachingEntry): Uint8Array {
+  return entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
+}
 
 /** Encodes one entry. The caller owns the result. */
 export function encodeRecord(entry: Entry): Uint8Array {
@@ -69,15 +91,8 @@ export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry;
   return { entry, nextOffset: cursor.offset };
 }
 
-/**
- * Encodes the entries as consecutive records. The result is cached on the array, as it is for arrays returned by
- * `decodeEntries`. Neither the array nor the bytes may be modified afterwards.
- */
+/** Encodes the entries as consecutive records. The caller owns the result. */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
-  const known = knownBytes(entries);
-  if (known !== undefined) {
-    return known;
-  }
   const payloads: Uint8Array[] = [];
   let size = 0;
   for (const entry of entries) {
@@ -91,14 +106,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   for (const entry of entries) {
     offset = putRecord(bytes, offset, entry, payloads[i++] ?? entry.payload);
   }
-  remember(entries, bytes);
   return bytes;
-}
-
-/** Like `encodeEntries`, but returns chunks, so that already encoded lists from `joinEntries` are not copied. */
-export function encodeEntryChunks(entries: readonly Entry[]): readonly Uint8Array[] {
-  const chunks = sourceListsOf(entries).map(knownBytes);
-  return chunks.every((chunk) => chunk !== undefined) ? chunks : [encodeEntries(entries)];
 }
 
 /**
@@ -112,12 +120,14 @@ export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeE
   const cursor = new RecordCursor(bytes, 0, makeError);
   const entries: Entry[] = [];
   for (let i = 0; i < count; i++) {
-    entries.push(cursor.next());
+    const start = cursor.offset;
+    const entry = cursor.next();
+    remember(entry, bytes.subarray(start, cursor.offset));
+    entries.push(entry);
   }
   if (cursor.offset !== bytes.byteLength) {
     throw makeError(`${bytes.byteLength - cursor.offset} unexpected bytes after the last of ${count} records`);
   }
-  remember(entries, bytes);
   return entries;
 }
 
@@ -144,14 +154,29 @@ export function entryCountAt(bytes: Uint8Array, offset: number): number {
   return (u32At(bytes, offset + 4) >>> 16) + 1;
 }
 
-function knownBytes(entries: Entries): Uint8Array | undefined {
-  return entries[ENCODED];
+/** Returns `null` if the payload has no space for a header, or if an entry of an earlier attempt has used that space. */
+function encodeInPlace(entry: Entry): Uint8Array | null {
+  const payload: Payload = payloadOf(entry);
+  if (payload[HAS_HEADER_SPACE] !== true) {
+    return null;
+  }
+  const { buffer, byteOffset, byteLength } = payload;
+  const record = new Uint8Array(buffer, byteOffset - RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + byteLength);
+  if (record[VERSION_AT] !== 0) {
+    return null;
+  }
+  putHeader(record, 0, entry, byteLength);
+  return record;
 }
 
-function remember(entries: Entries, bytes: Uint8Array): void {
-  Reflect.defineProperty(entries, ENCODED, { value: bytes });
-  const count = entries.length;
-  cacheCrc(bytes, (records) => crcOfRecords(records, count));
+function remember(entry: Entry, record: Uint8Array): Uint8Array {
+  Reflect.defineProperty(entry, RECORD, { value: record });
+  cacheCrc(record, crcOfRecord);
+  return record;
+}
+
+function crcOfRecord(record: Uint8Array): number {
+  return crcOfRecords(record, 1);
 }
 
 /** Allocates uninitialized memory for one batch. Small allocations come from the `Buffer` pool. */
@@ -180,20 +205,25 @@ function payloadOf(entry: Entry): Uint8Array {
 
 /** Writes one record at `at`, and returns the offset of the next record. */
 function putRecord(bytes: Uint8Array, at: number, entry: Entry, payload: Uint8Array): number {
+  bytes.set(payload, at + RECORD_HEADER_BYTES);
+  return putHeader(bytes, at, entry, payload.byteLength);
+}
+
+/** Writes the header of a record whose payload is in place, and returns the offset of the next record. */
+function putHeader(bytes: Uint8Array, at: number, entry: Entry, payloadBytes: number): number {
   const { term, index } = entry.logId;
   if (index === 0) {
     throw new RangeError('the first entry of a log has index 1, not 0');
   }
-  bytes[at + 4] = RECORD_FORMAT_VERSION;
+  bytes[at + VERSION_AT] = RECORD_FORMAT_VERSION;
   bytes[at + 5] = KIND_NUMBERS[entry.kind];
   bytes[at + 6] = (entry.count - 1) & 0xff;
   bytes[at + 7] = (entry.count - 1) >>> 8;
-  putU32(bytes, at + 8, payload.byteLength);
+  putU32(bytes, at + 8, payloadBytes);
   putCounter(bytes, at + 12, term);
   putCounter(bytes, at + 20, index);
   putCounter(bytes, at + 28, entry.timeMs);
-  bytes.set(payload, at + RECORD_HEADER_BYTES);
-  const end = at + RECORD_HEADER_BYTES + payload.byteLength;
+  const end = at + RECORD_HEADER_BYTES + payloadBytes;
   putU32(bytes, at, crcIn(bytes, at + CRC_BYTES, end));
   return end;
 }
@@ -231,7 +261,7 @@ class RecordCursor {
     if (left < RECORD_HEADER_BYTES) {
       throw this.#problem(`truncated header: ${RECORD_HEADER_BYTES} bytes needed, but only ${left} remain`);
     }
-    const version = this.#bytes[this.offset + 4];
+    const version = this.#bytes[this.offset + VERSION_AT];
     if (version !== RECORD_FORMAT_VERSION) {
       throw this.#problem(`format version ${version}, but this release reads only version ${RECORD_FORMAT_VERSION}`);
     }

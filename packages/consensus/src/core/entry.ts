@@ -86,26 +86,3 @@ export function entryBytes(entry: Entry): number {
   const members = entry.membership === null ? 0 : entry.membership.nodes.size * MEMBER_BYTES;
   return ENTRY_OVERHEAD_BYTES + entry.payload.byteLength + members;
 }
-
-/** The source lists are stored on the array, because a `WeakMap` would retain them for one more garbage collection. */
-const SOURCE_LISTS: unique symbol = Symbol('sourceLists');
-
-type Entries = readonly Entry[] & { readonly [SOURCE_LISTS]?: readonly Entries[] };
-
-/**
- * Concatenates lists of entries. The result remembers its source lists, so that a list that is already encoded need not
- * be encoded again. The lists must not be modified afterwards.
- */
-export function joinEntries(lists: readonly (readonly Entry[])[]): readonly Entry[] {
-  if (lists.length <= 1) {
-    return lists[0] ?? [];
-  }
-  const entries = lists.flat();
-  Reflect.defineProperty(entries, SOURCE_LISTS, { value: lists.flatMap(sourceListsOf) });
-  return entries;
-}
-
-/** Returns the lists from which `joinEntries` built `entries`, or `[entries]` for any other array. */
-export function sourceListsOf(entries: Entries): readonly (readonly Entry[])[] {
-  return entries[SOURCE_LISTS] ?? [entries];
-}

@@ -1,6 +1,6 @@
 /** Collects the effects of one batch of inputs. The writes come first, coalesced; the other effects follow in order. */
 import type { Effect, OutgoingMessage } from './effect.ts';
-import { type Entry, joinEntries, lastIndexOf } from './entry.ts';
+import { type Entry, lastIndexOf } from './entry.ts';
 import type { HardState } from './hard-state.ts';
 import type { LogIndex, NodeId } from './ids.ts';
 import type { Message, SnapshotMeta } from './message.ts';
@@ -15,8 +15,7 @@ export class Outbox {
   /** The sequence number of the write that contains the current hard state. */
   #hardStateSeq = 0;
   #truncateFrom: LogIndex | null = null;
-  /** The arrays are stored as received, because an unchanged array need not be encoded again. */
-  #entries: (readonly Entry[])[] = [];
+  #entries: Entry[] = [];
   #afterDurable: OutgoingMessage[] = [];
   /** The last index of the log after all collected writes. */
   #lastIndex: LogIndex;
@@ -52,7 +51,7 @@ export class Outbox {
 
   truncate(fromIndex: LogIndex): void {
     this.#dirty = true;
-    this.#entries = [this.#entries.flat().filter((entry) => entry.logId.index < fromIndex)];
+    this.#entries = this.#entries.filter((entry) => entry.logId.index < fromIndex);
     this.#truncateFrom = this.#truncateFrom === null ? fromIndex : Math.min(this.#truncateFrom, fromIndex);
     this.#lastIndex = Math.min(this.#lastIndex, fromIndex - 1);
     this.#durable.truncate(fromIndex);
@@ -60,9 +59,10 @@ export class Outbox {
 
   append(entries: readonly Entry[]): void {
     this.#dirty = true;
-    this.#entries.push(entries);
-    const last = entries.at(-1);
-    this.#lastIndex = last === undefined ? this.#lastIndex : lastIndexOf(last);
+    for (const entry of entries) {
+      this.#entries.push(entry);
+      this.#lastIndex = lastIndexOf(entry);
+    }
   }
 
   /** Returns the sequence number of the collected write, and ensures that the write is issued even if it is empty. */
@@ -107,7 +107,7 @@ export class Outbox {
       seq: this.#seq,
       hardState: this.#hardState,
       truncateFrom: this.#truncateFrom,
-      entries: joinEntries(this.#entries),
+      entries: this.#entries,
       afterDurable: this.#afterDurable,
     });
     this.#dirty = false;

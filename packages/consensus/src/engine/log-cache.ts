@@ -1,7 +1,4 @@
-/**
- * The newest log entries, held in memory for the persister, the replicators and the applier. Repeated requests for the
- * same range return the same array, so that it is encoded only once however often it is sent or written.
- */
+/** The newest log entries, held in memory for the replicators, the applier and change feeds. */
 import { EntryList } from '../base/entry-list.ts';
 import { type Entry, entryBytes, lastIndexOf } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
@@ -20,9 +17,6 @@ export class LogCache {
   #entries = new EntryList();
   #lastIndex: LogIndex;
   #bytes = 0;
-  /** Separate from `#lastSlice`, because the applier requests older entries between the write and replication. */
-  #lastAppended: readonly Entry[] = [];
-  #lastSlice: readonly Entry[] = [];
 
   constructor(lastIndex: LogIndex, maxBytes: number) {
     this.#lastIndex = lastIndex;
@@ -42,21 +36,15 @@ export class LogCache {
   }
 
   append(entries: readonly Entry[]): void {
-    if (entries.length === 0) {
-      return;
-    }
     for (const entry of entries) {
       this.#entries.push(entry);
       this.#lastIndex = lastIndexOf(entry);
       this.#bytes += memoryBytes(entry);
     }
-    this.#lastAppended = entries;
   }
 
   /** @throws RangeError if `fromIndex` lies within a cached entry */
   truncate(fromIndex: LogIndex): void {
-    this.#lastAppended = [];
-    this.#lastSlice = [];
     this.#lastIndex = Math.min(this.#lastIndex, fromIndex - 1);
     for (const entry of this.#entries.removeFrom(fromIndex)) {
       if (entry.logId.index < fromIndex) {
@@ -71,8 +59,6 @@ export class LogCache {
     this.#entries = new EntryList();
     this.#lastIndex = lastIndex;
     this.#bytes = 0;
-    this.#lastAppended = [];
-    this.#lastSlice = [];
   }
 
   /** Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
@@ -80,13 +66,7 @@ export class LogCache {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
     }
-    if (isRange(this.#lastAppended, fromIndex, toIndex)) {
-      return this.#lastAppended;
-    }
-    if (!isRange(this.#lastSlice, fromIndex, toIndex)) {
-      this.#lastSlice = this.#entries.slice(fromIndex, toIndex);
-    }
-    return this.#lastSlice;
+    return this.#entries.slice(fromIndex, toIndex);
   }
 
   /**
@@ -119,11 +99,6 @@ export class LogCache {
       this.#bytes -= memoryBytes(entry);
     }
   }
-}
-
-function isRange(entries: readonly Entry[], fromIndex: LogIndex, toIndex: LogIndex): boolean {
-  const last = entries.at(-1);
-  return last !== undefined && entries[0]?.logId.index === fromIndex && lastIndexOf(last) === toIndex - 1;
 }
 
 function memoryBytes(entry: Entry): number {

@@ -3,7 +3,7 @@
  * durable.
  */
 import type { InstallSnapshotEffect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
-import { type Entry, joinEntries } from '../core/entry.ts';
+import type { Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -170,7 +170,7 @@ export class Persister {
     for (const { truncateFrom, entries } of effects) {
       if (truncateFrom !== null) {
         if (lists.length > 0) {
-          writes.push(this.#append(joinEntries(lists)));
+          writes.push(this.#append(lists.flat()));
         }
         lists = [];
         writes.push(logStore.truncate(truncateFrom));
@@ -180,7 +180,7 @@ export class Persister {
       }
     }
     if (lists.length > 0) {
-      writes.push(this.#append(joinEntries(lists)));
+      writes.push(this.#append(lists.flat()));
     }
     return Promise.all(writes);
   }

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { cacheCrc, combineCrcs, crcIn, crcOf } from '../../src/codec/crc.ts';
-import { decodeEntries, encodeEntries } from '../../src/codec/record.ts';
-import { joinEntries, normalEntry } from '../../src/core/entry.ts';
+import { decodeEntries, encodeEntries, recordOf } from '../../src/codec/record.ts';
+import { normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 
 test('computes the same checksum as zlib for a range of any length', () => {
@@ -35,12 +35,11 @@ test('reads bytes with a cached checksum only once, whatever precedes them', () 
   assert.deepEqual([crcOf([bytes]), crcOf([bytes], 99), readCount], [crc32(bytes), crc32(bytes, 99), 1]);
 });
 
-test('computes the correct checksum for encoded, joined and decoded entries', () => {
+test('computes the correct checksum for encoded and decoded entries', () => {
   for (const sizes of [[10], [3000, 0, 70_000], Array.from({ length: 90 }, (_, at) => at)]) {
     const entries = sizes.map((size, at) => normalEntry(logId(1, at + 1), 5, bytesOf(size)));
-    const encoded = encodeEntries(entries);
-    const others = [joinEntries([entries, entries]), decodeEntries(encoded.slice(), entries.length)];
-    for (const bytes of [encoded, ...others.map(encodeEntries)]) {
+    const decoded = decodeEntries(encodeEntries(entries), entries.length);
+    for (const bytes of [...entries, ...decoded].map(recordOf)) {
       assert.equal(crcOf([bytes], 7), crc32(bytes, 7));
     }
   }

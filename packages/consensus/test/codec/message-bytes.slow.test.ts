@@ -1,11 +1,12 @@
 // The codec's part of scenario N-01: log IDs up to `COUNTER_MAX`, and fields that are empty or absent.
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { fc } from '../../../../test/support/fast-check.ts';
 import { ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage, MESSAGE_TYPES } from '../../src/codec/message-bytes.ts';
-import { encodeEntries } from '../../src/codec/record.ts';
+import { recordOf } from '../../src/codec/record.ts';
 import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
 import type { AppendRequest, Message } from '../../src/core/message.ts';
@@ -104,8 +105,8 @@ describe('message encoding', () => {
   test('reuses the log records of an append without copying them', () => {
     const entries = Array.from({ length: 300 }, (_, i) => entry(5, 11 + i, 256));
     const chunks = encodeMessage(append(entries));
-    assert.equal(chunks.length, 2);
-    assert.equal(chunks[1], encodeEntries(entries));
+    assert.equal(chunks.length, 301);
+    assert.ok(entries.every((entry, at) => chunks[1 + at] === recordOf(entry)));
     assert.equal(encodeMessage(append(entries, { epoch: 8 }))[1], chunks[1]);
     const received = join(chunks);
     const message = decodeMessage(received);
@@ -114,7 +115,7 @@ describe('message encoding', () => {
     for (const { payload } of message.entries) {
       assert.equal(payload.buffer, received.buffer);
     }
-    assert.equal(encodeEntries(message.entries).buffer, received.buffer);
+    assert.ok(message.entries.every((entry) => recordOf(entry).buffer === received.buffer));
   });
 
   test('rejects entries with a gap or a decreasing term', () => {

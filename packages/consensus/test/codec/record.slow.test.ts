@@ -3,15 +3,16 @@ import { describe, test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
 import { CorruptionError } from '../../src/base/errors.ts';
 import {
+  allocatePayload,
   decodeEntries,
   decodeRecord,
   encodeEntries,
-  encodeEntryChunks,
   encodeRecord,
   MAX_RECORD_BYTES,
   RECORD_HEADER_BYTES,
+  recordOf,
 } from '../../src/codec/record.ts';
-import { blankEntry, type Entry, joinEntries, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { EMPTY_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { entries } from './arbitraries.ts';
@@ -174,46 +175,27 @@ describe('a batch of records', () => {
       { numRuns: 20 },
     );
   });
-
-  test('is encoded once per array, and not at all for a decoded array', () => {
-    const batch = [payloadEntry(100), payloadEntry(200)];
-    const bytes = encodeEntries(batch);
-    assert.equal(encodeEntries(batch), bytes);
-    assert.notEqual(encodeEntries([...batch]), bytes);
-    const received = Uint8Array.from(bytes);
-    assert.equal(encodeEntries(decodeEntries(received, 2)), received);
-  });
 });
 
-describe('joined lists of entries', () => {
-  const lists = [entriesAt(1, 3), entriesAt(4, 1), entriesAt(5, 2)];
-
-  test('reuse the encoded bytes of each list, even when joined again', () => {
-    const encoded = lists.map((list) => encodeEntries(list));
-    const joined = joinEntries([joinEntries(lists.slice(0, 2)), ...lists.slice(2)]);
-    assert.deepEqual(joined, lists.flat());
-    assert.deepEqual(
-      encodeEntryChunks(joined).map((piece) => encoded.indexOf(piece)),
-      [0, 1, 2],
-    );
-    assert.deepEqual(Buffer.from(encodeEntries(joined)), Buffer.concat(encoded));
+describe('the record of an entry', () => {
+  test('is encoded once, and not at all for a decoded entry', () => {
+    const entry = payloadEntry(100);
+    assert.equal(recordOf(entry), recordOf(entry));
+    const received = Uint8Array.from(recordOf(entry));
+    assert.equal(decodeEntries(received, 1).map(recordOf)[0]?.buffer, received.buffer);
   });
 
-  test('are encoded as a whole if one list was not encoded before', () => {
-    const fresh = [entriesAt(1, 2), entriesAt(3, 2)];
-    encodeEntries(fresh[0] ?? []);
+  test('shares the memory of an allocated payload, but only for the first entry with that payload', () => {
+    const payload = allocatePayload(10_000).fill(7);
+    const attempts = [normalEntry(logId(1, 5), 0, payload, 3), normalEntry(logId(2, 9), 0, payload, 3)];
+    const records = attempts.map(recordOf);
     assert.deepEqual(
-      encodeEntryChunks(joinEntries(fresh)).map((piece) => decodeEntries(piece, 4)),
-      [fresh.flat()],
+      records.map(({ buffer }) => buffer === payload.buffer),
+      [true, false],
     );
-  });
-
-  test('return a single list unchanged', () => {
-    const [list = []] = lists;
-    assert.equal(joinEntries([list]), list);
+    assert.deepEqual(
+      records.map((record) => decodeRecord(record, 0).entry),
+      attempts,
+    );
   });
 });
-
-function entriesAt(fromIndex: number, count: number): Entry[] {
-  return Array.from({ length: count }, (_, offset) => normalEntry(logId(1, fromIndex + offset), 5, new Uint8Array(9)));
-}

@@ -28,30 +28,6 @@ test('returns exactly the requested range, and null unless all of it is cached',
   assert.deepEqual([cache.firstIndex, cache.lastIndex], [11, 20]);
 });
 
-test('returns the same array for the same range, preferring the appended one', () => {
-  const cache = new LogCache(0, 1_000_000);
-  const appended = entries(1, 1, 4);
-  cache.append(appended);
-  assert.equal(cache.slice(1, 4), appended);
-  assert.equal(cache.slice(1, 4), appended);
-  const part = cache.slice(2, 4);
-  assert.equal(cache.slice(2, 4), part);
-});
-
-test('returns the appended array after the applier has requested older entries', () => {
-  const cache = cacheOf(10, 21);
-  const appended = entries(1, 21, 24);
-  cache.append(appended);
-  cache.slice(12, 15);
-  assert.equal(cache.slice(21, 24), appended);
-  cache.truncate(22);
-  cache.append(entries(2, 22, 24));
-  assert.deepEqual(
-    cache.slice(21, 24)?.map(({ logId }) => logId.term),
-    [1, 2, 2],
-  );
-});
-
 test('evicts the oldest entries by size, but none after the given index', () => {
   const cache = cacheOf(10, 20, 4 * ENTRY_BYTES);
   assert.equal(cache.bytes, 10 * ENTRY_BYTES);

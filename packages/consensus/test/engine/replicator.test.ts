@@ -53,12 +53,12 @@ function ranges(messages: readonly Message[]): string[] {
   );
 }
 
-test('sends cached entries synchronously, as the array that was appended', async () => {
+test('sends cached entries synchronously', async () => {
   const { replicator, connection, cached } = await makeKit();
   replicator.replicate(replicate(11, 21));
   const [message] = connection.take();
   assert.ok(message?.type === 'append-request');
-  assert.equal(message.entries, cached);
+  assert.deepEqual(message.entries, cached);
   const { term, epoch, round, prevLogId, commitIndex } = message;
   assert.deepEqual(
     { term, epoch, round, prevLogId, commitIndex },

@@ -6,7 +6,7 @@ import { invariant } from '../invariants.ts';
 import type { Core } from '../state.ts';
 import { updateRole } from './transition.ts';
 
-/** Appends one or more entries; the array must not be modified afterwards. A membership takes effect at once (§6). */
+/** Appends one or more entries. A membership takes effect at once (§6). */
 export function appendToLog(core: Core, entries: readonly Entry[]): void {
   const { state, out } = core;
   out.append(entries);

@@ -2,7 +2,7 @@
 
 import { StorageError } from '../../base/errors.ts';
 import { COUNT, checkOptions, required, STRING } from '../../base/validation.ts';
-import { encodeEntryChunks } from '../../codec/record.ts';
+import { recordOf } from '../../codec/record.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
@@ -166,7 +166,9 @@ export class FileLogStore implements LogStore {
   async append(entries: readonly Entry[]): Promise<void> {
     const log = this.#writable('append');
     // Encode first, so that an entry that cannot be encoded throws before the bounds change.
-    encodeEntryChunks(entries);
+    for (const entry of entries) {
+      recordOf(entry);
+    }
     for (const entry of entries) {
       const { term, index } = this.#bounds.last;
       if (!this.#bounds.tryAdd(entry)) {

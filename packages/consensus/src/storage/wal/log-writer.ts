@@ -1,7 +1,6 @@
 /** Group commit for the log: writes all queued writes as one batch, while later writes queue up for the next. */
 
-import { u32At } from '../../codec/bytes.ts';
-import { encodeEntryChunks, RECORD_HEADER_BYTES } from '../../codec/record.ts';
+import { recordOf } from '../../codec/record.ts';
 import { type Entry, lastLogIdOf } from '../../core/entry.ts';
 import { compareLogIds, type LogId, type LogIndex } from '../../core/ids.ts';
 import type { HighWaterFile, HighWaterMark } from './high-water-mark.ts';
@@ -29,8 +28,6 @@ interface QueuedWrite {
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
-
-const EMPTY: Uint8Array = new Uint8Array();
 
 export class LogWriter {
   readonly #image: LogImage;
@@ -157,25 +154,29 @@ export class LogWriter {
 
   async #writeBatch(batch: readonly QueuedWrite[]): Promise<void> {
     const piggybacked = batch.findLast((each) => each.piggybacked !== null)?.piggybacked ?? this.#piggybacked;
-    const piggybackedFrame = piggybacked === null ? EMPTY : encodeChange(piggybacked);
     this.#piggybacked = null;
-    const frames = [piggybackedFrame, ...batch.flatMap((each) => each.frames)].filter(
-      ({ byteLength }) => byteLength > 0,
-    );
+    const frames = piggybacked === null ? [] : [encodeChange(piggybacked)];
+    const piggybackedBytes = bytesOf(frames);
+    let upTo = this.#image.bounds.last;
+    for (const each of batch) {
+      upTo = highestLogId(upTo, each.write);
+      for (const frame of each.frames) {
+        frames.push(frame);
+      }
+    }
     if (frames.length === 0) {
       return;
     }
     if (!this.#segments.hasSpaceFor(frames)) {
       await this.begin(batchBytes(frames));
     }
-    const { hardState, bounds } = this.#image;
-    const upTo = batch.reduce((highest, { write }) => highestLogId(highest, write), bounds.last);
-    let offset = piggybackedFrame.byteLength + (await this.#segments.write(frames, upTo));
+    const { hardState } = this.#image;
+    let offset = piggybackedBytes + (await this.#segments.write(frames, upTo));
     if (piggybacked !== null) {
       this.#image.apply(piggybacked);
     }
     for (const each of batch) {
-      this.#apply(each.write, each.frames, offset);
+      this.#apply(each.write, offset);
       offset += bytesOf(each.frames);
     }
     this.#recordWritten();
@@ -184,33 +185,23 @@ export class LogWriter {
     }
   }
 
-  #apply(write: LogWrite, frames: readonly Uint8Array[], offset: number): void {
+  /** Updates the image with a write whose frames begin at `offset`. */
+  #apply(write: LogWrite, offset: number): void {
+    let at = offset;
     if (write?.type === 'atomic') {
-      let at = 0;
       for (const each of write.writes) {
-        const own = framesOf(each);
-        this.#apply(each, own, offset + at);
-        at += bytesOf(own);
+        this.#apply(each, at);
+        at += bytesOf(framesOf(each));
       }
-      return;
-    }
-    if (write?.type !== 'append') {
-      if (write !== null) {
-        this.#image.apply(write);
-      }
-      return;
-    }
-    let count = 0;
-    let start = offset;
-    for (const frame of frames) {
-      for (let at = 0; at < frame.byteLength; at += RECORD_HEADER_BYTES + u32At(frame, at + 8)) {
-        // Safe: the frames contain exactly one record per entry.
-        const entry = write.entries[count++] as Entry;
-        if (!this.#image.tryAdd(entry, this.#segments.number, start + at)) {
+    } else if (write?.type === 'append') {
+      for (const entry of write.entries) {
+        if (!this.#image.tryAdd(entry, this.#segments.number, at)) {
           throw new Error(`entry ${entry.logId.index} was written but does not follow the last entry of the log`);
         }
+        at += recordOf(entry).byteLength;
       }
-      start += frame.byteLength;
+    } else if (write !== null) {
+      this.#image.apply(write);
     }
   }
 }
@@ -226,7 +217,7 @@ function framesOf(write: LogWrite): readonly Uint8Array[] {
   if (write.type === 'atomic') {
     return write.writes.flatMap(framesOf);
   }
-  return write.type === 'append' ? encodeEntryChunks(write.entries) : [encodeChange(write)];
+  return write.type === 'append' ? write.entries.map(recordOf) : [encodeChange(write)];
 }
 
 /** The higher of `before` and the last LogId that the write adds to the log. */

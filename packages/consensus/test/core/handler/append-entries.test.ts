@@ -172,9 +172,12 @@ describe('an append that conflicts with a committed entry', () => {
   });
 });
 
-test('a follower persists the array that it received, so that its encoding is reused', () => {
+test('a follower persists the entry objects that it received, so that their records are reused', () => {
   const follower = new SoloCore({ voters: [1, 2, 3], logTerms: [1] });
   const entries = entriesOf([1, 1], 2);
   const effects = follower.receive(2, appendRequest(1, { prevLogId: logId(1, 1), entries }));
-  assert.equal(onlyEffect(effects, 'persist').entries, entries);
+  assert.deepEqual(
+    onlyEffect(effects, 'persist').entries.map((entry) => entries.indexOf(entry)),
+    [0, 1],
+  );
 });

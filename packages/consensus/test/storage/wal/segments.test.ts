@@ -2,8 +2,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { sampleEntries, sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
-import { encodeEntries } from '../../../src/codec/record.ts';
-import { joinEntries } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { FileLogStore } from '../../../src/storage/index.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/storage/wal/log-format.ts';
@@ -28,14 +26,11 @@ describe('FileLogStore', () => {
     );
   });
 
-  test('finds each entry of lists that were encoded separately and appended together', async () => {
+  test('finds each of several entries that were appended together', async () => {
     const fixture = new LogFixture();
     await fixture.open();
     const lists = [0, 1, 2].map((list) => [1, 2, 3].map((at) => sampleEntry(1, 3 * list + at, 10 * list + at)));
-    for (const list of lists) {
-      encodeEntries(list);
-    }
-    await fixture.store.append(joinEntries(lists));
+    await fixture.store.append(lists.flat());
     const readEach = () =>
       Promise.all(lists.flat().map(({ logId: { index } }) => fixture.store.read(index, index + 1, 1)));
     assert.deepEqual((await readEach()).flat(), lists.flat());
