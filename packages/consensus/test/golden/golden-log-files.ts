@@ -32,7 +32,7 @@ export const goldenLogFiles: GoldenStore = {
     await store.truncate(5);
     // Does not fit in the first segment.
     await store.append([normalEntry(logId(3, 5), TIME_MS + 5, sampleBytes(5000, 5))]);
-    await store.append([normalEntry(logId(3, 6), TIME_MS + 6, new Uint8Array())]);
+    await store.append([normalEntry(logId(3, 6), TIME_MS + 6, new Uint8Array(), 300)]);
     const noted = store.saveCommitted(logId(3, 5));
     await store.purge(logId(2, 3));
     await noted;
