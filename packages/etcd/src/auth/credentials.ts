@@ -1,16 +1,13 @@
 /** Passwords and tokens. */
-import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import { createHmac, scrypt, timingSafeEqual } from 'node:crypto';
 import { systemClock } from 'zlayer-consensus/internal';
+import { randomSecret } from '../system/timers.ts';
 import { type AuthState, type AuthUser, authError, type StoredPassword } from './auth-state.ts';
 
-const SECRET_BYTES = 32;
+const HASH_BYTES = 32;
 const TOKEN_LIFETIME_MS = 3_600_000;
 /** The number of passwords that may wait to be hashed. Further calls fail with "too many requests". */
 const WAITING_MAX = 256;
-
-export function randomSecret(): string {
-  return randomBytes(SECRET_BYTES).toString('base64url');
-}
 
 /** Hashes one password at a time, because scrypt runs on the threads that also write the log. */
 export class Passwords {
@@ -34,7 +31,7 @@ export class Passwords {
     }
     const derive = (): Promise<string> =>
       new Promise((resolve, reject) => {
-        scrypt(password, salt, SECRET_BYTES, (error, hash) =>
+        scrypt(password, salt, HASH_BYTES, (error, hash) =>
           error ? reject(error) : resolve(hash.toString('base64url')),
         );
       });

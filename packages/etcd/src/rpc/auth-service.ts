@@ -10,8 +10,9 @@ import {
   type Permission,
   ROOT,
 } from '../auth/auth-state.ts';
-import { issueToken, Passwords, randomSecret } from '../auth/credentials.ts';
+import { issueToken, Passwords } from '../auth/credentials.ts';
 import type { Member } from '../member/member.ts';
+import { randomSecret } from '../system/timers.ts';
 import type { Service } from './grpc-server.ts';
 import { unary } from './methods.ts';
 import { StatusError, status } from './status.ts';

@@ -31,3 +31,8 @@ export function afterThisTick(callback: () => void): void {
 export function randomId(): bigint {
   return BigInt.asUintN(63, randomBytes(8).readBigUInt64BE(0)) || 1n;
 }
+
+/** Returns 256 random bits in hexadecimal. */
+export function randomSecret(): string {
+  return randomBytes(32).toString('hex');
+}
