@@ -4,8 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { SnapshotError, StorageError } from 'zlayer-consensus';
-import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
-import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus/ports';
+import type { Commands, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus/ports';
 
 export type Redemption = 'redeemed' | 'was redeemed before' | 'no such coupon';
 
@@ -18,8 +17,7 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
   readonly isDurable = false;
   readonly count: number;
   #bits: Uint8Array;
-  #applied: AppliedState = { lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP };
-  #codec: Codec<number, Redemption> | null = null;
+  #isOpen = false;
 
   constructor(count: number) {
     this.count = count;
@@ -30,24 +28,15 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
     return ((this.#bits[coupon >>> 3] ?? 0) & (1 << (coupon & 7))) !== 0;
   }
 
-  async open(codec: Codec<number, Redemption>): Promise<AppliedState> {
-    this.#codec = codec;
-    return this.#applied;
+  async open(): Promise<void> {
+    this.#isOpen = true;
   }
 
-  applied(): AppliedState {
-    return this.#applied;
-  }
-
-  apply(entries: readonly Entry[]): readonly (Redemption | undefined)[] {
-    const codec = this.#opened();
-    return entries.map(({ logId, timeMs, kind, payload, membership }) => {
-      const coupon = kind === 'normal' ? codec.decodeRequest(payload) : undefined;
-      // The applied position and the membership are part of the state.
-      const members = membership === null ? this.#applied.membership : { logId, membership };
-      this.#applied = { lastApplied: logId, lastTimeMs: timeMs, membership: members };
-      return coupon === undefined ? undefined : this.#redeem(coupon);
-    });
+  apply(commands: Commands<number, Redemption>): void {
+    this.#checkOpen();
+    for (let command = commands.next(); command !== null; command = commands.next()) {
+      commands.respond(this.#redeem(command.request));
+    }
   }
 
   read<T>(query: (coupons: Coupons) => T): T {
@@ -55,11 +44,10 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
   }
 
   async snapshot(): Promise<StateSnapshot> {
-    this.#opened();
+    this.#checkOpen();
     // Copy the bits, because `apply` continues while the snapshot is written.
     const bits = this.#bits.slice();
     return {
-      applied: this.#applied,
       codecId: FORMAT,
       async *chunks() {
         for (let at = 0; at < bits.length; at += CHUNK_BYTES) yield bits.subarray(at, at + CHUNK_BYTES);
@@ -70,7 +58,7 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
   }
 
   /** Replaces the state only after the whole snapshot has arrived. */
-  async restore(meta: SnapshotMeta, format: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async restore(_meta: SnapshotMeta, format: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const parts: Uint8Array[] = [];
     for await (const chunk of chunks) parts.push(chunk);
     const bytes = Buffer.concat(parts);
@@ -78,16 +66,14 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
       throw new SnapshotError(`expected a snapshot of ${this.count} coupons, got ${bytes.length} bytes of ${format}`);
     }
     this.#bits = bytes;
-    this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
   async close(): Promise<void> {
-    this.#codec = null;
+    this.#isOpen = false;
   }
 
-  #opened(): Codec<number, Redemption> {
-    if (this.#codec === null) throw new StorageError('the coupons are closed');
-    return this.#codec;
+  #checkOpen(): void {
+    if (!this.#isOpen) throw new StorageError('the coupons are closed');
   }
 
   #redeem(coupon: number): Redemption {

@@ -6,6 +6,9 @@
  * @internal
  */
 
+export { CheckedCodec } from './apply/checked-codec.ts';
+export { ReplicatedState } from './apply/replicated-state.ts';
+export type { AppliedSnapshot } from './apply/session-storage.ts';
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
@@ -23,16 +26,17 @@ export {
   STRING,
   SYNC_FUNCTION,
 } from './base/validation.ts';
+export { encodeBatch, NO_TAG } from './codec/batch.ts';
 export type { MakeError } from './codec/bytes.ts';
 export { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
-export { NO_FAILED_ENTRIES, withFailedEntry } from './codec/failed-entries.ts';
 export { splitFrames } from './codec/frame-stream.ts';
 export { encodeMessage } from './codec/message-bytes.ts';
 export { ValueCodec } from './codec/msgpack-codec.ts';
 export { encodeFrame } from './codec/peer-frame.ts';
 export { toRemoteFailure } from './codec/remote-error.ts';
+export { wrapPlain } from './codec/session-bytes.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
 export { COUNTER_MAX } from './core/ids.ts';
 export {
@@ -48,7 +52,6 @@ export { recoveryIndex } from './offline/new-cluster.ts';
 export { checkAccess } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
-export { followsApplied } from './ports/state-machine.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
 export {

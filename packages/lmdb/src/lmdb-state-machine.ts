@@ -1,49 +1,36 @@
 /** A state machine whose state is on disk and may be larger than memory. */
-import {
-  ConsensusError,
-  FailedRequest,
-  type LogId,
-  type LogIndex,
-  SerializationError,
-  StorageError,
-} from 'zlayer-consensus';
+import { type ConsensusError, FailedRequest, StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import {
   assertSynchronous,
   BOOLEAN,
   checkOptions,
   entryFailure,
-  followsApplied,
   LOCK_OPTIONS,
-  NO_FAILED_ENTRIES,
   type OptionRules,
   required,
   STRING,
   SYNC_FUNCTION,
-  withFailedEntry,
 } from 'zlayer-consensus/internal';
 import type {
   AppliedState,
-  ApplyResult,
-  Codec,
-  ContentChecksum,
-  Entry,
-  KeepResponse,
+  Command,
+  Commands,
   RequestVersions,
+  SnapshotFormat,
   SnapshotMeta,
   StateMachine,
   StateRecord,
   StateSnapshot,
   StoreIdentity,
   StoreOptions,
-  TakeRecords,
 } from 'zlayer-consensus/ports';
 import type { LockOptions } from 'zlayer-consensus/storage/files';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import { ChangeLayer } from './change-layer.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
-import { FAILED_ENTRIES_KEY, RECORDS } from './state-key.ts';
+import { RECORDS } from './state-key.ts';
 import { checksumOfRows, DISCARD_TARGET, restoreState } from './state-snapshot.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
 import {
@@ -54,17 +41,10 @@ import {
   type StateTransaction,
 } from './state-transaction.ts';
 
-/** A call to `apply` in progress. `responses` has one element for each entry that has been applied so far. */
-interface ApplyCall<Response> {
-  readonly entries: readonly Entry[];
-  readonly keep: KeepResponse;
-  readonly takeRecords: TakeRecords;
-  readonly responses: ApplyResult<Response>[];
-}
-
 /** A call to `apply` that is paused because too many changes are waiting to be written. */
-interface WaitingApply<Response> extends ApplyCall<Response> {
-  readonly resolve: (responses: readonly ApplyResult<Response>[]) => void;
+interface WaitingApply<Request, Response> {
+  readonly commands: Commands<Request, Response>;
+  readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -98,22 +78,28 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 export class LmdbStateMachine<Request, Response> implements StateMachine<Request, Response, StateReadTransaction> {
   /** The state survives a restart, so an entry is applied only after it is durable in this node's log. */
   readonly isDurable = true;
-  readonly readsByCodec = true;
   readonly validate?: (request: Request) => unknown;
   /** Writes the applied state to disk and resolves with its size in bytes. Defined only with `snapshotOnDemand`. */
   readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
+  readonly snapshotFormat: Required<SnapshotFormat> = {
+    ids: [LMDB_STATE_CODEC_ID],
+    verify: async (meta, codecId, chunks) => {
+      checkFormat(codecId);
+      await restoreState(DISCARD_TARGET, { meta, chunks, check: () => void this.#checkOpen('verify') });
+    },
+    checksumOf: (_codecId, chunks) => checksumOfRows(chunks),
+  };
   readonly #options: LmdbStateMachineOptions<Request, Response>;
-  #codec: Codec<Request, Response> | null = null;
+  /** True from the call of `open` until it fails or `close` is called. */
+  #isInUse = false;
   #opened: OpenState | null = null;
-  #applied: AppliedState = NOTHING_APPLIED;
   /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
   #failure: ConsensusError | null = null;
   #isApplying = false;
-  #version = 1;
   /** True while a restored state replaces the current one. Applies are paused, because their changes would be lost. */
   #isReplacing = false;
-  #waiting: WaitingApply<Response>[] = [];
+  #waiting: WaitingApply<Request, Response> | null = null;
   #opening: Promise<AppliedState> | null = null;
   #restoring: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
@@ -142,28 +128,20 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * @throws StorageError (`STORAGE`) if the directory is in use or cannot be written
    * @throws CorruptionError (`CORRUPTION`) if the database is corrupt
    */
-  open(codec: Codec<Request, Response>, identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
-    if (this.#codec !== null || this.#closing !== null) {
+  open(identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
+    if (this.#isInUse || this.#closing !== null) {
       return Promise.reject(new StorageError('this LmdbStateMachine is already open: each node needs its own'));
     }
-    this.#codec = codec;
+    this.#isInUse = true;
     this.#opening = this.#open(identity, options).finally(() => {
       this.#opening = null;
     });
     return this.#opening;
   }
 
-  useVersion(version: number): void {
-    this.#version = version;
-  }
-
   /** @throws StorageError if the directory or its lock was removed or replaced */
   async checkFiles(): Promise<void> {
     await this.#opened?.directory.checkLock();
-  }
-
-  applied(): AppliedState {
-    return this.#opened?.store.applied ?? this.#applied;
   }
 
   /**
@@ -189,24 +167,17 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Applies committed entries in order. It is synchronous unless too many changes are waiting to be written. After an
+   * Executes committed requests in order. It is synchronous unless too many changes are waiting to be written. After an
    * exception, all later calls fail.
-   * @returns One result per entry.
    * @throws StorageError (`STORAGE`) if the state could not be written, or naming an entry with the reason as its
-   * `cause`: the request cannot be decoded, or the application threw an error that may be specific to this node (any
-   * error, with `fatalApplyErrors`)
+   * `cause`: the application threw an error that may be specific to this node (any error, with `fatalApplyErrors`)
    */
-  apply(
-    entries: readonly Entry[],
-    keep: KeepResponse = (_logId, response) => response,
-    takeRecords: TakeRecords = () => [],
-  ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]> {
-    const call: ApplyCall<Response> = { entries, keep, takeRecords, responses: [] };
-    if (this.#waiting.length === 0 && this.#applyUntilFull(call)) {
-      return call.responses;
+  apply(commands: Commands<Request, Response>): void | Promise<void> {
+    if (this.#hasCapacity()) {
+      return this.#applySome(commands);
     }
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ ...call, resolve, reject });
+      this.#waiting = { commands, resolve, reject };
     });
   }
 
@@ -228,10 +199,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return await this.#checkUsable('snapshot').store.view();
   }
 
-  get snapshotFormats(): readonly string[] {
-    return [LMDB_STATE_CODEC_ID];
-  }
-
   /**
    * Replaces the state with that of a snapshot, atomically and durably.
    * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
@@ -247,15 +214,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       this.#restoring = null;
     });
     await this.#restoring;
-  }
-
-  async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    checkFormat(codecId);
-    await restoreState(DISCARD_TARGET, { meta, chunks, check: () => void this.#checkOpen('verify') });
-  }
-
-  checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
-    return checksumOfRows(chunks);
   }
 
   /** Writes the applied state, then closes the files and releases the lock. Open snapshots become unreadable. */
@@ -280,10 +238,10 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
         throw error;
       }
     } catch (error) {
-      this.#codec = null;
+      this.#isInUse = false;
       throw error;
     }
-    return this.applied();
+    return this.#opened?.store.applied ?? NOTHING_APPLIED;
   }
 
   async #openStore(directory: StateDirectory): Promise<StateStore> {
@@ -309,66 +267,61 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return opened === null || (opened.store.hasCapacity && !this.#isReplacing);
   }
 
-  /** Resumes the paused applies in call order, before any new call can overtake them. */
+  /** Resumes the paused call of `apply`, if there is capacity now. */
   #applyWaiting(): void {
-    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      try {
-        if (!this.#applyUntilFull(next)) {
-          return;
-        }
-        next.resolve(next.responses);
-      } catch (error) {
-        next.reject(error);
-      }
-      this.#waiting.shift();
+    const waiting = this.#waiting;
+    if (waiting === null || !this.#hasCapacity()) {
+      return;
+    }
+    this.#waiting = null;
+    try {
+      this.#applySome(waiting.commands);
+      waiting.resolve();
+    } catch (error) {
+      waiting.reject(error);
     }
   }
 
-  /** Applies entries while the store has capacity. Returns true if all entries of the call are applied. */
-  #applyUntilFull(call: ApplyCall<Response>): boolean {
-    while (this.#hasCapacity()) {
-      this.#applySome(call);
-      if (call.responses.length === call.entries.length) {
-        return true;
-      }
-    }
-    return false;
-  }
-
-  /** Applies the next entries as one atomic group: at least one, and no more than fill one disk write. */
-  #applySome({ entries, keep, takeRecords, responses }: ApplyCall<Response>): void {
-    const { store, codec } = this.#checkUsable('apply');
+  /** Applies the next commands as one atomic group, but no more than fill one disk write. */
+  #applySome(commands: Commands<Request, Response>): void {
+    const { store } = this.#checkUsable('apply');
     store.check();
-    const { apply, fatalApplyErrors = false } = this.#options;
     const changes = new ChangeLayer();
-    let { lastApplied, lastTimeMs, membership } = store.applied;
     this.#isApplying = true;
     try {
-      for (let entry = entries[responses.length]; entry !== undefined; entry = entries[responses.length]) {
-        if (fillsWrite(changes)) {
-          break;
-        }
-        checkFollows(entry, lastApplied);
-        const response = applyEntry({ store, changes, codec, version: this.#version, apply, fatalApplyErrors }, entry);
-        // `keep` may substitute the response. Its caller knows the type of the substitute.
-        responses.push(keep(entry.logId, response) as ApplyResult<Response>);
-        lastApplied = entry.logId;
-        lastTimeMs = entry.timeMs;
-        if (entry.membership !== null) {
-          membership = { logId: entry.logId, membership: entry.membership };
-        }
+      for (let command = commands.next(); command !== null; command = fillsWrite(changes) ? null : commands.next()) {
+        commands.respond(this.#execute(store, changes, command));
       }
-      for (const [name, bytes] of takeRecords()) {
+      for (const [name, bytes] of commands.changedRecords()) {
         changes.set(RECORDS + name, bytes);
       }
     } catch (error) {
-      this.#failure = entryFailure(entries[responses.length]?.logId ?? lastApplied, error);
+      this.#failure = entryFailure(commands.applied.lastApplied, error);
       throw this.#failure;
     } finally {
       this.#isApplying = false;
     }
-    if (lastApplied !== store.applied.lastApplied) {
-      store.commit(changes, { lastApplied, lastTimeMs, membership });
+    store.commit(changes, commands.applied);
+  }
+
+  /**
+   * Adds the changes of one command to `changes`, all or none. An error of the application becomes the result; any error
+   * thrown stops the node.
+   */
+  #execute(store: StateRows, changes: ChangeLayer, { request, context }: Command<Request>): Response | FailedRequest {
+    const { apply, fatalApplyErrors = false } = this.#options;
+    try {
+      return changes.atomically(() => {
+        const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));
+        assertSynchronous(response, 'the request was not applied, and its transaction is closed');
+        // Safe: promises were excluded above.
+        return response as Response;
+      });
+    } catch (error) {
+      if (fatalApplyErrors) {
+        throw error;
+      }
+      return new FailedRequest(error, { isUndone: true });
     }
   }
 
@@ -417,7 +370,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   async #close(): Promise<void> {
     await this.#opening?.catch(() => undefined);
-    this.#codec = null;
+    this.#isInUse = false;
     this.#dropWaiting('the state machine was closed');
     await this.#restoring?.catch(() => undefined);
     const opened = this.#opened;
@@ -425,7 +378,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       return;
     }
     const { directory, store, retired } = opened;
-    this.#applied = store.applied;
     this.#opened = null;
     try {
       for (const each of [store, ...retired.keys()]) {
@@ -440,21 +392,18 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   #dropWaiting(reason: string): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const { reject } of waiting) {
-      reject(new StorageError(`apply: ${reason}`));
-    }
+    this.#waiting?.reject(new StorageError(`apply: ${reason}`));
+    this.#waiting = null;
   }
 
-  #checkOpen(action: string): UsableState<Request, Response> {
-    if (this.#opened === null || this.#codec === null) {
+  #checkOpen(action: string): OpenState {
+    if (this.#opened === null || !this.#isInUse) {
       throw new StorageError(`${action}: the state machine is not open`);
     }
-    return { ...this.#opened, codec: this.#codec };
+    return this.#opened;
   }
 
-  #checkUsable(action: string): UsableState<Request, Response> {
+  #checkUsable(action: string): OpenState {
     if (this.#failure !== null) {
       throw new StorageError(`${action}: ${this.#failure.message}`, this.#failure.cause);
     }
@@ -470,18 +419,6 @@ interface OpenState {
    * Stores that a restore has replaced. Each promise resolves when the last view is closed and the files are removed.
    */
   readonly retired: Map<StateStore, Promise<void>>;
-}
-
-interface UsableState<Request, Response> extends OpenState {
-  readonly codec: Codec<Request, Response>;
-}
-
-function checkFollows(entry: Entry, last: LogId): void {
-  if (followsApplied(entry, last)) {
-    return;
-  }
-  const what = `entry ${entry.logId.term}:${entry.logId.index}`;
-  throw new StorageError(`${what} does not follow the last applied entry ${last.term}:${last.index}`);
 }
 
 /** Options for `LmdbStateMachine`. */
@@ -533,61 +470,3 @@ const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, u
   snapshotOnDemand: BOOLEAN,
   onWrite: SYNC_FUNCTION,
 };
-
-interface ApplyDeps<Request, Response> {
-  readonly store: StateRows;
-  /** The changes of earlier entries that are not committed to the store yet. This entry's changes are added to it. */
-  readonly changes: ChangeLayer;
-  readonly codec: Codec<Request, Response>;
-  readonly apply: (transaction: StateTransaction, request: Request, context: ApplyContext) => Synchronous<Response>;
-  readonly fatalApplyErrors?: boolean;
-  /** The active request version. */
-  readonly version: number;
-}
-
-/** Applies one entry atomically. An error of the application becomes the result; any error thrown stops the node. */
-function applyEntry<Request, Response>(
-  { store, changes, codec, apply, fatalApplyErrors = false, version }: ApplyDeps<Request, Response>,
-  { logId, kind, timeMs, payload }: Entry,
-): ApplyResult<Response> {
-  if (kind !== 'normal') {
-    return undefined;
-  }
-  const request = decodeRequest(codec, payload);
-  const context = { logId: { term: logId.term, index: logId.index }, timeMs, version };
-  try {
-    return changes.atomically(() => {
-      const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));
-      assertSynchronous(response, 'the request was not applied, and its transaction is closed');
-      // Safe: promises were excluded above.
-      return response as Response;
-    });
-  } catch (error) {
-    if (fatalApplyErrors) {
-      throw error;
-    }
-    const failed = new FailedRequest(error, { isUndone: true });
-    recordFailedEntry(store, changes, logId.index);
-    return failed;
-  }
-}
-
-/** Records the failure in an ordinary row, so that snapshots and state comparisons include it. */
-function recordFailedEntry(store: StateRows, changes: ChangeLayer, index: LogIndex): void {
-  const stored = changes.get(FAILED_ENTRIES_KEY) ?? store.get(FAILED_ENTRIES_KEY);
-  const before = stored === null ? NO_FAILED_ENTRIES : Buffer.from(stored).readUInt32LE();
-  const row = Buffer.alloc(4);
-  row.writeUInt32LE(withFailedEntry(before, index));
-  changes.set(FAILED_ENTRIES_KEY, row);
-}
-
-function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Array): Request {
-  try {
-    return codec.decodeRequest(payload);
-  } catch (error) {
-    if (ConsensusError.is(error)) {
-      throw error;
-    }
-    throw new SerializationError('the request cannot be decoded', error);
-  }
-}

@@ -58,10 +58,7 @@ const BEYOND = '\xff';
 /** All rows of all tables. */
 export const ALL_ROWS: RowRange = Object.freeze({ from: ROW, to: NUMBER, isReverse: false });
 
-/** The row for `withFailedEntry`. It is in the table with the empty name, which applications cannot use. */
-export const FAILED_ENTRIES_KEY: RowKey = `${ROW}${END}${STRING}failed entries${END}`;
-
-/** The key prefix of the library's named records, such as client sessions. They are also in the unnamed table. */
+/** The key prefix of the library's named records, such as client sessions. No application can use their unnamed table. */
 export const RECORDS: RowKey = `${ROW}${END}${LIST}${STRING}records${END}`;
 export const RECORDS_RANGE: RowRange = Object.freeze({ from: RECORDS, to: `${RECORDS}${BEYOND}`, isReverse: false });
 

@@ -1,7 +1,8 @@
 /** Client session bugs that apply a request twice or never, or return the wrong response (thesis §6.3). */
 import type { Mutant } from '../mutant.ts';
 
-const STATE_MACHINE = 'packages/consensus/src/apply/session-state-machine.ts';
+const STATE_MACHINE = 'packages/consensus/src/apply/replicated-state.ts';
+const CURSOR = 'packages/consensus/src/apply/command-cursor.ts';
 const TABLE = 'packages/consensus/src/apply/session-table.ts';
 
 /** All clients have sessions, which last for most of a run. */
@@ -12,7 +13,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'sessions-not-in-snapshots',
     bug: 'A snapshot omits the client sessions, so a node that restores it applies retried requests again.',
     origin: 'thesis §6.3',
-    patches: [{ file: STATE_MACHINE, search: 'return isPlain ? snapshot', replace: 'return true ? snapshot' }],
+    patches: [{ file: STATE_MACHINE, search: 'isSeparate ? this.#table.copy() : []', replace: '[]' }],
     options: { settings: { ...options.settings, isStateDurable: false } },
     pinned: [1],
   },
@@ -23,18 +24,13 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/runtime.ts',
-        search: 'new SessionStateMachine(given.stateMachine, codec);',
-        replace: 'Object.assign(new SessionStateMachine(given.stateMachine, codec), { clock: given.clock });',
+        search: 'new ReplicatedState(given.stateMachine, codec);',
+        replace: 'new ReplicatedState(given.stateMachine, Object.assign(codec, { clock: given.clock }));',
       },
       {
-        file: STATE_MACHINE,
-        search: 'if (session === undefined || isExpired(session, timeMs))',
-        replace: 'if (session === undefined || isExpired(session, (this as any).clock.wallMs()))',
-      },
-      {
-        file: STATE_MACHINE,
-        search: '|| number <= newest || isExpired(session, timeMs)',
-        replace: '|| number <= newest || isExpired(session, (this as any).clock.wallMs())',
+        file: CURSOR,
+        search: 'isExpired(session, this.#timeMs)',
+        replace: 'isExpired(session, (this.#deps.codec as any).clock.wallMs())',
       },
     ],
     options: { settings: { sessionTtlMs: 300 } },
@@ -46,10 +42,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.3',
     patches: [
       {
-        file: STATE_MACHINE,
-        search: 'return resultOf(session.responses.get(number));',
-        replace:
-          'return resultOf(this.#table.copy().find(({ responses }) => responses.has(number))?.responses.get(number));',
+        file: CURSOR,
+        search: 'resultOf(session.responses.get(number));',
+        replace: 'resultOf(table.copy().find(({ responses }) => responses.has(number))?.responses.get(number));',
       },
     ],
     options,
@@ -61,8 +56,8 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.3, which assumes one request at a time',
     patches: [
       {
-        file: STATE_MACHINE,
-        search: 'if (number <= session.responses.acknowledgedUpTo || session.responses.has(number))',
+        file: CURSOR,
+        search: 'if (number <= session.responses.acknowledgedUpTo)',
         replace: 'if (number <= session.responses.newest)',
       },
     ],

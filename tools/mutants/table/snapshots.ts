@@ -66,7 +66,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         file: 'tools/simulator/kv/durable-kv.ts',
         search: '    await this.#disk.save({ state, applied });\n',
         replace:
-          '    await this.#disk.save({ state, applied: this.#applied });\n' +
+          '    await this.#disk.save({ state, applied: this.#disk.saved?.applied ?? NOTHING_APPLIED });\n' +
           '    await this.#disk.save({ state, applied });\n',
       },
     ],
@@ -80,10 +80,10 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       {
         // This represents an application's state machine.
         file: 'tools/simulator/kv/durable-kv.ts',
-        search: '      const response = isRequest ? applyToCopy(state, ',
+        search: '      commands.respond(applyToCopy(state, ',
         replace:
-          '      if (isRequest) applyToCopy(state, kvCodec.decodeRequest(payload), { logId, timeMs });\n' +
-          '      const response = isRequest ? applyToCopy(new Map(this.#state), ',
+          '      applyToCopy(state, command.request, command.context);\n' +
+          '      commands.respond(applyToCopy(new Map(this.#state), ',
       },
     ],
     pinned: [2],
@@ -95,10 +95,13 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
-        search: 'const applied = this.applied();\n    const failedEntries',
-        replace:
-          'const applied = this.applied();\n' +
-          '    await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));\n    const failedEntries',
+        search: "this.#checkUsable('snapshot');",
+        replace: 'await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));',
+      },
+      {
+        file: 'packages/consensus/src/snapshot/snapshot-builder.ts',
+        search: 'this.#barrier = view.then(lift, lift);',
+        replace: 'lift();',
       },
     ],
     pinned: [18],

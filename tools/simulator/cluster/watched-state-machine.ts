@@ -1,19 +1,17 @@
 /** A state machine wrapper that reports every operation to the oracles, and can simulate a slow `apply`. */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
-import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
+import { blankEntry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
+import { type LogId, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
 import { FailedRequest } from '../../../packages/consensus/src/ports/apply-function.ts';
-import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import type { StoreIdentity } from '../../../packages/consensus/src/ports/log-store.ts';
 import type {
   AppliedState,
-  ApplyResult,
-  ContentChecksum,
-  KeepResponse,
+  Command,
+  Commands,
+  SnapshotFormat,
   StateMachine,
   StateRecord,
   StateSnapshot,
-  TakeRecords,
 } from '../../../packages/consensus/src/ports/state-machine.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import {
@@ -29,6 +27,7 @@ import {
   THREW,
   WRONG_KEY,
 } from '../kv/kv.ts';
+import { kvCodec } from '../kv/kv-codec.ts';
 import type { AppliedEntry } from '../observation/node-view.ts';
 import type { RestoredState } from '../oracles/oracle.ts';
 
@@ -50,17 +49,14 @@ export interface WatchedStateMachineDeps {
   readonly inner: KvStateMachine;
   readonly process: SimProcess;
   readonly watcher: StateMachineWatcher;
-  /** Maximum number of entries per `apply` call. It differs between nodes, because results must not depend on it. */
+  /** Maximum number of commands per `apply` call. It differs between nodes, because results must not depend on it. */
   readonly groupMax: number;
 }
 
 /** The value that a read sees during an asynchronous `apply`. No client writes it. */
 const HALF_APPLIED = -1;
 
-type Responses = readonly ApplyResult<KvResponse>[];
-
-/** The remaining arguments of `apply`. */
-type KeptAndStored = readonly [keep?: KeepResponse | undefined, takeRecords?: TakeRecords | undefined];
+type KvCommands = Commands<KvRequest, KvResponse>;
 
 /** A state machine that exposes its state. */
 export interface KvStateMachine extends StateMachine<KvRequest, KvResponse> {
@@ -70,11 +66,13 @@ export interface KvStateMachine extends StateMachine<KvRequest, KvResponse> {
 export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable: boolean;
   readonly records?: () => Iterable<StateRecord>;
+  readonly snapshotFormat: SnapshotFormat;
   readonly syncInPlace?: () => Promise<number>;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;
   readonly #groupMax: number;
+  #lastApplied: LogId = NO_LOG_ID;
   #isApplying = false;
   cost: ApplyCost | null = null;
 
@@ -86,6 +84,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     if (inner.syncInPlace !== undefined) {
       this.syncInPlace = inner.syncInPlace;
     }
+    this.snapshotFormat = inner.snapshotFormat ?? {};
     this.#inner = inner;
     this.#process = process;
     this.#watcher = watcher;
@@ -94,6 +93,10 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
 
   get state(): ReadonlyMap<string, unknown> {
     return this.#inner.state;
+  }
+
+  get lastApplied(): LogId {
+    return this.#lastApplied;
   }
 
   /** The value injected by `diverge`, or `null` if the state has not diverged. */
@@ -110,52 +113,37 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   query(key: string): { readonly value: KvResponse | readonly number[]; readonly stateIndex: number } {
     const stored = this.#inner.state.get(key);
     const value = isListKey(key) ? [...listOf(stored)] : registerOf(stored);
-    return { value: this.#isApplying ? HALF_APPLIED : value, stateIndex: this.#inner.applied().lastApplied.index };
+    return { value: this.#isApplying ? HALF_APPLIED : value, stateIndex: this.#lastApplied.index };
   }
 
-  async open(codec: Codec<KvRequest, KvResponse>, identity: StoreIdentity): Promise<AppliedState> {
-    const applied = await this.#inner.open(codec, identity);
-    this.#watcher.started(applied.lastApplied);
+  async open(identity: StoreIdentity): Promise<AppliedState | undefined> {
+    const applied = (await this.#inner.open(identity)) ?? undefined;
+    this.#lastApplied = applied?.lastApplied ?? NO_LOG_ID;
+    this.#watcher.started(this.#lastApplied);
     return applied;
   }
 
-  applied(): AppliedState {
-    return this.#inner.applied();
-  }
-
-  apply(entries: readonly Entry[], ...rest: KeptAndStored): Responses | Promise<Responses> {
-    const responses = this.#applyAtCost(entries, rest);
-    if (!(responses instanceof Promise)) {
-      return responses;
+  apply(commands: KvCommands): void | Promise<void> {
+    const pending = this.#applyAtCost(commands);
+    if (pending === undefined) {
+      return;
     }
     this.#isApplying = true;
-    return responses.finally(() => {
+    return pending.finally(() => {
       this.#isApplying = false;
     });
   }
 
-  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
-    return (await this.#inner.checksumOf?.(codecId, chunks)) ?? null;
-  }
-
-  async snapshot(): Promise<StateSnapshot> {
+  snapshot(applied: AppliedState): Promise<StateSnapshot> {
     const { state } = this.#inner;
-    const { lastApplied } = this.#inner.applied();
-    const found = { applied: lastApplied, digest: digestOf(state), stateHash: stateHash(state) };
-    const snapshot = await this.#inner.snapshot();
-    if (snapshot.applied.lastApplied.index === lastApplied.index) {
-      this.#watcher.viewed(found);
-    }
-    return snapshot;
-  }
-
-  async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    await this.#inner.verify?.(meta, codecId, chunks);
+    this.#watcher.viewed({ applied: applied.lastApplied, digest: digestOf(state), stateHash: stateHash(state) });
+    return this.#inner.snapshot(applied);
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { divergence } = this;
     await this.#inner.restore(meta, codecId, chunks);
+    this.#lastApplied = meta.lastLogId;
     const { state } = this.#inner;
     this.#watcher.restored({
       meta,
@@ -169,69 +157,68 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     return this.#inner.close();
   }
 
-  #applyAtCost(entries: readonly Entry[], rest: KeptAndStored): Responses | Promise<Responses> {
+  #applyAtCost(commands: KvCommands): void | Promise<void> {
     const { cost } = this;
+    const group = new CommandGroup(commands, this.#groupMax);
+    const pending = this.#inner.apply(group);
+    if (pending !== undefined) {
+      return pending.then(() => this.#finish(group, cost));
+    }
+    return this.#finish(group, cost);
+  }
+
+  /** Reports the group, then spends the time that its entries cost. */
+  #finish(group: CommandGroup, cost: ApplyCost | null): void | Promise<void> {
+    const before = this.#lastApplied.index;
+    const { lastApplied, lastTimeMs } = group.applied;
+    this.#lastApplied = lastApplied;
+    // An index without a command is reported as a blank entry.
+    for (let index = before + 1; index <= lastApplied.index; index += 1) {
+      const blank = { entry: blankEntry({ ...lastApplied, index }, lastTimeMs), response: undefined };
+      this.#watcher.applied(group.executed.get(index) ?? blank);
+    }
     if (cost === null) {
-      return this.#apply(entries, rest);
+      return;
     }
-    const ms = cost.msPerEntry * entries.length;
-    if (!cost.isBlocking) {
-      return this.#applyLater(entries, rest, ms);
-    }
-    this.#process.spend(ms);
-    return this.#apply(entries, rest);
-  }
-
-  async #applyLater(entries: readonly Entry[], rest: KeptAndStored, ms: number): Promise<Responses> {
-    await new Promise<void>((resolve) => this.#process.ioAfter(ms, resolve));
-    return await this.#apply(entries, rest);
-  }
-
-  #apply(entries: readonly Entry[], rest: KeptAndStored): Responses | Promise<Responses> {
-    let responses: Responses | Promise<Responses> = [];
-    for (let start = 0; start < entries.length; start += this.#groupMax) {
-      const group = entries.slice(start, start + this.#groupMax);
-      responses = followedBy(responses, () => this.#applyGroup(group, rest));
-    }
-    return responses;
-  }
-
-  #applyGroup(entries: readonly Entry[], [keep, takeRecords]: KeptAndStored): Responses | Promise<Responses> {
-    const seen: unknown[] = [];
-    const watched: KeepResponse = (logId, response) => {
-      seen.push(response);
-      return keep === undefined ? response : keep(logId, response);
-    };
-    const responses = this.#inner.apply(entries, watched, takeRecords);
-    if (responses instanceof Promise) {
-      return responses.then((ready) => {
-        this.#report(entries, seen);
-        return ready;
-      });
-    }
-    this.#report(entries, seen);
-    return responses;
-  }
-
-  #report(entries: readonly Entry[], responses: readonly unknown[]): void {
-    for (const [position, entry] of entries.entries()) {
-      const response = responses[position];
-      this.#watcher.applied({ entry, response: response instanceof FailedRequest ? THREW : response });
-    }
+    const ms = cost.msPerEntry * (lastApplied.index - before);
+    return cost.isBlocking ? this.#process.spend(ms) : new Promise((resolve) => this.#process.ioAfter(ms, resolve));
   }
 }
 
-/** Concatenates two results, and stays synchronous if both are. */
-function followedBy(
-  before: Responses | Promise<Responses>,
-  apply: () => Responses | Promise<Responses>,
-): Responses | Promise<Responses> {
-  if (before instanceof Promise) {
-    return before.then(async (ready) => ready.concat(await apply()));
+/** Passes on a limited number of commands, and records them with their responses. */
+class CommandGroup implements KvCommands {
+  readonly executed = new Map<number, AppliedEntry>();
+  readonly #commands: KvCommands;
+  readonly #countMax: number;
+  #current: AppliedEntry['entry'] | null = null;
+
+  constructor(commands: KvCommands, countMax: number) {
+    this.#commands = commands;
+    this.#countMax = countMax;
   }
-  const responses = apply();
-  if (responses instanceof Promise) {
-    return responses.then((ready) => before.concat(ready));
+
+  get applied(): AppliedState {
+    return this.#commands.applied;
   }
-  return before.concat(responses);
+
+  next(): Command<KvRequest> | null {
+    const command = this.executed.size < this.#countMax ? this.#commands.next() : null;
+    if (command !== null) {
+      const { logId, timeMs } = command.context;
+      this.#current = normalEntry({ ...logId }, timeMs, kvCodec.encodeRequest(command.request));
+    }
+    return command;
+  }
+
+  respond(response: KvResponse | FailedRequest): void {
+    this.#commands.respond(response);
+    if (this.#current !== null) {
+      const applied = { entry: this.#current, response: response instanceof FailedRequest ? THREW : response };
+      this.executed.set(this.#current.logId.index, applied);
+    }
+  }
+
+  changedRecords(): Iterable<StateRecord> {
+    return this.#commands.changedRecords();
+  }
 }

@@ -3,21 +3,17 @@
 import { SnapshotError } from '../../../packages/consensus/src/base/errors.ts';
 import { hex } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
 import { crcOf } from '../../../packages/consensus/src/codec/crc.ts';
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
 import { NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../packages/consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
 import { FailedRequest } from '../../../packages/consensus/src/ports/apply-function.ts';
-import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
 import type {
   AppliedState,
-  ApplyResult,
-  ContentChecksum,
-  KeepResponse,
+  Commands,
+  SnapshotFormat,
   StateMachine,
   StateRecord,
   StateSnapshot,
-  TakeRecords,
 } from '../../../packages/consensus/src/ports/state-machine.ts';
 import type { StateDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import {
@@ -30,7 +26,6 @@ import {
   listOf,
   RECORD_KEY,
 } from './kv.ts';
-import { kvCodec } from './kv-codec.ts';
 
 const CODEC_ID = 'simulator-durable-kv/1';
 
@@ -45,10 +40,18 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 
 export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable = true;
+  readonly snapshotFormat: SnapshotFormat = {
+    checksumOf: async (codecId, chunks) => {
+      let crc = 0;
+      for await (const chunk of chunks) {
+        crc = crcOf([chunk], crc);
+      }
+      return { method: codecId, value: hex(crc) };
+    },
+  };
   readonly syncInPlace?: () => Promise<number>;
   readonly #disk: StateDisk<KvState>;
   #state: KvState = new Map();
-  #applied: AppliedState = NOTHING_APPLIED;
 
   constructor(disk: StateDisk<KvState>, { snapshotOnDemand }: { readonly snapshotOnDemand: boolean }) {
     this.#disk = disk;
@@ -62,14 +65,9 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     return this.#state;
   }
 
-  async open(_codec: Codec<KvRequest, KvResponse>): Promise<AppliedState> {
+  async open(): Promise<AppliedState> {
     this.#state = this.#disk.saved?.state ?? new Map();
-    this.#applied = this.#disk.saved?.applied ?? NOTHING_APPLIED;
-    return this.#applied;
-  }
-
-  applied(): AppliedState {
-    return this.#applied;
+    return this.#disk.saved?.applied ?? NOTHING_APPLIED;
   }
 
   *records(): Generator<StateRecord, void> {
@@ -80,31 +78,19 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     }
   }
 
-  async apply(
-    entries: readonly Entry[],
-    keep: KeepResponse = (_logId, response) => response,
-    takeRecords: TakeRecords = () => [],
-  ): Promise<readonly ApplyResult<KvResponse>[]> {
+  async apply(commands: Commands<KvRequest, KvResponse>): Promise<void> {
     const state: KvState = new Map(this.#state);
-    const responses: ApplyResult<KvResponse>[] = [];
-    let applied = this.#applied;
-    for (const { logId, kind, payload, timeMs, membership } of entries) {
-      const isRequest = kind === 'normal';
-      const response = isRequest ? applyToCopy(state, kvCodec.decodeRequest(payload), { logId, timeMs }) : undefined;
-      // Safe: `keep` returns the response in the form that its caller expects.
-      responses.push(keep(logId, response) as ApplyResult<KvResponse>);
-      const stored = membership === null ? applied.membership : { logId, membership };
-      applied = { lastApplied: logId, lastTimeMs: timeMs, membership: stored };
+    for (let command = commands.next(); command !== null; command = commands.next()) {
+      commands.respond(applyToCopy(state, command.request, command.context));
     }
-    for (const [name, bytes] of takeRecords()) {
+    for (const [name, bytes] of commands.changedRecords()) {
       if (bytes === null) {
         state.delete(RECORD_KEY + name);
       } else {
         state.set(RECORD_KEY + name, [...bytes]);
       }
     }
-    await this.#replace(state, applied);
-    return responses;
+    await this.#replace(state, commands.applied);
   }
 
   async snapshot(): Promise<StateSnapshot> {
@@ -112,7 +98,6 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     const rows = [...this.#state].sort(([a], [b]) => (a < b ? -1 : 1));
     const bytes = new TextEncoder().encode(JSON.stringify(rows));
     return {
-      applied: this.#applied,
       codecId: CODEC_ID,
       chunks: () => inChunks(bytes),
       checksum: () => ({ method: CODEC_ID, value: hex(crcOf([bytes])) }),
@@ -133,14 +118,6 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     await this.#replace(new Map(JSON.parse(text) as [string, KvValue][]), { lastApplied, lastTimeMs, membership });
   }
 
-  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
-    let crc = 0;
-    for await (const chunk of chunks) {
-      crc = crcOf([chunk], crc);
-    }
-    return { method: codecId, value: hex(crc) };
-  }
-
   async close(): Promise<void> {
     this.#state = new Map();
   }
@@ -149,7 +126,6 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   async #replace(state: KvState, applied: AppliedState): Promise<void> {
     await this.#disk.save({ state, applied });
     this.#state = state;
-    this.#applied = applied;
   }
 }
 
@@ -158,7 +134,7 @@ function applyToCopy(
   state: KvState,
   request: KvRequest,
   context: Parameters<typeof applyKv>[2],
-): ApplyResult<KvResponse> {
+): KvResponse | FailedRequest {
   const list = isListKey(request.key) ? state.get(request.key) : undefined;
   if (Array.isArray(list)) {
     state.set(request.key, [...list]);

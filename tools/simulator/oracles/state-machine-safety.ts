@@ -84,7 +84,10 @@ export class StateMachineSafety implements Oracle {
     this.settled(node);
     const { logId } = entry;
     const known = this.#committed.at(logId.index);
-    const isSame = known !== undefined && isSameEntry(known.given, entry);
+    // A state machine sees only that an index has no request, not what else it has.
+    const isSame =
+      known !== undefined &&
+      (entry.kind === 'normal' ? isSameEntry(known.given, entry) : known.given.kind !== 'normal');
     check(
       isSame,
       PROPERTY,

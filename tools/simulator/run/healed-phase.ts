@@ -116,7 +116,7 @@ export class HealedPhase {
     return this.#members().every((node) => {
       const other = node.core;
       // After a state repair, the state machine reapplies entries that the core already counts as applied.
-      const appliedIndex = node.stateMachine?.applied().lastApplied.index;
+      const appliedIndex = node.stateMachine?.lastApplied.index;
       return other !== null && appliedIndex === lastIndex && other.hardState.term === core.hardState.term;
     });
   }

@@ -2,17 +2,17 @@
 
 import { CorruptionError } from '../base/errors.ts';
 import { Slices } from '../base/slices.ts';
-import { requestsOf } from '../codec/batch.ts';
-import { type Entry, lastIndexOf, normalEntry } from '../core/entry.ts';
+import { type Entry, lastIndexOf } from '../core/entry.ts';
 import { type LogId, type LogIndex, logId } from '../core/ids.ts';
 import type { LogCache } from '../engine/log-cache.ts';
 import { FailedRequest } from '../ports/apply-function.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { LogStore } from '../ports/log-store.ts';
-import type { KeepResponse, StateMachine } from '../ports/state-machine.ts';
 import type { Observer } from '../ports/telemetry.ts';
 import type { ApplyQueue } from './apply-queue.ts';
+import type { Capture, EntryPart } from './command-cursor.ts';
+import type { ReplicatedState } from './replicated-state.ts';
 import { captureResponse } from './result-codec.ts';
 
 /** Receives the results of one entry's requests. */
@@ -32,7 +32,7 @@ export interface BatchReceiver {
 }
 
 export interface ApplierDeps {
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: Pick<ReplicatedState, 'apply'>;
   readonly codec: Codec<unknown, unknown>;
   readonly logStore: Pick<LogStore, 'read'>;
   readonly cache: Pick<LogCache, 'slice'>;
@@ -61,11 +61,7 @@ export interface SnapshotBarrier {
   readonly barrier: Promise<void> | null;
 }
 
-/** The requests of an entry that one call of `apply` covers: the positions in `[from, to)`. */
-interface EntryPart {
-  readonly entry: Entry;
-  readonly from: number;
-  readonly to: number;
+interface ClaimedPart extends EntryPart {
   readonly receiver: BatchReceiver | null;
 }
 
@@ -75,13 +71,14 @@ export class Applier {
   readonly #slices: Slices;
   readonly #size = new CallSizer();
   readonly #committed: CommittedEntries;
+  readonly #capture: Capture = (response) => captureResponse(this.#deps.codec, response);
   #isRunning = false;
   #isPaused = false;
   #isStopped = false;
   readonly #idleWaiters: (() => void)[] = [];
   readonly #entryEndWaiters: (() => void)[] = [];
   /** The last applied part of an entry whose remaining requests are not applied yet. */
-  #unfinished: EntryPart | null = null;
+  #unfinished: ClaimedPart | null = null;
   /** The last reading of the clock. */
   #nowMs = 0;
 
@@ -207,8 +204,8 @@ export class Applier {
    * Selects the requests of the next call. An entry is split only if it is the first of the call and exceeds the limit,
    * so most calls stop at the end of an entry, where a snapshot can be taken.
    */
-  #takeParts(fromIndex: LogIndex, endIndex: LogIndex): readonly EntryPart[] {
-    const parts: EntryPart[] = [];
+  #takeParts(fromIndex: LogIndex, endIndex: LogIndex): readonly ClaimedPart[] {
+    const parts: ClaimedPart[] = [];
     let left = this.#size.requests;
     let index = fromIndex;
     for (let entry = this.#committed.first; entry !== undefined && index <= endIndex; entry = this.#committed.first) {
@@ -218,7 +215,7 @@ export class Applier {
         break;
       }
       const receiver = this.#unfinished === null ? this.#deps.claim(entry) : this.#unfinished.receiver;
-      const part = { entry, from, to, receiver };
+      const part = { entry, from, to, receiver, decoded: receiver?.decoded ?? null };
       parts.push(part);
       this.#unfinished = to < entry.count ? part : null;
       if (this.#unfinished !== null) {
@@ -238,59 +235,54 @@ export class Applier {
     );
   }
 
-  #apply(parts: readonly EntryPart[]): Promise<void> | null {
-    const { clock, stateMachine, codec } = this.#deps;
+  #apply(parts: readonly ClaimedPart[]): Promise<void> | null {
     const startedMs = this.#nowMs;
     this.queue.startedMs = startedMs;
-    const entries = parts.flatMap(splitPart);
-    const needsResponses = parts.some(({ receiver }) => receiver?.needsResponses === true);
-    const keep: KeepResponse = (_logId, response) =>
-      needsResponses || response instanceof FailedRequest ? captureResponse(codec, response) : undefined;
-    const results = stateMachine.apply(entries, keep);
-    this.#nowMs = clock.nowMs();
-    // Only the synchronous part is measured, because the event loop is free while a promise is pending.
-    this.#size.record(entries.length, this.#nowMs - startedMs);
-    if (results instanceof Promise) {
-      return this.#finishLater(parts, entries, results);
+    let requests = 0;
+    let needsResponses = false;
+    for (const { from, to, receiver } of parts) {
+      requests += to - from;
+      needsResponses ||= receiver?.needsResponses === true;
     }
-    this.#finish(parts, entries, results, this.#nowMs);
+    const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null);
+    this.#nowMs = this.#deps.clock.nowMs();
+    // Only the synchronous part is measured, because the event loop is free while a promise is pending.
+    this.#size.record(requests, this.#nowMs - startedMs);
+    if (results instanceof Promise) {
+      return this.#finishLater(parts, results);
+    }
+    this.#finish(parts, results, this.#nowMs);
     return null;
   }
 
   /**
    * Yields after an asynchronous call, so that readers waiting for a consistent state run before the next one starts.
    */
-  async #finishLater(
-    parts: readonly EntryPart[],
-    entries: readonly Entry[],
-    results: Promise<readonly unknown[]>,
-  ): Promise<void> {
+  async #finishLater(parts: readonly ClaimedPart[], results: Promise<readonly unknown[]>): Promise<void> {
     const ready = await results;
-    this.#finish(parts, entries, ready, this.#deps.clock.nowMs());
+    this.#finish(parts, ready, this.#deps.clock.nowMs());
     if (this.#isPaused || this.#isStopped) {
       return;
     }
     await this.#slices.yield();
   }
 
-  #finish(parts: readonly EntryPart[], entries: readonly Entry[], results: readonly unknown[], nowMs: number): void {
+  #finish(parts: readonly ClaimedPart[], results: readonly unknown[], nowMs: number): void {
     if (this.queue.startedMs !== null) {
       this.#deps.observer?.record('apply.ms', nowMs - this.queue.startedMs);
     }
     this.queue.startedMs = null;
-    if (results.length !== entries.length) {
-      throw new Error(`the state machine returned ${results.length} results for ${entries.length} entries`);
-    }
     let offset = 0;
     let firstIndex = 0;
     for (const { entry, from, to, receiver } of parts) {
-      firstIndex = entry.logId.index;
+      const { term, index } = entry.logId;
+      firstIndex = index;
+      this.queue.applied = logId(term, index + to - 1);
       for (let position = from; position < to; position += 1, offset += 1) {
-        const result = results[offset];
-        this.queue.applied = logId(entry.logId.term, firstIndex + position);
-        receiver?.onResult(position, this.queue.applied, result, nowMs);
+        const result = offset < results.length ? results[offset] : undefined;
+        receiver?.onResult(position, logId(term, index + position), result, nowMs);
         if (result instanceof FailedRequest) {
-          this.#deps.onRequestFailed(this.queue.applied, result);
+          this.#deps.onRequestFailed(logId(term, index + position), result);
         }
       }
     }
@@ -323,17 +315,6 @@ function resolveAll(waiters: (() => void)[]): void {
   while (waiters.length > 0) {
     waiters.shift()?.();
   }
-}
-
-/** Returns an entry for each request, as the state machine receives them. */
-function splitPart({ entry, from, to }: EntryPart): readonly Entry[] {
-  const { kind, logId: first, timeMs, payload, count } = entry;
-  if (kind !== 'normal') {
-    return [entry];
-  }
-  return requestsOf(payload, count)
-    .slice(from, to)
-    .map((request, offset) => normalEntry(logId(first.term, first.index + from + offset), timeMs, request));
 }
 
 /** The maximum number of indexes requested from the cache at once, and the maximum size of a read from the log store. */

@@ -29,12 +29,10 @@ import type { Codec } from '../ports/codec.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 
 type Encode = (codec: Codec<unknown, unknown>, request: unknown, defaultCodec: ValueCodec | null) => Uint8Array;
-type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'readsByCodec'>;
+type Validator = Pick<StateMachine<unknown, unknown>, 'validate'>;
 
 export class CheckedCodec implements Codec<unknown, unknown> {
   readonly id: string;
-  /** True if `decodeRequest` receives payloads with their header. See `StateMachine.readsByCodec`. */
-  readonly readsWrapped: boolean;
   readonly #inner: Codec<unknown, unknown>;
   readonly #validator: Validator;
   readonly #maxRequestBytes: number;
@@ -46,7 +44,6 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     this.#inner = inner;
     this.#defaultCodec = requestCodecOf(inner);
     this.#validator = validator;
-    this.readsWrapped = validator.readsByCodec === true;
     this.#maxRequestBytes = maxRequestBytes;
   }
 
@@ -97,21 +94,13 @@ export class CheckedCodec implements Codec<unknown, unknown> {
       : this.#defaultCodec.decode(bytes, start, end);
   }
 
-  /** Decodes a payload that was passed to the state machine's `apply`. */
-  decodeRequest(payload: Uint8Array): unknown {
-    if (!this.readsWrapped) {
-      return this.#inner.decodeRequest(payload);
-    }
-    return this.decodeAt(payload, payload[0] === PLAIN ? PLAIN_HEADER_BYTES : SESSION_HEADER_BYTES, payload.byteLength);
-  }
-
   /** Like `encodeRequest`, but without a header, for a value that does not go into the log. */
   encode(request: unknown): Uint8Array {
     return this.#encode(request, encodeBare);
   }
 
   /** Decodes a bare request, without a header. */
-  decode(request: Uint8Array): unknown {
+  decodeRequest(request: Uint8Array): unknown {
     return this.#inner.decodeRequest(request);
   }
 
@@ -121,11 +110,6 @@ export class CheckedCodec implements Codec<unknown, unknown> {
    */
   encodeRequest(request: unknown): Uint8Array {
     return this.#encode(request, encodePlain);
-  }
-
-  /** Encodes a request that goes straight to the state machine: the inverse of `decodeRequest`. */
-  encodeForApply(request: unknown): Uint8Array {
-    return this.readsWrapped ? encodePlain(this.#inner, request) : this.#inner.encodeRequest(request);
   }
 
   /** Like `encodeRequest`, but leaves space for a session header. */

@@ -5,7 +5,8 @@
  *   "17"        ttl in ms : u64 | last used, ms : u64 | acknowledged up to : u64    the session registered by entry 17
  *   "17/4"      the cached response to its request 4
  *   "skipped"   see `SkippedEntries`
- *   "version"   see `RequestVersion`
+ *   "version"   the active request version : u32
+ *   "failed"    the checksum of the indexes of failed requests : u32
  * ```
  *
  * A state machine that implements `records` stores them in the same transaction as the entries that change them. For
@@ -24,7 +25,7 @@ import { UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../ports/state-machine.ts';
 import { decodeCachedResponse, encodeCachedResponse } from './session-responses.ts';
-import { isSkippedRecord, isVersionRecord, newSession, type SessionState, type SessionTable } from './session-table.ts';
+import { newSession, type SessionState, type SessionTable } from './session-table.ts';
 
 type AnyCodec = Codec<unknown, unknown>;
 
@@ -46,11 +47,7 @@ export function* changedRecords(codec: AnyCodec, table: SessionTable): Generator
       yield [`${session.id}/${number}`, isKept ? encodeCachedResponse(codec, session.responses.get(number)) : null];
     }
   }
-  for (const record of [table.skipped.takeChange(), table.version.takeChange()]) {
-    if (record !== null) {
-      yield record;
-    }
-  }
+  yield* table.takeOtherChanges();
 }
 
 /**
@@ -60,12 +57,11 @@ export function* changedRecords(codec: AnyCodec, table: SessionTable): Generator
 export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): readonly SessionState[] {
   const sessions = new Map<number, SessionState>();
   const responses: [id: number, number: number, bytes: Uint8Array][] = [];
-  for (const record of records) {
-    if (isSkippedRecord(record) || isVersionRecord(record)) {
+  for (const [name, bytes] of records) {
+    const [id = 0, number] = name.split('/').map(Number);
+    if (Number.isNaN(id)) {
       continue;
     }
-    const [name, bytes] = record;
-    const [id = 0, number] = name.split('/').map(Number);
     if (bytes !== null && number !== undefined) {
       responses.push([id, number, bytes]);
     } else if (bytes !== null) {
@@ -112,7 +108,10 @@ export function formatWithSessions(codecId: string): string {
   return `${FORMAT}${codecId}`;
 }
 
-/** Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions. */
+/**
+ * Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions. The
+ * method stays the same, so that a node whose table is empty is still compared with one whose table is not.
+ */
 export function checksumWithSessions(
   state: ContentChecksum | null,
   sessionsCrc: number | null,
@@ -120,17 +119,18 @@ export function checksumWithSessions(
   if (state === null || sessionsCrc === null) {
     return state;
   }
-  return { method: formatWithSessions(state.method), value: `${state.value} ${hex(sessionsCrc)}` };
+  return { method: state.method, value: `${state.value} ${hex(sessionsCrc)}` };
 }
 
 /** A copy of the session table, taken at the same index as the state. */
 export interface CapturedSessions {
   readonly sessions: readonly SessionState[];
-  /** The skipped entries and the request version. */
+  /** See `SessionTable.otherRecords`. */
   readonly others: readonly StateRecord[];
 }
 
-export class SnapshotWithSessions implements StateSnapshot {
+/** A snapshot of the state machine, with its position and the session table. */
+export class AppliedSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
   readonly pauseReason: string | undefined;
@@ -138,11 +138,19 @@ export class SnapshotWithSessions implements StateSnapshot {
   readonly #sessions: readonly SessionState[];
   readonly #others: readonly StateRecord[];
   readonly #codec: Codec<unknown, unknown>;
-  #sessionsCrc = 0;
+  /** `null` if the table is empty, or is part of the state machine's own snapshot. */
+  #sessionsCrc: number | null;
 
-  constructor(inner: StateSnapshot, { sessions, others }: CapturedSessions, codec: Codec<unknown, unknown>) {
-    this.applied = inner.applied;
-    this.codecId = formatWithSessions(inner.codecId);
+  constructor(
+    applied: AppliedState,
+    inner: StateSnapshot,
+    { sessions, others }: CapturedSessions,
+    codec: Codec<unknown, unknown>,
+  ) {
+    const isEmpty = sessions.length === 0 && others.length === 0;
+    this.applied = applied;
+    this.codecId = isEmpty ? inner.codecId : formatWithSessions(inner.codecId);
+    this.#sessionsCrc = isEmpty ? null : 0;
     this.pauseReason = inner.pauseReason;
     this.#inner = inner;
     this.#sessions = sessions;
@@ -150,7 +158,11 @@ export class SnapshotWithSessions implements StateSnapshot {
     this.#codec = codec;
   }
 
-  async *chunks(): AsyncGenerator<Uint8Array, void> {
+  chunks(): AsyncIterable<Uint8Array> {
+    return this.#sessionsCrc === null ? this.#inner.chunks() : this.#chunksWithSessions();
+  }
+
+  async *#chunksWithSessions(): AsyncGenerator<Uint8Array, void> {
     let block = beginChecksummed('client sessions');
     for (const record of this.#others) {
       put(block, record);
@@ -179,7 +191,7 @@ export class SnapshotWithSessions implements StateSnapshot {
 
   *#end(block: ByteWriter): Generator<Uint8Array, void> {
     const bytes = finishChecksummed(block);
-    this.#sessionsCrc = crcOf([bytes], this.#sessionsCrc);
+    this.#sessionsCrc = crcOf([bytes], this.#sessionsCrc ?? 0);
     const length = new ByteWriter(LENGTH_BYTES);
     length.u32(bytes.byteLength);
     yield length.finish();

@@ -4,8 +4,8 @@
  */
 
 import { CorruptionError } from '../base/errors.ts';
-import type { MakeError } from '../codec/bytes.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
+import { crcOf } from '../codec/crc.ts';
 import type { LogIndex } from '../core/ids.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
@@ -23,11 +23,6 @@ export interface SessionState {
   /** The `timeMs` of the last entry that used the session. */
   usedMs: number;
   readonly responses: ResponseWindow;
-  /**
-   * Scratch space for `SessionStateMachine`: the last planned run that used this session, and its newest request there.
-   */
-  plannedIn: number;
-  plannedNumber: number;
 }
 
 export function newSession({
@@ -36,7 +31,7 @@ export function newSession({
   ttlMs,
   usedMs,
 }: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
-  return { id, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo), plannedIn: 0, plannedNumber: 0 };
+  return { id, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo) };
 }
 
 /** Expiry uses the timestamp of a log entry, never the local clock, so that all nodes agree. */
@@ -49,7 +44,13 @@ export type SessionChanges = Map<SessionState, Set<number>>;
 
 export class SessionTable {
   readonly skipped: SkippedEntries = new SkippedEntries();
-  readonly version: RequestVersion = new RequestVersion();
+  /**
+   * The active request version: that of the last activation, or 1 if there is none. It is replicated state, so all nodes
+   * switch at the same index and remember the version across restarts.
+   */
+  readonly version: StoredNumber = new StoredNumber('version', 1);
+  /** A running checksum over the indexes for which `apply` threw, so that a comparison of states covers them. */
+  readonly #failures = new StoredNumber('failed', 0);
   readonly #sessions = new Map<number, SessionState>();
   /** The result of the last lookup. Consecutive requests often belong to the same session. */
   #last: SessionState | undefined = undefined;
@@ -118,8 +119,34 @@ export class SessionTable {
     return changes;
   }
 
-  /** Replaces all sessions. */
-  replace(sessions: Iterable<SessionState>): void {
+  /** The version never decreases, because an older version may not understand what a newer one wrote. */
+  activate(version: number): void {
+    this.version.set(Math.max(this.version.value, version));
+  }
+
+  addFailure(index: LogIndex): void {
+    this.#failures.set(crcOf([new Uint8Array(Float64Array.of(index).buffer)], this.#failures.value));
+  }
+
+  /** Returns the records that are not sessions, except for those that have their initial value. */
+  otherRecords(): readonly StateRecord[] {
+    return [this.skipped.record(), this.version.record(), this.#failures.record()].filter((record) => record !== null);
+  }
+
+  /** Like `otherRecords`, but only those that have changed since the last call. */
+  takeOtherChanges(): readonly StateRecord[] {
+    const records = [this.skipped.takeChange(), this.version.takeChange(), this.#failures.takeChange()];
+    return records.filter((record) => record !== null);
+  }
+
+  /**
+   * Replaces the whole table.
+   * @throws CorruptionError
+   */
+  load(sessions: Iterable<SessionState>, records: readonly StateRecord[]): void {
+    this.skipped.load(records);
+    this.version.load(records);
+    this.#failures.load(records);
     this.#sessions.clear();
     this.#last = undefined;
     this.#changes?.clear();
@@ -223,7 +250,7 @@ export class SkippedEntries {
     this.#indexes.clear();
     this.#forgottenUpTo = 0;
     this.#isChanged = false;
-    const bytes = records.find(isSkippedRecord)?.[1] ?? null;
+    const bytes = records.find(([name]) => name === SKIPPED_RECORD)?.[1] ?? null;
     if (bytes === null) {
       return;
     }
@@ -238,65 +265,56 @@ export class SkippedEntries {
   }
 }
 
-export function isSkippedRecord([name]: StateRecord): boolean {
-  return name === SKIPPED_RECORD;
-}
-
-const VERSION_RECORD = 'version';
-
-/**
- * The active request version: that of the last activation entry, or 1 if there is none. It is replicated state, so all
- * nodes switch at the same entry and remember the version across restarts.
- */
-export class RequestVersion {
-  #current = 1;
+/** A replicated 32-bit number, stored as a record unless it has its initial value. */
+export class StoredNumber {
+  readonly #name: string;
+  readonly #initial: number;
+  #value: number;
   #isChanged = false;
 
-  get current(): number {
-    return this.#current;
+  constructor(name: string, initial: number) {
+    this.#name = name;
+    this.#initial = initial;
+    this.#value = initial;
   }
 
-  /** The version never decreases, because an older version may not understand what a newer one wrote. */
-  activate(version: number): void {
-    if (version > this.#current) {
-      this.#current = version;
-      this.#isChanged = true;
-    }
+  get value(): number {
+    return this.#value;
   }
 
-  /** Returns the stored form, or `null` for version 1. */
+  set(value: number): void {
+    this.#isChanged ||= value !== this.#value;
+    this.#value = value;
+  }
+
   record(): StateRecord | null {
-    if (this.#current === 1) {
+    if (this.#value === this.#initial) {
       return null;
     }
     const writer = new ByteWriter(4);
-    writer.u32(this.#current);
-    return [VERSION_RECORD, writer.finish()];
+    writer.u32(this.#value);
+    return [this.#name, writer.finish()];
   }
 
-  /** Like `record`, but returns `null` if nothing changed since the last call. */
+  /** Returns the record to store or delete, or `null` if nothing changed since the last call. */
   takeChange(): StateRecord | null {
     const isChanged = this.#isChanged;
     this.#isChanged = false;
-    return isChanged ? this.record() : null;
+    return isChanged ? (this.record() ?? [this.#name, null]) : null;
   }
 
   /** @throws CorruptionError */
-  load(records: Iterable<StateRecord>): void {
-    this.#current = 1;
+  load(records: readonly StateRecord[]): void {
+    this.#value = this.#initial;
     this.#isChanged = false;
-    for (const [name, bytes] of records) {
-      if (name === VERSION_RECORD && bytes !== null) {
-        const corrupt: MakeError = (problem, cause) =>
-          new CorruptionError(`the stored request version is corrupt: ${problem}`, cause);
-        const reader = new ByteReader(bytes, corrupt);
-        this.#current = reader.u32();
-        reader.end();
-      }
+    const bytes = records.find(([name]) => name === this.#name)?.[1] ?? null;
+    if (bytes !== null) {
+      const reader = new ByteReader(
+        bytes,
+        (problem, cause) => new CorruptionError(`the stored record '${this.#name}' is corrupt: ${problem}`, cause),
+      );
+      this.#value = reader.u32();
+      reader.end();
     }
   }
-}
-
-export function isVersionRecord([name]: StateRecord): boolean {
-  return name === VERSION_RECORD;
 }

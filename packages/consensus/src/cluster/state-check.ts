@@ -8,13 +8,14 @@
  * unknown which state is correct, so the leader only emits a `states-differ` event.
  */
 
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotError } from '../base/errors.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
 import type { Group } from '../engine/group.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import type { StateChecksum, StateMachine } from '../ports/state-machine.ts';
+import type { StateChecksum } from '../ports/state-machine.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import type { ClusterView } from './cluster-view.ts';
@@ -29,7 +30,7 @@ export interface StateCheckDeps {
   readonly events: Events;
   readonly health: Health;
   readonly snapshotStore: SnapshotStore;
-  readonly stateMachine: Pick<StateMachine<unknown, unknown>, 'checksumOf'>;
+  readonly stateMachine: Pick<ReplicatedState, 'checksumOf'>;
   /** Sends this leader's state to a member whose own has diverged. */
   readonly sendState: (to: NodeId) => void;
   /** Called when `checksum` or `divergedFrom` has changed. */
@@ -159,7 +160,7 @@ export class StateCheck {
       const { meta, codecId } = reader.snapshot;
       if (isSameLogId(meta.lastLogId, at) && meta.id !== this.#verifiedSnapshotId) {
         this.#verifiedSnapshotId = meta.id;
-        const own = await stateMachine.checksumOf?.(codecId, reader.chunks(0));
+        const own = await stateMachine.checksumOf(codecId, reader.chunks(0));
         if (own?.method === method && own.value === value) {
           this.#noteAgreement(at);
         }

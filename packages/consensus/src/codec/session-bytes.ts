@@ -24,7 +24,7 @@ import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
 type RequestEncoder = Pick<Codec<unknown, unknown>, 'encodeRequest'>;
 
 export const PLAIN = 0;
-export const IN_SESSION = 1;
+const IN_SESSION = 1;
 const REGISTRATION = 2;
 const ACTIVATION = 3;
 const RECOVERY = 4;

@@ -4,8 +4,8 @@
  */
 
 import type { CheckedCodec } from '../apply/checked-codec.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { ResultCodec } from '../apply/result-codec.ts';
-import type { SessionStateMachine } from '../apply/session-state-machine.ts';
 import type { ConsensusError } from '../base/errors.ts';
 import type { Identity } from '../cluster/identity.ts';
 import type { ConsensusConfig } from '../config.ts';
@@ -53,7 +53,7 @@ interface ProcessContext {
 /** The part of a node that belongs to its Raft group. */
 interface GroupContext {
   readonly group: Group;
-  readonly stateMachine: SessionStateMachine;
+  readonly stateMachine: ReplicatedState;
   readonly snapshotStore: SnapshotStore;
   readonly cache: LogCache;
   readonly responses: ResultCodec;

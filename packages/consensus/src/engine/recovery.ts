@@ -14,7 +14,7 @@ import { discardLogTo } from '../storage/discard-log.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../storage/recovery-plan.ts';
 import { checkNewStore } from '../storage/store-identity.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
-import type { RuntimeDeps } from './runtime-deps.ts';
+import type { CheckedDeps } from './runtime-deps.ts';
 import { type StartProgress, StartProgressReporter } from './start-progress.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from './storage-timeout.ts';
 
@@ -41,9 +41,9 @@ export interface OpenedStores {
  * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
  * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
  */
-export async function openStores(deps: RuntimeDeps): Promise<OpenedStores> {
+export async function openStores(deps: CheckedDeps): Promise<OpenedStores> {
   const lateFailure = Promise.withResolvers<unknown>();
-  const { nodeId, config, logger, logStore, snapshotStore, stateMachine, codec, random } = deps;
+  const { nodeId, config, logger, logStore, snapshotStore, stateMachine, random } = deps;
   const { clusterName, storageTimeoutMs } = config;
   const logState = await logStore.open({
     nodeId,
@@ -57,7 +57,7 @@ export async function openStores(deps: RuntimeDeps): Promise<OpenedStores> {
     logger.warn({ nodeId }, warning);
   }
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
-  const opening = stateMachine.open(codec, identity, { storageTimeoutMs });
+  const opening = stateMachine.open(identity, { storageTimeoutMs });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...deps, logState, snapshot }).catch((error: unknown) => {
@@ -217,7 +217,7 @@ async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot |
   const { logStore, logState, stateMachine } = deps;
   if (!isSameLogId(stateMachine.applied().lastApplied, to)) {
     const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
-    await stateMachine.apply([blankEntry(to, timeMs)]);
+    await stateMachine.apply([{ entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null }], null);
   }
   if (stateMachine.syncInPlace !== undefined) {
     await stateMachine.syncInPlace();

@@ -5,6 +5,7 @@
 
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { entryBytes } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
@@ -12,7 +13,6 @@ import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { Codec } from '../ports/codec.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import { SnapshotBuilder } from '../snapshot/snapshot-builder.ts';
 import { failStop, StoreLock } from '../snapshot/store-access.ts';
@@ -32,7 +32,7 @@ export interface ReplayDeps {
   readonly config: ConsensusConfig;
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: ReplicatedState;
   readonly codec: Codec<unknown, unknown>;
   readonly clock: Clock;
   readonly timers: Timers;

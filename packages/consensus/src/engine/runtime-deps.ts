@@ -1,7 +1,7 @@
 /** The identity, configuration and ports from which `Runtime.start` creates a node. */
 
 import type { CheckedCodec } from '../apply/checked-codec.ts';
-import type { SessionStateMachine } from '../apply/session-state-machine.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
@@ -33,8 +33,8 @@ export interface RuntimeDeps {
 }
 
 /** The same dependencies after `Runtime.start` has wrapped the codec, the observer and the state machine. */
-export type CheckedDeps = RuntimeDeps & {
+export type CheckedDeps = Omit<RuntimeDeps, 'stateMachine'> & {
   readonly codec: CheckedCodec;
   readonly observer: MetricsRegistry;
-  readonly stateMachine: SessionStateMachine;
+  readonly stateMachine: ReplicatedState;
 };

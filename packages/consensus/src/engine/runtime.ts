@@ -2,8 +2,8 @@
  * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
  */
 import { CheckedCodec } from '../apply/checked-codec.ts';
+import { ReplicatedState } from '../apply/replicated-state.ts';
 import { ResultCodec } from '../apply/result-codec.ts';
-import { SessionStateMachine } from '../apply/session-state-machine.ts';
 import { callAll } from '../base/call-all.ts';
 import { type ConsensusError, fatalError, StoppedError } from '../base/errors.ts';
 import type { Coordinator } from '../cluster/coordinator.ts';
@@ -57,7 +57,7 @@ export class Runtime {
    */
   static async start(given: RuntimeDeps): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
-    const stateMachine = new SessionStateMachine(given.stateMachine, codec);
+    const stateMachine = new ReplicatedState(given.stateMachine, codec);
     const ports = { ...withStoreTimeouts(given), observer: new MetricsRegistry(given.observer), codec, stateMachine };
     try {
       const stores = await openStores(ports);
@@ -230,7 +230,7 @@ async function closeAll(
     stateMachine,
     snapshotStore,
     logStore,
-  }: Omit<RuntimeDeps, 'onStartProgress'>,
+  }: Omit<CheckedDeps, 'onStartProgress'>,
   components: readonly { stop(): Promise<void> }[],
 ): Promise<void> {
   const { storageTimeoutMs } = config;

@@ -34,7 +34,7 @@ export async function withStorageTimeout<T>(
 
 /** Restores the state machine. The timeout restarts with every chunk, so a large state may take as long as it needs. */
 export async function restoreWithTimeout(
-  deps: StorageTimeoutDeps & { readonly stateMachine: StateMachine<unknown, unknown> },
+  deps: StorageTimeoutDeps & { readonly stateMachine: Pick<StateMachine<unknown, unknown>, 'restore'> },
   { meta, codecId }: { readonly meta: SnapshotMeta; readonly codecId: string },
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<void> {

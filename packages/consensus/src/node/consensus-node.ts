@@ -247,7 +247,7 @@ export class ConsensusNode<Request, Response, out View = unknown> {
     return appliedRequests(options, {
       read: (from) => this.#log.read(from, { signal: options.signal, timeoutMs: Number.MAX_SAFE_INTEGER }),
       // Safe: the log contains only encoded Requests.
-      decode: (payload) => context.codec.decode(payload) as Request,
+      decode: (payload) => context.codec.decodeRequest(payload) as Request,
       now: () => this.#runtime.appliedLogId.index + 1,
     });
   }

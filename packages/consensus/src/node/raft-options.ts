@@ -134,7 +134,7 @@ async function validatedConfig<Request, Response>(options: RaftOptions<Request, 
 
 /** The methods that each adapter must have. An optional adapter is checked only if it is given. */
 const METHODS = {
-  stateMachine: ['open', 'applied', 'apply', 'snapshot', 'restore', 'close'],
+  stateMachine: ['open', 'apply', 'snapshot', 'restore', 'close'],
   network: ['addressProblem', 'open', 'connect', 'handshake', 'close'],
   codec: ['encodeRequest', 'decodeRequest', 'encodeResponse', 'decodeResponse'],
   logger: ['debug', 'info', 'warn', 'error'],

@@ -42,14 +42,14 @@ export type {
 } from './snapshot-store.ts';
 export type {
   AppliedState,
-  ApplyResult,
+  Command,
+  Commands,
   ContentChecksum,
-  KeepResponse,
   RequestVersions,
+  SnapshotFormat,
   StateMachine,
   StateRecord,
   StateSnapshot,
-  TakeRecords,
 } from './state-machine.ts';
 export { IN_PLACE_FORMAT } from './state-machine.ts';
 export type { Logger, Observer, TextLogger } from './telemetry.ts';

@@ -1,10 +1,8 @@
 /** The interface of the application's replicated state machine. */
-import type { Entry } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import type { FailedRequest } from './apply-function.ts';
-import type { Codec } from './codec.ts';
+import type { ApplyContext, FailedRequest } from './apply-function.ts';
 import type { StoreIdentity, StoreOptions } from './log-store.ts';
 
 /** The position that a state machine has reached. */
@@ -36,7 +34,7 @@ export const IN_PLACE_FORMAT = 'in-place/1';
 
 /** A point-in-time view of the state, which is not affected by entries that are applied later. */
 export interface StateSnapshot {
-  readonly applied: AppliedState;
+  /** Identifies the format of the bytes and its version. */
   readonly codecId: string;
   /** Set if `apply` must unexpectedly wait until the chunks are read. The node logs this reason. */
   readonly pauseReason?: string | undefined;
@@ -51,31 +49,76 @@ export interface StateSnapshot {
   close(): Promise<void>;
 }
 
-/** The result of applying one entry; `undefined` for blank and membership entries. */
-export type ApplyResult<Response> = Response | FailedRequest | undefined;
-
-/**
- * Captures a response before the next entry is applied, and returns the value to put in the results. Use it when a
- * response is part of a state that later entries change.
- */
-export type KeepResponse = (logId: LogId, response: unknown) => unknown;
-
 /**
  * A small record that the library stores in the state. The name has at most 50 characters; `null` deletes the record.
  */
 export type StateRecord = readonly [name: string, bytes: Uint8Array | null];
 
-/** Returns, once each, the records that were changed by the entries passed to `keep`. */
-export type TakeRecords = () => Iterable<StateRecord>;
-
-/** True if the entry may be applied next. Only a blank entry may skip indexes, which happens after a recovery. */
-export function followsApplied({ logId, kind }: Entry, lastApplied: LogId): boolean {
-  return kind === 'blank' ? logId.index > lastApplied.index : logId.index === lastApplied.index + 1;
+/** A committed request. */
+export interface Command<Request> {
+  /** The decoded request. The state machine may modify and retain it. */
+  readonly request: Request;
+  readonly context: ApplyContext;
 }
 
 /**
- * Applies committed entries in order, each exactly once (openraft's `RaftStateMachine`). The last applied LogId and the
- * last membership are part of the state: they change atomically with it, and snapshots include them.
+ * The requests for one call of `apply`, in log order. Entries without a request and retries within a client session are
+ * omitted, so the indexes have gaps. Valid only until the call ends.
+ *
+ * @example
+ * ```ts
+ * function apply(commands: Commands<number, number>): void {
+ *   for (let command = commands.next(); command !== null; command = commands.next()) {
+ *     commands.respond(2 * command.request);
+ *   }
+ * }
+ * ```
+ */
+export interface Commands<Request, Response> {
+  /**
+   * Returns the next command, or `null` if this call has no more. Several commands may be taken before the first one is
+   * answered, but a request of a client session then gets a call of its own.
+   * @throws StorageError if the request cannot be decoded, which must stop the node
+   */
+  next(): Command<Request> | null;
+  /**
+   * Answers the oldest unanswered command. The response is copied at once, so it may be a part of the state.
+   * @param response The result, or a `FailedRequest` if the application threw.
+   */
+  respond(response: Response | FailedRequest): void;
+  /** The position that the state has once all commands taken so far are executed. A durable state stores it. */
+  readonly applied: AppliedState;
+  /** Returns the records that have changed since they were last returned. See `StateMachine.records`. */
+  changedRecords(): Iterable<StateRecord>;
+}
+
+/** Inspects snapshots without changing the state. */
+export interface SnapshotFormat {
+  /** The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred. */
+  readonly ids?: readonly string[];
+  /**
+   * Reads a snapshot as `restore` does. Called before the log is purged for a local snapshot, and before a leader's
+   * snapshot replaces this node's data. Without this method, snapshots are assumed to be readable.
+   * @param meta The position of the snapshot.
+   * @param codecId Its format.
+   * @param chunks Its bytes, in chunks of any size.
+   * @throws SnapshotError if the snapshot cannot be restored
+   */
+  verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /**
+   * Returns the `checksum` of a stored snapshot. A restarted leader uses it to confirm that its own state is correct.
+   * @param codecId The format of the snapshot.
+   * @param chunks Its bytes, in chunks of any size.
+   */
+  checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
+}
+
+/**
+ * Executes committed requests in order, each exactly once (openraft's `RaftStateMachine`). The library decodes the
+ * requests, and tracks the applied position, the membership, the request version, failed requests and client sessions.
+ *
+ * A state in memory implements `open`, `apply`, `snapshot`, `restore` and `close`, and usually `read`. A durable state
+ * also stores `commands.applied`, and should implement `records`.
  */
 export interface StateMachine<Request, Response, View = unknown> {
   /**
@@ -84,26 +127,18 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   readonly isDurable: boolean;
   /**
-   * Set this if payloads are only read by the codec that is passed to `open`. They are then passed as stored in the
-   * log, with a header, which saves a copy. By default, a payload is exactly what the application's codec
-   * produced.
-   */
-  readonly readsByCodec?: boolean;
-  /**
-   * Opens the state and resolves with its position. Called once, before any other method. `identity` is the identity of
-   * the node's log store; a durable state records it now and after each restore.
+   * Opens the state. Called once, before any other method.
+   * @param identity The identity of the node's log store. A durable state records it now and after each restore.
+   * @param options The timeout for storage operations.
+   * @returns For a durable state, the position that it has stored; index 0 if it is new. Otherwise nothing.
    * @throws IdentityError if the state belongs to another log
    */
-  open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState>;
-  /** Returns the current position. */
-  applied(): AppliedState;
+  open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState | undefined> | Promise<void>;
   /**
    * The request versions that this release can apply; default 1. The cluster moves to a newer one once all members
    * support it. A durable state needs `records` to use this.
    */
   readonly versions?: RequestVersions;
-  /** Sets the version for the following entries. Called after `open` and `restore`, and between calls of `apply`. */
-  useVersion?(version: number): void;
   /**
    * Validates a request before it is appended; if it is rejected, the caller gets an `InvalidRequestError`. It runs on
    * the leader and has no access to the state. `apply` cannot rely on it, because an older release may have accepted a
@@ -124,25 +159,22 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   recoveryRequest?(bumpIndex: LogIndex): unknown;
   /**
-   * Applies the entries and returns one result for each. The entries directly follow the last applied entry, except
-   * that a blank entry skips indexes after a recovery. The results and the new state must depend only on the previous
-   * state and the entries. Using `keep` is optional.
+   * Executes commands, and answers each one that it takes. It must call `commands.next` at least once, and is called
+   * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the previous
+   * state and the commands.
    *
-   * A state machine with `records` must pass every entry's result to `keep`, in order and including `undefined`. Before
-   * it stores its changes, it must call `takeRecords` and store those records in the same transaction.
+   * A durable state stores `commands.applied` in the same transaction as its changes, also if there was no command.
    *
-   * If the application throws for a request, return a `FailedRequest`; the entry counts as applied. Snapshots and the
-   * checksum must record which entries failed. Throw only for errors that may not occur on other nodes: throwing stops
-   * the node.
+   * If the application throws for a request, respond with a `FailedRequest`; the request counts as applied. Throw only
+   * for errors that may not occur on other nodes: throwing stops the node.
+   * @param commands The committed requests.
    */
-  apply(
-    entries: readonly Entry[],
-    keep?: KeepResponse,
-    takeRecords?: TakeRecords,
-  ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]>;
+  apply(commands: Commands<Request, Response>): void | Promise<void>;
   /**
-   * Returns all stored records, in any order. They are part of the state and its snapshots. A durable state needs this
-   * method to support client sessions; for other states, the library stores the records.
+   * Returns all stored records, in any order. They hold the library's part of a durable state: client sessions, the
+   * request version and a checksum of the failed requests. A state machine with this method must store
+   * `commands.changedRecords()` in the same transaction as `commands.applied`, and include the records in its snapshots.
+   * For a state that is not durable, the library stores them itself.
    */
   records?(): Iterable<StateRecord>;
   /**
@@ -150,8 +182,11 @@ export interface StateMachine<Request, Response, View = unknown> {
    * `ConsensusNode.read` gets no argument.
    */
   read?<T>(query: (view: View) => T): T;
-  /** Captures the current state. The node applies nothing until this resolves. */
-  snapshot(): Promise<StateSnapshot>;
+  /**
+   * Captures the current state. The node applies nothing until this resolves.
+   * @param applied The position of the state. The library stores it beside the snapshot.
+   */
+  snapshot(applied: AppliedState): Promise<StateSnapshot>;
   /**
    * Lets a durable state compact the log without periodic snapshots. The log is purged once this resolves, so every
    * entry that was applied before the call must be durable by then. Resolves with the approximate size of a snapshot in
@@ -161,22 +196,15 @@ export interface StateMachine<Request, Response, View = unknown> {
   /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /**
-   * The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred.
+   * Atomically replaces the state with the contents of a snapshot.
+   * @param meta The position of the snapshot, which a durable state stores as its own.
+   * @param codecId The format that `snapshot` reported.
+   * @param chunks The bytes, in chunks of any size.
+   * @throws SnapshotError if they are corrupt or in an unknown format; the state is then unchanged
    */
-  readonly snapshotFormats?: readonly string[];
-  /** Atomically replaces the state with the contents of a snapshot. */
   restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
-  /**
-   * Reads a snapshot as `restore` does, but does not change the state. Called before the log is purged for a local
-   * snapshot, and before a leader's snapshot replaces this node's data. Without this method, snapshots are assumed to
-   * be readable.
-   * @throws SnapshotError if the snapshot cannot be restored
-   */
-  verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
-  /**
-   * Returns the `checksum` of a stored snapshot. A restarted leader uses it to confirm that its own state is correct.
-   */
-  checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
+  /** Without it, snapshots are not checked before they are used. */
+  readonly snapshotFormat?: SnapshotFormat;
   /** Releases all resources. Later calls to other methods fail. Idempotent. */
   close(): Promise<void>;
 }

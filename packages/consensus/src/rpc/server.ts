@@ -79,7 +79,7 @@ export interface Service {
 
 export interface RpcServerDeps {
   readonly group: Group;
-  readonly codec: Pick<CheckedCodec, 'decode'>;
+  readonly codec: Pick<CheckedCodec, 'decodeRequest'>;
   readonly events: Pick<Events, 'emit'>;
   readonly forwarder: Forwarder;
   readonly leaderHint: () => LeaderHint;
@@ -188,7 +188,7 @@ export class RpcServer {
       return [isAdminMethod(method) ? splitForwarded(request).args : undefined];
     }
     return (method === 'propose' ? unwrapRequests(request.payload) : [request.payload]).map((bytes) =>
-      codec.decode(bytes),
+      codec.decodeRequest(bytes),
     );
   }
 

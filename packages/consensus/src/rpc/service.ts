@@ -206,7 +206,7 @@ export class NodeService implements Service {
   ): Promise<ResponseOf<'call' | 'query'>> {
     const { codec } = this.#runtime.context;
     this.#assertBootstrapped();
-    const argument = codec.decode(payload);
+    const argument = codec.decodeRequest(payload);
     try {
       return { payload: codec.encodeResponse(await handler(argument)) };
     } catch (error) {

@@ -1,16 +1,19 @@
 /** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
 
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../ports/state-machine.ts';
+import type { AppliedState, ContentChecksum, StateSnapshot } from '../ports/state-machine.ts';
 import { type EndedInterval, type LogSinceSnapshot, type SnapshotPolicy, shouldSnapshot } from './snapshot-policy.ts';
 import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
 
+type CapturedState = StateSnapshot & { readonly applied: AppliedState };
+
 export interface SnapshotBuilderDeps {
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: Pick<ReplicatedState, 'applied' | 'verify'> & { snapshot(): Promise<CapturedState> };
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
   readonly clock: Clock;
@@ -280,7 +283,7 @@ export class SnapshotBuilder {
   }
 
   /** Pauses the applier, because the state machine could otherwise capture a later state, within an entry. */
-  #capture(): Promise<StateSnapshot> {
+  #capture(): Promise<CapturedState> {
     const view = this.#deps.stateMachine.snapshot();
     const lift = (): void => {
       this.#barrier = null;
@@ -289,7 +292,7 @@ export class SnapshotBuilder {
     return view;
   }
 
-  async #store(view: StateSnapshot, isCommon: boolean): Promise<StoredSnapshot | null> {
+  async #store(view: CapturedState, isCommon: boolean): Promise<StoredSnapshot | null> {
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {
       return null;
@@ -313,7 +316,7 @@ export class SnapshotBuilder {
   }
 
   async #write(
-    view: StateSnapshot,
+    view: CapturedState,
     meta: SnapshotMeta,
     writer: SnapshotWriter,
     isCommon: boolean,

@@ -4,6 +4,7 @@
  */
 
 import type { Applier } from '../apply/applier.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
@@ -15,14 +16,13 @@ import type { LogCache } from '../engine/log-cache.ts';
 import { restoreWithTimeout, type StorageTimeoutDeps } from '../engine/storage-timeout.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../rpc/methods.ts';
 import { discardLogTo } from '../storage/discard-log.ts';
 import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 export interface SnapshotReceiverDeps extends StorageTimeoutDeps {
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
   readonly logStore: LogStore;

@@ -1,5 +1,7 @@
 /** Connects the snapshot builder, sender and receiver to the group, and reports their outcomes as events and health. */
+
 import type { Applier } from '../apply/applier.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { SnapshotError } from '../base/errors.ts';
 import { StateCheck } from '../cluster/state-check.ts';
 import type { ConsensusConfig } from '../config.ts';
@@ -12,7 +14,7 @@ import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { LogStore } from '../ports/log-store.ts';
 import type { PeerConnection } from '../ports/network.ts';
 import type { SnapshotHeader, SnapshotStore, StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { ContentChecksum, StateMachine } from '../ports/state-machine.ts';
+import type { ContentChecksum } from '../ports/state-machine.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
@@ -30,7 +32,7 @@ export interface SnapshotsDeps {
   readonly health: Health;
   readonly fail: (error: unknown) => void;
   readonly group: Group;
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: ReplicatedState;
   readonly snapshotStore: SnapshotStore;
   readonly logStore: LogStore;
   readonly cache: LogCache;

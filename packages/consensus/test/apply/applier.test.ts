@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { Applier, type ApplierDeps } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
 import { type Entry, lastIndexOf, normalEntry } from '../../src/core/entry.ts';
-import { logId as logIdOf, NO_LOG_ID } from '../../src/core/ids.ts';
+import { type LogId, logId as logIdOf, NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
 import { batchOf, entries, watch } from '../support/fake-node.ts';
-import { FakeStateMachine } from '../support/fake-state-machine.ts';
+import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-state-machine.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
 import { wrapState } from '../support/wrap-state.ts';
@@ -17,6 +19,8 @@ interface Kit {
   readonly cache: LogCache;
   readonly machine: FakeStateMachine;
   readonly applier: Applier;
+  /** Replaces the state with an empty one at this position. */
+  readonly restore: (lastLogId: LogId) => Promise<void>;
   readonly results: string[];
   readonly applied: number[];
   readonly failures: unknown[];
@@ -48,9 +52,16 @@ async function kitOf(
     applied: [] as number[],
     failures: [] as unknown[],
   };
+  const wrapped = wrapState(machine);
+  const restore = (lastLogId: LogId): Promise<void> =>
+    wrapped.stateMachine.restore(
+      { id: 's', lastLogId, lastTimeMs: 0, membership: NO_MEMBERSHIP },
+      LIST_CODEC_ID,
+      Readable.from([encodeText('[]')]),
+    );
   const applier = new Applier(
     {
-      ...wrapState(machine),
+      ...wrapped,
       logStore: store,
       cache,
       clock: time,
@@ -69,7 +80,7 @@ async function kitOf(
     },
     new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
-  return { ...kit, applier };
+  return { ...kit, applier, restore };
 }
 
 function journal(machine: FakeStateMachine): number[] {
@@ -188,11 +199,11 @@ test('exposes the start time of the apply call in progress', async () => {
   assert.equal(applier.queue.startedMs, 20);
 });
 
-test('fails without reporting results when apply returns the wrong number of them', async () => {
+test('fails without reporting results when apply leaves a command unanswered', async () => {
   const { applier, machine, results, failures } = await makeKit(5);
   machine.answer = (all) => all.slice(1);
   applier.commit(5);
-  assert.match(String(failures[0]), /returned 0 results for 1 entries/);
+  assert.match(String(failures[0]), /without a response to 1 of its commands/);
   assert.deepEqual([results, failures.length], [[], 1]);
 });
 
@@ -241,13 +252,13 @@ test('finishes the current batch and then pauses while it is held', async () => 
 });
 
 test('resumes after the snapshot that replaced the state', async () => {
-  const { applier, machine, applied } = await makeKit(10);
+  const { applier, machine, applied, restore } = await makeKit(10);
   applier.commit(2);
   applier.hold();
   applier.commit(9);
   await applier.whenIdle();
   const lastApplied = { term: 1, index: 7 };
-  machine.setApplied({ ...machine.applied(), lastApplied });
+  await restore(lastApplied);
   applier.resume(lastApplied);
   assert.deepEqual(journal(machine), [1, 2, 8, 9]);
   assert.deepEqual(applied, [1, 2, 7, 9]);
@@ -334,10 +345,24 @@ test('ends a call of apply with the first batch that reaches the next snapshot i
 });
 
 test('continues within a batch of which the state already has a part', async () => {
-  const { applier, machine } = await batchKit([5]);
+  const { applier, machine, restore } = await batchKit([5]);
   const lastApplied = logIdOf(1, 2);
-  machine.setApplied({ ...machine.applied(), lastApplied });
+  await restore(lastApplied);
   applier.resume(lastApplied);
   applier.commit(5);
   assert.deepEqual(machine.state, ['r3', 'r4', 'r5']);
+});
+
+test('applies the requests that the leader has already decoded, and decodes the others', async () => {
+  const receiver = { decoded: ['first', undefined, 'third'], needsResponses: false, onResult: () => undefined };
+  const { applier, machine } = await batchKit([3], { claim: () => receiver });
+  applier.commit(3);
+  assert.deepEqual(machine.state, ['first', 'r2', 'third']);
+});
+
+test('fails when apply takes no command, instead of calling it forever', async () => {
+  const { applier, machine, failures } = await makeKit(1);
+  machine.apply = () => undefined;
+  applier.commit(1);
+  assert.match(String(failures[0]), /without calling `commands.next`/);
 });

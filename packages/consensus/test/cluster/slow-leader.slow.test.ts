@@ -67,9 +67,11 @@ for (const { costsMs, leaderId, mayLead = true } of [
     cluster.node(3).runtime.context.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
       const apply = stateMachine.apply.bind(stateMachine);
-      stateMachine.apply = async (entries) => {
-        await new Promise<void>((resolve) => cluster.time.setTimer(entries.length * (costsMs[id - 1] ?? 0), resolve));
-        return await apply(entries);
+      stateMachine.apply = async (commands) => {
+        const before = commands.applied.lastApplied.index;
+        await apply(commands);
+        const count = commands.applied.lastApplied.index - before;
+        await new Promise<void>((resolve) => cluster.time.setTimer(count * (costsMs[id - 1] ?? 0), resolve));
       };
     }
     const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;

@@ -113,7 +113,7 @@ async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
   if (isWrong === true) {
-    leader.stateMachine.checksumOf = async (method) => ({ method, value: 'another flip' });
+    leader.stateMachine.snapshotFormat.checksumOf = async (method) => ({ method, value: 'another flip' });
   }
   leader.snapshotStore.gate.hold('latest');
   await writeMany(cluster, 'a');

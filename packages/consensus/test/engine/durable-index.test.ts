@@ -2,9 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Applier } from '../../src/apply/applier.ts';
 import { ApplyQueue } from '../../src/apply/apply-queue.ts';
-import { blankEntry, type Entry } from '../../src/core/entry.ts';
+import { blankEntry } from '../../src/core/entry.ts';
 import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
-import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { MemLogStore } from '../../src/storage/memory/index.ts';
@@ -20,10 +19,9 @@ function counting(isDurable: boolean): { machine: StateMachine<unknown, unknown>
   const machine: StateMachine<unknown, unknown> = {
     isDurable,
     open: refuse,
-    applied: () => ({ lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP }),
-    apply(entries: readonly Entry[]) {
-      applied.push(...entries.map((entry) => entry.logId.index));
-      return entries.map(() => undefined);
+    apply(commands) {
+      commands.next();
+      applied.push(commands.applied.lastApplied.index);
     },
     snapshot: refuse,
     restore: refuse,

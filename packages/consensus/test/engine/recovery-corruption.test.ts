@@ -15,7 +15,7 @@ import { START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore } from '../support/fake-stores.ts';
 import { override } from '../support/override.ts';
-import { wrapState } from '../support/wrap-state.ts';
+import { openState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const LAST = 40;
@@ -31,7 +31,7 @@ async function diskOfNode(): Promise<MemFileSystem> {
   await store.open(LOG_IDENTITY);
   const stateMachine = new FakeStateMachine();
   for (const index of [OLDER, NEWEST]) {
-    await stateMachine.apply(entries(1, stateMachine.applied().lastApplied.index + 1, index + 1).map(unbatched));
+    stateMachine.applyEntries(entries(1, stateMachine.applied().lastApplied.index + 1, index + 1).map(unbatched));
     const view = await stateMachine.snapshot();
     const { lastApplied, lastTimeMs, membership } = view.applied;
     const writer = await store.create(
@@ -75,11 +75,10 @@ async function start(
     snapshotStore,
     snapshot: await snapshotStore.open(LOG_IDENTITY),
   };
-  await stateMachine.open();
   const initial = await loadInitialState({
     ...parts,
     ...START_PORTS,
-    ...wrapState(stateMachine),
+    ...(await openState(stateMachine)),
   });
   await snapshotStore.close();
   return { initial, stateMachine };
@@ -132,7 +131,7 @@ for (const [where, bit] of bits) {
     fileSystem.flipBit(newestPath, bit);
     const stateMachine = new FakeStateMachine();
     stateMachine.isDurable = true;
-    await stateMachine.apply(entries(1, 1, 36).map(unbatched));
+    stateMachine.applyEntries(entries(1, 1, 36).map(unbatched));
     const { initial } = await start(fileSystem, NEWEST, { stateMachine });
     assert.deepEqual([initial.applied, stateMachine.state], [at(LAST), all]);
   });

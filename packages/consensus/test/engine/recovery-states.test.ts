@@ -9,12 +9,11 @@ import type { HardState } from '../../src/core/hard-state.ts';
 import { type LogId, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { CoreState, InitialState } from '../../src/core/state.ts';
 import { findBoundaries, loadInitialState } from '../../src/engine/recovery.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 import { at, boundariesOf, coreOptions, entriesOf, entryOf, membershipOf } from '../support/core-kit.ts';
+import { Driven } from '../support/driven.ts';
 import { START_PORTS } from '../support/fake-ports.ts';
 import { OpenCore } from '../support/open-core.ts';
-import { wrapState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const codec = msgpackCodec<unknown, unknown>();
@@ -36,12 +35,14 @@ function membersAt(term: Term, index: number, voters: readonly NodeId[]): Entry 
 /** An entry that the state machine has applied. Its content does not matter here. */
 const blankAt = (term: Term, index: number): Entry => ({ ...entryOf(term, index), kind: 'blank' });
 
-async function makeStateMachine(applied: readonly Entry[]): Promise<StateMachine<unknown, unknown>> {
-  const stateMachine = new MemStateMachine<Map<string, string>, unknown, unknown>({
-    initialState: () => new Map(),
-    apply: () => null,
-  });
-  await stateMachine.open(codec);
+async function makeStateMachine(applied: readonly Entry[]): Promise<Driven<unknown, unknown>> {
+  const stateMachine = new Driven(
+    new MemStateMachine<Map<string, string>, unknown, unknown>({
+      initialState: () => new Map(),
+      apply: () => null,
+    }),
+  );
+  await stateMachine.open();
   await stateMachine.apply(applied);
   return stateMachine;
 }
@@ -68,7 +69,7 @@ interface Loaded {
   /** The state of a core that is created from `initial`. */
   readonly state: CoreState;
   readonly logStore: MemLogStore;
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: Driven<unknown, unknown>;
 }
 
 async function load(stored: Stored): Promise<Loaded> {
@@ -90,7 +91,8 @@ async function load(stored: Stored): Promise<Loaded> {
     logState: await logStore.open(OPEN),
     snapshotStore,
     snapshot: await snapshotStore.open(),
-    ...wrapState(stateMachine),
+    stateMachine: stateMachine.replicated,
+    codec,
     ...START_PORTS,
   });
   const { state } = new OpenCore(coreOptions(), initial, at(0));

@@ -11,7 +11,7 @@ import { START_PORTS } from '../support/fake-ports.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { override } from '../support/override.ts';
-import { wrapState } from '../support/wrap-state.ts';
+import { openState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 
@@ -31,8 +31,7 @@ async function load({ log = new FakeLogStore(), logStore = log, snapshots = new 
   const logState = await log.open(OPEN);
   const snapshot = await snapshots.open();
   const parts = { logStore, logState, snapshotStore: snapshots, snapshot, stateMachine, ...START_PORTS };
-  await stateMachine.open();
-  const initial = await loadInitialState({ ...parts, ...wrapState(stateMachine) });
+  const initial = await loadInitialState({ ...parts, ...(await openState(stateMachine)) });
   return { initial, stateMachine, log };
 }
 
@@ -115,7 +114,7 @@ test('fails with CORRUPTION if the snapshot disappears after the store was opene
     logStore: log,
     logState: await log.open(OPEN),
     snapshot: await snapshots.open(),
-    ...wrapState(stateMachine),
+    ...(await openState(stateMachine)),
     ...START_PORTS,
   };
   const empty = new FakeSnapshotStore();
@@ -235,9 +234,11 @@ test('fails if the state machine returns too few results during the replay', asy
     logStore: log,
     logState: await log.open(OPEN),
     snapshotStore: snapshots,
-    ...wrapState(stateMachine),
+    ...(await openState(stateMachine)),
     ...START_PORTS,
   };
-  await stateMachine.open();
-  await assert.rejects(loadInitialState({ ...parts, snapshot: await snapshots.open() }), /0 results for 1 entries/);
+  await assert.rejects(
+    loadInitialState({ ...parts, snapshot: await snapshots.open() }),
+    /without a response to 1 of its commands/,
+  );
 });

@@ -8,7 +8,7 @@ import { RecordingLogger, START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
-import { wrapState } from '../support/wrap-state.ts';
+import { openState } from '../support/wrap-state.ts';
 
 const OPEN = { nodeId: 1, clusterName: 'test', newInstanceId: 'i' };
 const LAST = 1000;
@@ -44,14 +44,13 @@ class SlowNode {
     await this.log.close();
     await this.snapshots.close();
     const found = { logState: await this.log.open(OPEN), snapshot: await this.snapshots.open() };
-    const stores = { logStore: this.log, snapshotStore: this.snapshots, ...wrapState(stateMachine) };
+    const stores = { logStore: this.log, snapshotStore: this.snapshots, ...(await openState(stateMachine)) };
     const own = {
       clock: time,
       timers: time,
       logger,
       onStartProgress: (update: StartProgress) => progress.push(update),
     };
-    await stateMachine.open();
     const parts = { ...START_PORTS, ...own, ...found, ...stores };
     const starting = watch(loadInitialState(parts));
     while (starting.result === null && time.nowMs() < timeoutMs) {

@@ -9,6 +9,7 @@ import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 import { MemStateMachine, type MemStateMachineOptions } from '../../src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/file-snapshot-store.ts';
+import { Driven } from '../support/driven.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 
@@ -42,14 +43,14 @@ function values(): Record<string, unknown> {
 }
 
 function snapshotOf<State>(name: string, options: StateOptions<State>): GoldenStore {
-  const makeMachine = (): MemStateMachine<State, string, null> =>
-    new MemStateMachine<State, string, null>({ ...options, apply: () => null });
+  const makeMachine = (): Driven<string, null, State> =>
+    new Driven(new MemStateMachine<State, string, null>({ ...options, apply: () => null }));
   return {
     name: `snapshot-of-${name}`,
 
     async make(directory) {
       const machine = makeMachine();
-      await machine.open(codec);
+      await machine.open();
       await machine.apply(appliedEntries());
       const store = new FileSnapshotStore({ directory, blockBytes: BLOCK_BYTES });
       await store.open();
@@ -68,7 +69,7 @@ function snapshotOf<State>(name: string, options: StateOptions<State>): GoldenSt
 
     async read(directory) {
       const machine = makeMachine();
-      await machine.open(codec);
+      await machine.open();
       const store = new FileSnapshotStore({ directory, blockBytes: BLOCK_BYTES });
       try {
         const snapshot = await store.open();

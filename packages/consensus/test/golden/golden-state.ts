@@ -1,12 +1,14 @@
 /** An on-disk state. */
 
 import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
+import type { StateReadTransaction } from '../../../lmdb/src/state-transaction.ts';
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { Codec } from '../../src/ports/codec.ts';
+import { Driven } from '../support/driven.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 
@@ -33,14 +35,16 @@ const ROWS: readonly Put[] = [
 
 const TABLES = ['texts', 'numbers', 'lists', 'long'] as const;
 
-function machineIn(directory: string): LmdbStateMachine<Put, null> {
-  return new LmdbStateMachine<Put, null>({
-    directory,
-    apply(transaction, { table, key, value }) {
-      transaction.table<Key, unknown>(table).put(key, value);
-      return null;
-    },
-  });
+function machineIn(directory: string): Driven<Put, null, StateReadTransaction> {
+  return new Driven(
+    new LmdbStateMachine<Put, null>({
+      directory,
+      apply(transaction, { table, key, value }) {
+        transaction.table<Key, unknown>(table).put(key, value);
+        return null;
+      },
+    }),
+  );
 }
 
 export const goldenState: GoldenStore = {
@@ -48,7 +52,7 @@ export const goldenState: GoldenStore = {
 
   async make(directory) {
     const machine = machineIn(directory);
-    await machine.open(codec);
+    await machine.open();
     await machine.apply([
       membershipEntry(logId(3, 1), 1000, uniformMembership([1, 2, 3])),
       ...ROWS.map((row, position) => normalEntry(logId(3, 2 + position), 2000 + position, codec.encodeRequest(row))),
@@ -59,7 +63,7 @@ export const goldenState: GoldenStore = {
   async read(directory) {
     const machine = machineIn(directory);
     try {
-      const applied = await machine.open(codec);
+      const applied = await machine.open();
       const rows = machine.read((transaction) =>
         TABLES.map((table) => [table, [...transaction.table<Key, unknown>(table).range()]]),
       );

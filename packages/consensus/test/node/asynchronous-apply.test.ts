@@ -1,9 +1,10 @@
 /** A state machine that applies a request in several asynchronous steps. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Entry } from '../../src/core/entry.ts';
+import type { AppliedState, Commands } from '../../src/ports/state-machine.ts';
 import type { ReadConsistency } from '../../src/rpc/reader.ts';
-import { type MemberParts, startCluster } from '../support/cluster.ts';
+import { type KvRequest, type KvResponse, type MemberParts, startCluster } from '../support/cluster.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 import { override } from '../support/override.ts';
 
@@ -16,18 +17,17 @@ test('never exposes a partially applied request to reads or snapshots', async (t
   const half = new Set<number>();
   const slowly = (parts: MemberParts, id: number): MemberParts => {
     const { stateMachine } = parts;
-    const apply = async (entries: readonly Entry[]) => {
+    const apply = async (commands: Commands<KvRequest, KvResponse>) => {
       half.add(id);
       for (let i = 0; i < 3; i++) {
         await turn();
       }
-      const responses = await stateMachine.apply(entries);
+      await stateMachine.apply(commands);
       half.delete(id);
-      return responses;
     };
-    const snapshot = async () => {
+    const snapshot = async (applied: AppliedState) => {
       seen.push(half.has(id));
-      return await stateMachine.snapshot();
+      return await stateMachine.snapshot(applied);
     };
     return { ...parts, stateMachine: override(stateMachine, { apply, snapshot }) };
   };

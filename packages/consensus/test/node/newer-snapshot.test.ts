@@ -9,9 +9,8 @@ const NEXT_FORMAT = 'next/1';
 /** Simulates the next release, which writes the same state in a different format. */
 function ofNextRelease({ stateMachine, ...parts }: MemberParts): MemberParts {
   const next = override(stateMachine, {
-    snapshotFormats: [NEXT_FORMAT],
-    snapshot: async () => override(await stateMachine.snapshot(), { codecId: NEXT_FORMAT }),
-    verify: async () => undefined,
+    snapshotFormat: { ids: [NEXT_FORMAT] },
+    snapshot: async (applied) => override(await stateMachine.snapshot(applied), { codecId: NEXT_FORMAT }),
   });
   return { ...parts, stateMachine: next };
 }

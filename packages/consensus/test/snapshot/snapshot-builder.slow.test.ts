@@ -52,7 +52,7 @@ async function makeKit(options: KitOptions = {}) {
     options.lastBytes ?? 0,
   );
   const apply = (toIndex: number): void => {
-    void machine.apply(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1).map(unbatched));
+    machine.applyEntries(entries(1, machine.applied().lastApplied.index + 1, toIndex + 1).map(unbatched));
     builder.onApplied(toIndex);
   };
   return Object.assign(kit, { builder, apply });

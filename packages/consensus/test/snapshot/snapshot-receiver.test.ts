@@ -19,6 +19,7 @@ import { entries, watch } from '../support/fake-node.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime, settle } from '../support/fake-time.ts';
+import { override } from '../support/override.ts';
 import { makeCalls } from '../support/waiting-calls.ts';
 import { UNOBSERVED, wrapState } from '../support/wrap-state.ts';
 
@@ -37,9 +38,10 @@ async function makeKit(inner?: SnapshotStore) {
   const installed: number[] = [];
   const refused: string[] = [];
   const room = { bytes: 1000 };
+  const wrapped = wrapState(machine);
   const applier = new Applier(
     {
-      ...wrapState(machine),
+      ...wrapped,
       logStore,
       cache,
       clock: time,
@@ -57,7 +59,7 @@ async function makeKit(inner?: SnapshotStore) {
   const receiver = new SnapshotReceiver({
     timers: time,
     config: { storageTimeoutMs: 30_000 },
-    stateMachine: machine,
+    stateMachine: override(machine, { restore: (...given) => wrapped.stateMachine.restore(...given) }),
     snapshotStore: snapshots,
     logStore,
     cache,

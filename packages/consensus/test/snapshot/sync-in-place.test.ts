@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
-import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
+import { ReplicatedState } from '../../src/apply/replicated-state.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { logId } from '../../src/core/ids.ts';
 import { SnapshotBuilder } from '../../src/snapshot/snapshot-builder.ts';
@@ -195,7 +195,7 @@ test('ignores syncInPlace for a state that is not durable', () => {
   const codec = new CheckedCodec(msgpackCodec<unknown, unknown>(), {}, 1000);
   const isSynced = (isDurable: boolean): boolean => {
     const inner = Object.assign(new FakeStateMachine(), { isDurable, syncInPlace: async () => 0 });
-    return new SessionStateMachine(inner, codec).syncInPlace !== undefined;
+    return new ReplicatedState(inner, codec).syncInPlace !== undefined;
   };
   assert.deepEqual([isSynced(false), isSynced(true)], [false, true]);
 });

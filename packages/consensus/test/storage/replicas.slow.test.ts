@@ -2,12 +2,14 @@
  * Applies the same random requests to three replicas: one that never stops, one that restarts, and one that joins from
  * a snapshot. All three must end up with the same state.
  */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
+import type { StateReadTransaction } from '../../../lmdb/src/state-transaction.ts';
 import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
 import { differenceOf } from '../../../testing/src/conformance/same-value.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
@@ -15,9 +17,9 @@ import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { Codec } from '../../src/ports/codec.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
 import { collect } from '../support/collect.ts';
+import { Driven } from '../support/driven.ts';
 import { randomName, randomValue } from '../support/random-values.ts';
 
 const REQUESTS = 40;
@@ -30,7 +32,7 @@ interface Request {
   readonly value: unknown;
 }
 
-type Machine = StateMachine<Request, unknown>;
+type Machine = Driven<Request, unknown>;
 
 /** The storage of one replica. */
 interface ReplicaStorage {
@@ -86,13 +88,15 @@ function isLeaf(value: object): boolean {
 }
 
 function memoryStorage(): ReplicaStorage {
-  let machine: MemStateMachine<Map<string, unknown>, Request, unknown>;
+  let machine: Driven<Request, unknown, Map<string, unknown>>;
   return {
     make: () => {
-      machine = new MemStateMachine<Map<string, unknown>, Request, unknown>({
-        initialState: () => new Map(),
-        apply: act,
-      });
+      machine = new Driven(
+        new MemStateMachine<Map<string, unknown>, Request, unknown>({
+          initialState: () => new Map(),
+          apply: act,
+        }),
+      );
       return machine;
     },
     state: () => machine.state,
@@ -102,24 +106,26 @@ function memoryStorage(): ReplicaStorage {
 
 function diskStorage(): ReplicaStorage {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-replica-'));
-  let machine: LmdbStateMachine<Request, unknown>;
+  let machine: Driven<Request, unknown, StateReadTransaction>;
   return {
     make: () => {
-      machine = new LmdbStateMachine<Request, unknown>({
-        directory,
-        apply(transaction, request) {
-          const rows = transaction.table<string, unknown>('rows');
-          return act(
-            {
-              get: (key) => rows.get(key),
-              // A row cannot be `undefined`.
-              set: (key, value) => rows.put(key, value ?? null) as unknown as Map<string, unknown>,
-              delete: (key) => rows.remove(key) === undefined,
-            },
-            request,
-          );
-        },
-      });
+      machine = new Driven(
+        new LmdbStateMachine<Request, unknown>({
+          directory,
+          apply(transaction, request) {
+            const rows = transaction.table<string, unknown>('rows');
+            return act(
+              {
+                get: (key) => rows.get(key),
+                // A row cannot be `undefined`.
+                set: (key, value) => rows.put(key, value ?? null) as unknown as Map<string, unknown>,
+                delete: (key) => rows.remove(key) === undefined,
+              },
+              request,
+            );
+          },
+        }),
+      );
       return machine;
     },
     state: () => machine.read((transaction) => [...transaction.table<string, unknown>('rows').range()]),
@@ -154,7 +160,7 @@ async function differenceAfter(seed: number, makeStorage: () => ReplicaStorage):
   try {
     const [steady, first, joined] = storages.map((storage) => storage.make()) as [Machine, Machine, Machine];
     for (const machine of [steady, first, joined]) {
-      await machine.open(codec, LOG_IDENTITY);
+      await machine.open(LOG_IDENTITY);
     }
     await first.apply(entries.slice(0, restartAt));
     const restarted = await restart(first, storages[1]);
@@ -181,14 +187,14 @@ async function differenceAfter(seed: number, makeStorage: () => ReplicaStorage):
 }
 
 async function restart(machine: Machine, storage: ReplicaStorage): Promise<Machine> {
-  if (machine.isDurable) {
+  if (machine.replicated.isDurable) {
     await machine.close();
     const next = storage.make();
-    await next.open(codec, LOG_IDENTITY);
+    await next.open(LOG_IDENTITY);
     return next;
   }
   const next = storage.make();
-  await next.open(codec, LOG_IDENTITY);
+  await next.open(LOG_IDENTITY);
   await copyState(machine, next);
   await machine.close();
   return next;

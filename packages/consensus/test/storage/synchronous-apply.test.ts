@@ -7,6 +7,7 @@ import { normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { startNode } from '../../src/index.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
+import { Driven } from '../support/driven.ts';
 
 type State = Map<string, number>;
 
@@ -35,12 +36,14 @@ describe('an apply that returns a promise', () => {
   });
 
   test('stops an in-memory state machine, whose state the promise could still modify', async () => {
-    const machine = new MemStateMachine<State, null, unknown>({
-      initialState,
-      apply: () => Promise.reject(new Error()),
-    });
+    const machine = new Driven(
+      new MemStateMachine<State, null, unknown>({
+        initialState,
+        apply: () => Promise.reject(new Error()),
+      }),
+    );
     const codec = msgpackCodec<null, unknown>();
-    await machine.open(codec);
+    await machine.open();
     const entry = normalEntry(logId(1, 1), 0, codec.encodeRequest(null));
     assert.throws(
       () => machine.apply([entry]),

@@ -4,7 +4,15 @@ import type { Entry } from '../../src/core/entry.ts';
 import { NO_LOG_ID } from '../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
-import type { AppliedState, ContentChecksum, StateMachine, StateSnapshot } from '../../src/ports/state-machine.ts';
+import type { ApplyContext } from '../../src/ports/apply-function.ts';
+import type {
+  AppliedState,
+  Command,
+  Commands,
+  SnapshotFormat,
+  StateMachine,
+  StateSnapshot,
+} from '../../src/ports/state-machine.ts';
 import { Gate } from './fake-gate.ts';
 
 export type StateMachineCall = 'open' | 'apply' | 'snapshot' | 'chunk' | 'restore' | 'close';
@@ -17,19 +25,20 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
   readonly gate: Gate<StateMachineCall> = new Gate<StateMachineCall>();
   /** The applied requests. */
   state: string[] = [];
-  /** Every entry that was passed to `apply`, in order and across restarts. */
-  readonly journal: Entry[] = [];
-  /** The number of entries in each `apply` call. */
+  /** The context of every command that was executed, in order and across restarts. */
+  readonly journal: ApplyContext[] = [];
+  /** The number of commands in each `apply` call. */
   readonly batches: number[] = [];
   openViews = 0;
-  /** Called before each entry is applied. It may throw or advance time. */
-  onApply: (entry: Entry) => void = () => undefined;
-  /** Overrides the return value of `apply`. */
+  /** Called before each command is executed. It may throw or advance time. */
+  onApply: (context: ApplyContext, request: string) => void = () => undefined;
+  /** Overrides the responses of an `apply` call. */
   answer: ((results: readonly unknown[]) => readonly unknown[]) | null = null;
   /** The chunk size of snapshots. */
   chunkBytes = 16;
   /** If true, the state survives `close`, like a state on disk. */
   isDurable = false;
+  snapshotFormat: SnapshotFormat = { checksumOf: async (method, chunks) => ({ method, value: await textOf(chunks) }) };
   #applied: AppliedState = INITIAL;
 
   async open(): Promise<AppliedState> {
@@ -51,16 +60,28 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
     this.state = [...state];
   }
 
-  apply(entries: readonly Entry[]): readonly unknown[] | Promise<readonly unknown[]> {
+  apply(commands: Commands<unknown, unknown>): void | Promise<void> {
     const held = this.gate.enter('apply');
-    this.batches.push(entries.length);
-    if (held === null) {
-      return this.#applyAll(entries);
+    const taken: Command<unknown>[] = [];
+    for (let command = commands.next(); command !== null; command = commands.next()) {
+      taken.push(command);
     }
-    return held.then(() => this.#applyAll(entries));
+    this.batches.push(taken.length);
+    return held === null ? this.#applyAll(commands, taken) : held.then(() => this.#applyAll(commands, taken));
   }
 
-  async snapshot(): Promise<StateSnapshot> {
+  /** Changes the state as these entries would, each of which has one bare request. */
+  applyEntries(entries: readonly Entry[]): void {
+    for (const { logId, timeMs, kind, payload, membership } of entries) {
+      const stored = membership === null ? this.#applied.membership : { logId, membership };
+      this.#applied = { lastApplied: logId, lastTimeMs: timeMs, membership: stored };
+      if (kind === 'normal') {
+        this.state.push(decodeText(payload));
+      }
+    }
+  }
+
+  async snapshot(): Promise<StateSnapshot & { readonly applied: AppliedState }> {
     await this.gate.enter('snapshot');
     this.openViews += 1;
     const bytes = encodeText(JSON.stringify(this.state));
@@ -88,10 +109,6 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
-  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
-    return { method: codecId, value: await textOf(chunks) };
-  }
-
   async close(): Promise<void> {
     await this.gate.enter('close');
   }
@@ -103,29 +120,17 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
     }
   }
 
-  #applyAll(entries: readonly Entry[]): readonly unknown[] {
-    const results = entries.map((entry) => this.#applyOne(entry));
-    return this.answer === null ? results : this.answer(results);
-  }
-
-  #applyOne(entry: Entry): unknown {
-    this.onApply(entry);
-    this.journal.push(entry);
-    const { lastApplied, membership } = this.#applied;
-    if (entry.logId.index !== lastApplied.index + 1) {
-      throw new Error(`entry ${entry.logId.index} does not follow ${lastApplied.index}`);
+  #applyAll(commands: Commands<unknown, unknown>, taken: readonly Command<unknown>[]): void {
+    const responses = taken.map(({ request, context }) => {
+      this.onApply(context, String(request));
+      this.journal.push(context);
+      this.state.push(String(request));
+      return `done ${request}`;
+    });
+    this.#applied = commands.applied;
+    for (const response of this.answer?.(responses) ?? responses) {
+      commands.respond(response);
     }
-    this.#applied = {
-      lastApplied: entry.logId,
-      lastTimeMs: entry.timeMs,
-      membership: entry.membership === null ? membership : { logId: entry.logId, membership: entry.membership },
-    };
-    if (entry.kind !== 'normal') {
-      return undefined;
-    }
-    const text = decodeText(entry.payload);
-    this.state.push(text);
-    return `done ${text}`;
   }
 }
 

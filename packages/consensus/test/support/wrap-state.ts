@@ -1,17 +1,25 @@
 /** Connects a state machine to the library without a whole node. */
+import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
 import type { ApplierDeps } from '../../src/apply/applier.ts';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
-import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
+import { ReplicatedState } from '../../src/apply/replicated-state.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { textCodec } from './fake-ports.ts';
 
 /** Wraps the state machine as a node does. Its requests are strings. */
 export function wrapState(machine: StateMachine<unknown, unknown>): {
-  readonly stateMachine: SessionStateMachine;
+  readonly stateMachine: ReplicatedState;
   readonly codec: CheckedCodec;
 } {
   const codec = new CheckedCodec(textCodec, machine, 1_000_000);
-  return { stateMachine: new SessionStateMachine(machine, codec), codec };
+  return { stateMachine: new ReplicatedState(machine, codec), codec };
+}
+
+/** Like `wrapState`, but also opens the state machine. */
+export async function openState(machine: StateMachine<unknown, unknown>): Promise<ReturnType<typeof wrapState>> {
+  const wrapped = wrapState(machine);
+  await wrapped.stateMachine.open(LOG_IDENTITY);
+  return wrapped;
 }
 
 /** The callbacks of an applier that nothing observes. */

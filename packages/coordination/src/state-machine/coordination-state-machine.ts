@@ -1,9 +1,10 @@
 /** Adapts the key-value store to the state machine interface of zlayer-consensus, in memory or on disk. */
+
 import { StorageError } from 'zlayer-consensus';
 import type {
   AppliedState,
-  Codec,
-  ContentChecksum,
+  Commands,
+  SnapshotFormat,
   SnapshotMeta,
   StateMachine,
   StateSnapshot,
@@ -44,9 +45,7 @@ export type Apply = (tables: Tables, request: Request) => Response;
 
 /** The underlying state machine, which stores the tables. */
 export interface TablesMachine extends StateMachine<Request, Response> {
-  readonly snapshotFormats: readonly string[];
-  readonly verify: NonNullable<StateMachine<Request, Response>['verify']>;
-  readonly checksumOf: NonNullable<StateMachine<Request, Response>['checksumOf']>;
+  readonly snapshotFormat: SnapshotFormat;
   flush?(): Promise<number>;
   /** The tables are valid only until `read` returns. */
   readTables<T>(read: (tables: ReadTables) => T): T;
@@ -65,7 +64,7 @@ export interface TablesMachine extends StateMachine<Request, Response> {
  */
 export class CoordinationStateMachine implements StateMachine<Request, Response, CoordinationStateMachine> {
   readonly isDurable: boolean;
-  readonly readsByCodec = true;
+  readonly snapshotFormat: SnapshotFormat;
   readonly records?: NonNullable<TablesMachine['records']>;
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;
@@ -104,6 +103,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
       return applyRequests(tables, [request], onApplied)[0] as SingleResponse;
     });
     this.isDurable = this.#machine.isDurable;
+    this.snapshotFormat = this.#machine.snapshotFormat;
     if (this.#machine.records !== undefined) {
       this.records = () => this.#machine.records?.() ?? [];
     }
@@ -199,20 +199,16 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#feed.watch(request, options);
   }
 
-  async open(codec: Codec<Request, Response>, identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
+  async open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState | undefined> {
     this.#feed.open();
     this.#settings.clear();
-    const applied = await this.#machine.open(codec, identity, options);
+    const applied = await this.#machine.open(identity, options);
     this.#requireLayout();
-    return applied;
+    return applied ?? undefined;
   }
 
   async checkFiles(): Promise<void> {
     await this.#machine.checkFiles?.();
-  }
-
-  applied(): AppliedState {
-    return this.#machine.applied();
   }
 
   /** Revisions are fencing tokens and watch positions, so they must keep increasing across a recovery. */
@@ -221,16 +217,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return { type: 'compact', revision: bumpIndex };
   }
 
-  apply(...call: Parameters<TablesMachine['apply']>): ReturnType<TablesMachine['apply']> {
-    return this.#machine.apply(...call);
+  apply(commands: Commands<Request, Response>): void | Promise<void> {
+    return this.#machine.apply(commands);
   }
 
-  snapshot(): Promise<StateSnapshot> {
-    return this.#machine.snapshot();
-  }
-
-  get snapshotFormats(): readonly string[] {
-    return this.#machine.snapshotFormats;
+  snapshot(applied: AppliedState): Promise<StateSnapshot> {
+    return this.#machine.snapshot(applied);
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -239,14 +231,6 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     this.#settings.clear();
     this.#feed.interrupt();
     this.#resetLeases();
-  }
-
-  verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    return this.#machine.verify(meta, codecId, chunks);
-  }
-
-  checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
-    return this.#machine.checksumOf(codecId, chunks);
   }
 
   close(): Promise<void> {

@@ -1,7 +1,8 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
-import { ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
+import assert from 'node:assert/strict';
+import { ConsensusNodeBuilder, FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
 import { guardLogger } from 'zlayer-consensus/internal';
-import type { Entry } from 'zlayer-consensus/ports';
+import type { Command } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
@@ -25,7 +26,7 @@ export interface MemberDeps {
   readonly network: VirtualNetwork;
   readonly random: SeededRandom;
   readonly peers: readonly string[];
-  readonly onApplied: (entry: Entry, response: Response | undefined) => void;
+  readonly onApplied: (index: LogIndex, request: Request, response: Response) => void;
   readonly onUp: (incarnation: Incarnation) => void;
   readonly onFailed: (error: unknown) => void;
 }
@@ -102,15 +103,29 @@ export class Member {
 
   #watched(state: CoordinationStateMachine, process: SimProcess): CoordinationStateMachine {
     const apply = state.apply.bind(state);
-    const watchedApply: typeof apply = async (entries) => {
-      const responses = await apply(entries);
-      for (const [position, entry] of entries.entries()) {
-        // The cast is safe: this state machine never fails an individual entry.
+    const watchedApply: typeof apply = async (commands) => {
+      const executed: [LogIndex, Request, Response][] = [];
+      let current: Command<Request> | null = null;
+      await apply({
+        get applied() {
+          return commands.applied;
+        },
+        changedRecords: () => commands.changedRecords(),
+        next: () => {
+          current = commands.next();
+          return current;
+        },
+        respond: (response) => {
+          commands.respond(response);
+          assert.ok(current !== null && !(response instanceof FailedRequest));
+          executed.push([current.context.logId.index, current.request, response]);
+        },
+      });
+      for (const each of executed) {
         if (process.isAlive) {
-          this.#deps.onApplied(entry, responses[position] as Response | undefined);
+          this.#deps.onApplied(...each);
         }
       }
-      return responses;
     };
     return Object.assign(state, { apply: watchedApply });
   }

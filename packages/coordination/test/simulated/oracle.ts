@@ -1,14 +1,13 @@
 /** The oracle for responses: the reference model applies the committed entries in order. */
 import assert from 'node:assert/strict';
-import type { Entry } from 'zlayer-consensus/ports';
-import type { RangeRequest, RangeResponse, Response, SingleRequest } from '../../src/core/requests.ts';
-import { codec } from '../support/machines.ts';
+import type { RangeRequest, RangeResponse, Request, Response, SingleRequest } from '../../src/core/requests.ts';
 import { ReferenceStore } from '../support/reference-store.ts';
 
 export class Oracle {
   readonly store: ReferenceStore = new ReferenceStore();
-  /** The expected response for each log index; `null` for entries without a request. */
-  readonly #responses: (Response | null)[] = [];
+  /** The expected response for each log index that has a request. */
+  readonly #responses = new Map<number, Response>();
+  #lastIndex = 0;
   /** The highest revision that any client has seen. */
   #knownRevision = 0;
 
@@ -16,17 +15,17 @@ export class Oracle {
     return this.#knownRevision;
   }
 
-  /** Checks an entry that a node has applied. Returns whether that node was the first to apply it. */
-  applied({ logId: { index }, kind, payload }: Entry, response: Response | undefined): boolean {
-    const isNew = index > this.#responses.length;
+  /** Checks a request that a node has applied. Returns whether that node was the first to apply it. */
+  applied(index: number, request: Request, response: Response): boolean {
+    const isNew = !this.#responses.has(index);
     if (isNew) {
-      assert.equal(index, this.#responses.length + 1, 'an entry was skipped');
+      assert.ok(index > this.#lastIndex, 'another node has skipped this request');
+      this.#lastIndex = index;
       // Safe: the workloads send no batches.
-      const request = kind === 'normal' ? (codec.decodeRequest(payload) as SingleRequest) : null;
-      this.#responses.push(request && this.store.apply(request));
+      this.#responses.set(index, this.store.apply(request as SingleRequest));
     }
-    const expected = this.#responses[index - 1] ?? undefined;
-    assert.deepEqual(response?.type === 'rejected' ? { ...response, message: '' } : response, expected);
+    const expected = this.#responses.get(index);
+    assert.deepEqual(response.type === 'rejected' ? { ...response, message: '' } : response, expected);
     return isNew;
   }
 

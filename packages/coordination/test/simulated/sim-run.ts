@@ -52,8 +52,8 @@ export class SimRun {
         network: this.#network,
         random: random.fork(id),
         peers: IDS.map((each) => addressOf(each)),
-        onApplied: (entry, response) => {
-          this.#guard(() => this.oracle.applied(entry, response) && this.holders.check(this.oracle.store));
+        onApplied: (index, request, response) => {
+          this.#guard(() => this.oracle.applied(index, request, response) && this.holders.check(this.oracle.store));
         },
         onUp: (incarnation) => this.#use(incarnation),
         onFailed: (error) => this.#fail(error),

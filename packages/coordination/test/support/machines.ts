@@ -1,9 +1,11 @@
 /** Runs state machines directly, without a node. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { Codec, Entry } from 'zlayer-consensus/ports';
+import { Driven } from '../../../consensus/test/support/driven.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
 import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
@@ -30,17 +32,19 @@ export const backends = {
 /** An open state machine and its log position. */
 export class Machine {
   readonly state: CoordinationStateMachine;
+  readonly #driver: Driven<Request, Response>;
   readonly #backend: Backend;
   #index = 0;
 
   constructor(backend: Backend) {
     this.#backend = backend;
     this.state = backend.make();
+    this.#driver = new Driven(this.state);
   }
 
   static async open(backend: Backend): Promise<Machine> {
     const machine = new Machine(backend);
-    await machine.state.open(codec, IDENTITY);
+    await machine.#driver.open(IDENTITY);
     return machine;
   }
 
@@ -48,17 +52,17 @@ export class Machine {
   async apply(...requests: readonly Request[]): Promise<readonly Response[]> {
     const entries = requests.map((request, offset) => entryOf(this.#index + 1 + offset, request));
     this.#index += requests.length;
-    const responses = await this.state.apply(entries);
+    const responses = await this.#driver.apply(entries);
     // Safe: none of these requests makes `apply` throw, and there are no blank entries.
     return responses as readonly Response[];
   }
 
   /** Installs a snapshot of another machine. */
   async copy(other: Machine): Promise<void> {
-    const snapshot = await other.state.snapshot();
+    const snapshot = await other.#driver.snapshot();
     const { lastApplied, lastTimeMs, membership } = snapshot.applied;
     const meta = { id: 'snapshot', lastLogId: lastApplied, lastTimeMs, membership };
-    await this.state.restore(meta, snapshot.codecId, snapshot.chunks());
+    await this.#driver.restore(meta, snapshot.codecId, snapshot.chunks());
     await snapshot.close();
     this.#index = other.#index;
   }

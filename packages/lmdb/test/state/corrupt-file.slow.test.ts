@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { countFlips, runBitFlips } from './bit-flips.ts';
-import { codec, history, historyState, machineIn, makeDirectory, stateOf, untilOnDisk } from './state-kit.ts';
+import { history, historyState, machineIn, makeDirectory, stateOf, untilOnDisk } from './state-kit.ts';
 
 const PAGE_BYTES = 4096;
 const ENTRIES = 100;
@@ -11,7 +11,7 @@ const ENTRIES = 100;
 async function newState(t: TestContext): Promise<{ directory: string; path: string; bytes: Buffer }> {
   const directory = makeDirectory(t);
   const machine = machineIn(directory);
-  await machine.open(codec);
+  await machine.open();
   for (let index = 1; index <= ENTRIES; index += 5) {
     await machine.apply(history(index, index + 5));
     await untilOnDisk(machine);
@@ -24,7 +24,7 @@ async function newState(t: TestContext): Promise<{ directory: string; path: stri
 async function readState(directory: string): Promise<unknown> {
   const machine = machineIn(directory);
   try {
-    await machine.open(codec);
+    await machine.open();
     return stateOf(machine);
   } finally {
     await machine.close();

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError } from '../../../consensus/src/base/errors.ts';
 import { messagesOf } from '../../../testing/src/conformance/expect.ts';
-import { codec, entry, machineIn, stateOf, untilOnDisk } from './state-kit.ts';
+import { entry, machineIn, stateOf, untilOnDisk } from './state-kit.ts';
 
 export interface FlipTask {
   /** A directory created by `writeSampleState`. */
@@ -48,7 +48,7 @@ function rowsFrom(first: number, end: number): Record<string, string> {
 /** Writes rows of all sizes and removes some, so that the file has every kind of page, including free pages. */
 export async function writeSampleState(directory: string): Promise<void> {
   const machine = machineIn(directory);
-  await machine.open(codec);
+  await machine.open();
   let index = 0;
   for (let row = 100; row < 100 + ROWS; row += GROUP_ROWS) {
     index += 1;
@@ -62,7 +62,7 @@ export async function writeSampleState(directory: string): Promise<void> {
 async function inspect(directory: string): Promise<FlipResult> {
   const machine = machineIn(directory);
   try {
-    const { lastApplied } = await machine.open(codec);
+    const { lastApplied } = await machine.open();
     const written = rowsFrom(100 + REMOVED, 100 + ROWS);
     if (lastApplied.index !== ROWS / GROUP_ROWS + 1 || !isDeepStrictEqual(stateOf(machine), written)) {
       return 'wrong';
@@ -71,7 +71,7 @@ async function inspect(directory: string): Promise<FlipResult> {
     // With a corrupt free list, this write could overwrite pages that are in use.
     await machine.apply([entry(lastApplied.index + 1, { set: more })]);
     await machine.close();
-    await machine.open(codec);
+    await machine.open();
     return isDeepStrictEqual(stateOf(machine), { ...written, ...more }) ? 'harmless' : 'wrong';
   } finally {
     await machine.close();

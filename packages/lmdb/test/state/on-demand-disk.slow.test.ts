@@ -19,6 +19,7 @@ import {
   verifyStorage,
 } from '../../../consensus/src/offline/index.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { Driven } from '../../../consensus/test/support/driven.ts';
 import { openStateReader } from '../../src/index.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import {
@@ -75,18 +76,20 @@ test('syncs the name of a state that a killed process installed, before removing
 });
 
 test('reports an upper bound for the snapshot size from a sync, with small and large rows', async (context) => {
-  const machine = new LmdbStateMachine<number, void>({
-    directory: makeDirectory(context),
-    snapshotOnDemand: true,
-    apply: (transaction, length, { logId }) => transaction.table('rows').put(logId.index, 'x'.repeat(length)),
-  });
+  const machine = new Driven(
+    new LmdbStateMachine<number, void>({
+      directory: makeDirectory(context),
+      snapshotOnDemand: true,
+      apply: (transaction, length, { logId }) => transaction.table('rows').put(logId.index, 'x'.repeat(length)),
+    }),
+  );
   const codec = msgpackCodec<number, void>();
-  await machine.open(codec);
+  await machine.open();
   for (const length of [100, 20_000]) {
     const first = machine.applied().lastApplied.index + 1;
     const payload = codec.encodeRequest(length);
     await machine.apply(Array.from({ length: 200 }, (_, i) => normalEntry(logId(1, first + i), 0, payload)));
-    const reportedBytes = (await machine.syncInPlace?.()) ?? 0;
+    const reportedBytes = (await machine.replicated.syncInPlace?.()) ?? 0;
     const view = await machine.snapshot();
     const { byteLength } = await buffer(view.chunks());
     await view.close();

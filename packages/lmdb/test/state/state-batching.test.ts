@@ -4,6 +4,7 @@ import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
 import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
+import { Driven } from '../../../consensus/test/support/driven.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';
@@ -66,11 +67,13 @@ function expectedResults(): unknown[] {
 for (const groupMax of [1, 10, 200]) {
   test(`queues give the same results in batches of up to ${groupMax} requests, whenever the state is written`, async (context) => {
     const codec = msgpackCodec<number, string>();
-    const machine = new LmdbStateMachine<number, string>({
-      directory: makeDirectory(context),
-      apply: (transaction, seed) => work((name) => transaction.table<number, number>(name), seed),
-    });
-    await machine.open(codec);
+    const machine = new Driven(
+      new LmdbStateMachine<number, string>({
+        directory: makeDirectory(context),
+        apply: (transaction, seed) => work((name) => transaction.table<number, number>(name), seed),
+      }),
+    );
+    await machine.open();
     context.after(() => machine.close());
     const random = new SeededRandom(groupMax);
     const results: unknown[] = [];

@@ -10,7 +10,7 @@ import fsPromises from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { LMDB_STATE_CODEC_ID } from '../../src/snapshot-format.ts';
-import { codec, entry, history, historyApplied, machineIn } from './state-kit.ts';
+import { entry, history, historyApplied, machineIn } from './state-kit.ts';
 
 const [mode, directory = '', third = '', fourth = ''] = process.argv.slice(2);
 
@@ -22,7 +22,7 @@ function print(line: string): void {
 async function work(seed: number): Promise<void> {
   const random = new SeededRandom(seed);
   const machine = machineIn(directory);
-  let { index } = (await machine.open(codec)).lastApplied;
+  let { index } = (await machine.open()).lastApplied;
   const save = async (): Promise<void> => {
     const view = await machine.snapshot();
     print(`durable ${view.applied.lastApplied.index}`);
@@ -66,7 +66,7 @@ async function restore(file: string, dieAt: number): Promise<void> {
     }
   };
   const machine = machineIn(directory);
-  await machine.open(codec);
+  await machine.open();
   const names = ['mkdir', 'open', 'readdir', 'rename', 'rm', 'statfs'] as const;
   for (const name of names) {
     // The casts are safe: the wrapper passes its arguments and result through.
@@ -97,7 +97,7 @@ async function restore(file: string, dieAt: number): Promise<void> {
 
 async function fill(): Promise<void> {
   const machine = machineIn(directory);
-  let { index } = (await machine.open(codec)).lastApplied;
+  let { index } = (await machine.open()).lastApplied;
   try {
     for (;;) {
       index += 1;

@@ -4,10 +4,8 @@ import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
 import { SnapshotError } from '../../../consensus/src/base/errors.ts';
-import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import type { StateTable } from '../../src/state-transaction.ts';
 import {
-  codec,
   entry,
   history,
   historyState,
@@ -63,13 +61,9 @@ describe('a corrupt state on disk', () => {
       const directory = await stored(context);
       await tamper(directory, APPLIED_KEY, change);
       const machine = machineIn(directory);
-      await assert.rejects(
-        machine.open(codec),
-        { code: 'CORRUPTION', message: /record of the applied position/ },
-        name,
-      );
+      await assert.rejects(machine.open(), { code: 'CORRUPTION', message: /record of the applied position/ }, name);
       // The directory is released, and nothing in it has changed.
-      await assert.rejects(machineIn(directory).open(codec), { code: 'CORRUPTION' }, name);
+      await assert.rejects(machineIn(directory).open(), { code: 'CORRUPTION' }, name);
     }
   });
 
@@ -95,7 +89,7 @@ describe('a corrupt state on disk', () => {
     await fixture.apply((transaction) => transaction.table<string, unknown>('pairs').put('a', 'x'.repeat(50)));
     await fixture.machine.close();
     await tamper(fixture.directory, Buffer.from('\x02pairs\0\x04a\0', 'latin1'), (row) => flipBit(row, 40));
-    await fixture.machine.open(msgpackCodec());
+    await fixture.machine.open();
     const reads: ((table: StateTable<string, unknown>) => unknown)[] = [
       (table) => table.get('a'),
       (table) => [...table.range()],
@@ -112,7 +106,7 @@ describe('a corrupt state on disk', () => {
       });
       await assert.rejects(apply, { code: 'CORRUPTION', message: /row .* is corrupt/ });
       await fixture.machine.close();
-      await fixture.machine.open(msgpackCodec());
+      await fixture.machine.open();
     }
   });
 
@@ -126,7 +120,7 @@ describe('a corrupt state on disk', () => {
     for (const [name, corrupt] of corruptions) {
       const directory = await stored(context);
       corrupt(join(directory, 'state-1', 'data.mdb'));
-      await assert.rejects(machineIn(directory).open(codec), { code: 'CORRUPTION', message: /data\.mdb is / }, name);
+      await assert.rejects(machineIn(directory).open(), { code: 'CORRUPTION', message: /data\.mdb is / }, name);
       assert.deepEqual(namesIn(directory), ['state-1']);
     }
   });
@@ -134,7 +128,7 @@ describe('a corrupt state on disk', () => {
   test('reports why the directory cannot be used', async (context) => {
     const directory = makeDirectory(context);
     writeFileSync(join(directory, 'file'), '');
-    await assert.rejects(machineIn(join(directory, 'file', 'state')).open(codec), {
+    await assert.rejects(machineIn(join(directory, 'file', 'state')).open(), {
       code: 'STORAGE',
       message: /ENOTDIR/,
     });
@@ -144,11 +138,11 @@ describe('a corrupt state on disk', () => {
     const directory = makeDirectory(context);
     const machine = await openMachine(context, directory);
     const other = machineIn(directory);
-    await assert.rejects(other.open(codec), { code: 'STORAGE', message: /is in use by another process/ });
-    await assert.rejects(machine.open(codec), { code: 'STORAGE', message: /is already open/ });
+    await assert.rejects(other.open(), { code: 'STORAGE', message: /is in use by another process/ });
+    await assert.rejects(machine.open(), { code: 'STORAGE', message: /is already open/ });
     await machine.apply(history(1, 10));
     await machine.close();
-    assert.equal((await other.open(codec)).lastApplied.index, 9);
+    assert.equal((await other.open()).lastApplied.index, 9);
     await other.close();
   });
 

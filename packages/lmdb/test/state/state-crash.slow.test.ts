@@ -7,7 +7,6 @@ import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import {
-  codec,
   history,
   historyApplied,
   historyState,
@@ -50,7 +49,7 @@ function greatest(lines: readonly string[], word: string): number {
 /** Asserts that the state is exactly that after some entry, with no leftover files. Resolves with that index. */
 async function checkState(directory: string): Promise<number> {
   const machine = machineIn(directory);
-  const applied = await machine.open(codec);
+  const applied = await machine.open();
   const { index } = applied.lastApplied;
   assert.deepEqual(stateOf(machine), historyState(index));
   if (index > 0) {
@@ -93,7 +92,7 @@ describe('a state on disk after kill -9', () => {
     const snapshot = join(scratch, 'snapshot');
     writeFileSync(snapshot, Buffer.concat((await take(source)).chunks));
     const old = machineIn(template);
-    await old.open(codec);
+    await old.open();
     await old.apply(history(1, 201));
     await old.close();
 

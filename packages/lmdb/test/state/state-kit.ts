@@ -1,4 +1,5 @@
 /** An `LmdbStateMachine` with simple set and remove requests, and a fixed history with its expected states. */
+
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,10 +9,12 @@ import { type Entry, membershipEntry, normalEntry } from '../../../consensus/src
 import { logId } from '../../../consensus/src/core/ids.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type { Codec } from '../../../consensus/src/ports/codec.ts';
-import type { AppliedState, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
+import type { AppliedState } from '../../../consensus/src/ports/state-machine.ts';
 import { collect } from '../../../consensus/test/support/collect.ts';
+import { Driven } from '../../../consensus/test/support/driven.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import type { StateReadTransaction } from '../../src/state-transaction.ts';
 
 /** Sets or removes keys of one table. */
 export interface Changes {
@@ -19,26 +22,28 @@ export interface Changes {
   readonly remove?: readonly string[];
 }
 
-export type Machine = LmdbStateMachine<Changes, number>;
+export type Machine = Driven<Changes, number, StateReadTransaction>;
 
 export const codec: Codec<Changes, number> = msgpackCodec();
 
 /** The response is the number of changes. */
 export function machineIn(directory: string, options: { readonly fatalApplyErrors?: boolean } = {}): Machine {
-  return new LmdbStateMachine<Changes, number>({
-    ...options,
-    directory,
-    apply(transaction, { set = {}, remove = [] }) {
-      const pairs = transaction.table<string, unknown>('pairs');
-      for (const [key, value] of Object.entries(set)) {
-        pairs.put(key, value);
-      }
-      for (const key of remove) {
-        pairs.remove(key);
-      }
-      return Object.keys(set).length + remove.length;
-    },
-  });
+  return new Driven(
+    new LmdbStateMachine<Changes, number>({
+      ...options,
+      directory,
+      apply(transaction, { set = {}, remove = [] }) {
+        const pairs = transaction.table<string, unknown>('pairs');
+        for (const [key, value] of Object.entries(set)) {
+          pairs.put(key, value);
+        }
+        for (const key of remove) {
+          pairs.remove(key);
+        }
+        return Object.keys(set).length + remove.length;
+      },
+    }),
+  );
 }
 
 /** A directory that is removed when the test ends. */
@@ -58,7 +63,7 @@ export function namesIn(directory: string): readonly string[] {
 /** An open machine, closed when the test ends. */
 export async function openMachine(context: TestContext, directory: string = makeDirectory(context)): Promise<Machine> {
   const machine = machineIn(directory);
-  await machine.open(codec);
+  await machine.open();
   context.after(() => machine.close().catch(() => undefined));
   return machine;
 }
@@ -139,7 +144,7 @@ export async function take(machine: Machine): Promise<Taken> {
   }
 }
 
-export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
+export function metaOf({ applied }: { readonly applied: AppliedState }): SnapshotMeta {
   const { lastApplied, lastTimeMs, membership } = applied;
   return { id: `${lastApplied.term}-${lastApplied.index}`, lastLogId: lastApplied, lastTimeMs, membership };
 }

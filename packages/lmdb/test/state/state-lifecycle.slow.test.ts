@@ -5,7 +5,6 @@ import { open } from 'lmdb';
 import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
 import { collect } from '../../../consensus/test/support/collect.ts';
 import {
-  codec,
   entry,
   history,
   historyApplied,
@@ -164,7 +163,7 @@ describe('a state on disk', () => {
   test('stops at a request that throws with fatalApplyErrors, and keeps nothing of that call', async (context) => {
     const directory = makeDirectory(context);
     const machine = machineIn(directory, { fatalApplyErrors: true });
-    await machine.open(codec);
+    await machine.open();
     await machine.apply(history(1, 101));
     const bad = [entry(101, { set: { new: 1 } }), entry(102, { set: { bad: 1 }, remove: ['x'.repeat(2000)] })];
     await assert.rejects(async () => machine.apply(bad), /failed at entry 1:102: key has/);
@@ -217,7 +216,7 @@ describe('a state on disk', () => {
     await (await machine.snapshot()).close();
     await machine.close();
     const again = machineIn(directory);
-    assert.deepEqual(await again.open(codec), historyApplied(1));
+    assert.deepEqual(await again.open(), historyApplied(1));
     await again.close();
   });
 
@@ -294,7 +293,7 @@ describe('a state on disk', () => {
     assert.throws(() => stateOf(machine), { code: 'STORAGE', message: /is not open/ });
     assert.deepEqual(machine.applied(), historyApplied(100));
     assert.deepEqual(namesIn(directory), ['state-1']);
-    assert.deepEqual(await machine.open(codec), historyApplied(100));
+    assert.deepEqual(await machine.open(), historyApplied(100));
     assert.deepEqual(stateOf(machine), historyState(100));
   });
 
@@ -302,11 +301,11 @@ describe('a state on disk', () => {
     const directory = makeDirectory(context);
     const machine = machineIn(directory);
     await machine.close();
-    const opening = machine.open(codec);
+    const opening = machine.open();
     await machine.close();
     await opening;
     assert.throws(() => stateOf(machine), { code: 'STORAGE' });
-    assert.equal((await machine.open(codec)).lastApplied.index, 0);
+    assert.equal((await machine.open()).lastApplied.index, 0);
     await machine.close();
   });
 });

@@ -5,19 +5,20 @@ import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
 import { normalEntry } from '../../../consensus/src/core/entry.ts';
 import { logId } from '../../../consensus/src/core/ids.ts';
 import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
+import { Driven } from '../../../consensus/test/support/driven.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import type { StateTransaction } from '../../src/state-transaction.ts';
+import type { StateReadTransaction, StateTransaction } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';
 
 /** A state machine that applies whichever function the test passes to `apply`. */
 export class TransactionFixture {
   readonly directory: string;
-  readonly machine: LmdbStateMachine<null, unknown>;
+  readonly machine: Driven<null, unknown, StateReadTransaction>;
   #work: (transaction: StateTransaction) => unknown = () => null;
 
   constructor(directory: string) {
     this.directory = directory;
-    this.machine = new LmdbStateMachine({ directory, apply: (transaction) => this.#work(transaction) });
+    this.machine = new Driven(new LmdbStateMachine({ directory, apply: (transaction) => this.#work(transaction) }));
   }
 
   async apply<T>(work: (transaction: StateTransaction) => T): Promise<T> {
@@ -39,7 +40,7 @@ export class TransactionFixture {
 /** Opens a fixture with an empty state. It is closed when the test ends. */
 export async function openFixture(context: TestContext): Promise<TransactionFixture> {
   const fixture = new TransactionFixture(makeDirectory(context));
-  await fixture.machine.open(msgpackCodec());
+  await fixture.machine.open();
   context.after(() => fixture.machine.close());
   return fixture;
 }

@@ -24,9 +24,9 @@ import {
 import { adaptLogger, fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import {
   type AppliedState,
-  type Codec,
-  type Entry,
+  type Commands,
   IN_PLACE_FORMAT,
+  type SnapshotFormat,
   type SnapshotMeta,
   type StateMachine,
   type StateSnapshot,
@@ -34,7 +34,14 @@ import {
 } from 'zlayer-consensus/ports';
 import { isCorruption } from '../errors.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
-import { appliedAfter, checkBatch, NOTHING_APPLIED } from '../state-machine/entries.ts';
+import {
+  checkBatch,
+  NOTHING_APPLIED,
+  type Outcomes,
+  respondAll,
+  type Step,
+  takeSteps,
+} from '../state-machine/entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import { type CopyTarget, Fetcher } from './fetcher.ts';
@@ -44,8 +51,6 @@ export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;
 }
 
-type Results = readonly (ApplyOutcome | undefined)[];
-
 /** Bounds of the exponential backoff between attempts to fetch a copy. */
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 10_000;
@@ -54,7 +59,14 @@ const REBUILD_HINT = 'start a new cluster from the best file, using `zlayer-sqli
 
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
-  readonly snapshotFormats: readonly string[] = [IN_PLACE_FORMAT];
+  /**
+   * `verify` fetches the copy, rather than `restore`, so that the node keeps its log and can vote while no donor is
+   * available.
+   */
+  readonly snapshotFormat: SnapshotFormat = {
+    ids: [IN_PLACE_FORMAT],
+    verify: (meta) => this.#catchUp(targetFor(meta), Number.POSITIVE_INFINITY),
+  };
   readonly #file: RemoteFile;
   readonly #options: NodeOptions;
   readonly #logger: Logger;
@@ -62,7 +74,6 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   readonly #markers: FileMarkers;
   readonly #stopping = new AbortController();
   #instanceId: string | null = null;
-  #applied: AppliedState = NOTHING_APPLIED;
   /** The inodes of `db` and `db-wal`. Null while this node itself may replace or remove them. */
   #fileIds: readonly (string | null)[] | null = null;
   /** Serializes applying entries and installing copies. */
@@ -76,12 +87,12 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     this.#markers = new FileMarkers(this.#path);
   }
 
-  async open(codec: Codec<Uint8Array, ApplyOutcome>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(identity: StoreIdentity): Promise<AppliedState> {
     const found = this.#markers.load();
     if (found === 'unverified') {
       this.#markers.markSuspect(found);
     }
-    await this.#file.open(codec, identity);
+    await this.#file.open(identity);
     this.#instanceId = identity.instanceId;
     this.#fileIds = await this.#readFileIds();
     if (found === 'intact' || (await this.#compare(found === 'corrupt'))) {
@@ -89,12 +100,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     }
     // If the file may be ahead of the log, report nothing as applied. The library then resumes from its snapshot,
     // whereas it would reject a state that is ahead of its log.
-    this.#applied = this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
-    return this.#applied;
-  }
-
-  applied(): AppliedState {
-    return this.#applied;
+    return this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
   }
 
   validate(entry: unknown): void {
@@ -103,34 +109,24 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     releaseBuffer(entry);
   }
 
-  async apply(entries: readonly Entry[]): Promise<Results> {
-    const applied = entries.reduce(appliedAfter, this.#applied);
-    let results: Results;
+  async apply(commands: Commands<Uint8Array, ApplyOutcome>): Promise<void> {
+    const steps = takeSteps(commands);
+    let results: Outcomes;
     try {
-      results = await this.#serialized(() => this.#applyNew(entries));
+      results = await this.#serialized(() => this.#applyNew(steps));
     } catch (error) {
       if (!isCorruption(error)) {
         throw error;
       }
-      await this.#repair(error, applied);
-      results = entries.map(resultOfDuplicate);
+      await this.#repair(error, commands.applied);
+      results = steps.map(resultOfDuplicate);
     }
-    this.#applied = applied;
-    return results;
+    respondAll(commands, results);
   }
 
   async snapshot(): Promise<StateSnapshot> {
-    const applied = this.#applied;
     await this.#file.persist();
-    return { applied, codecId: IN_PLACE_FORMAT, async *chunks() {}, close: async () => undefined };
-  }
-
-  /**
-   * Fetches the copy here rather than in `restore`, so that the node keeps its log and can vote while no donor is
-   * available.
-   */
-  verify(meta: SnapshotMeta): Promise<void> {
-    return this.#catchUp(targetFor(meta), Number.POSITIVE_INFINITY);
+    return { codecId: IN_PLACE_FORMAT, async *chunks() {}, close: async () => undefined };
   }
 
   /**
@@ -138,7 +134,6 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
    */
   async restore(meta: SnapshotMeta): Promise<void> {
     await this.#catchUp(targetFor(meta), this.#copyTimeoutMs);
-    this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   }
 
   /**
@@ -185,21 +180,21 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     return resolveConfig(this.#options.config).storageTimeoutMs;
   }
 
-  async #applyNew(entries: readonly Entry[]): Promise<Results> {
+  async #applyNew(steps: readonly Step[]): Promise<Outcomes> {
     const { index, term } = this.#file.applied.lastApplied;
-    const known = entries.filter(({ logId }) => logId.index <= index);
-    if (known.some(({ logId }) => logId.term > term)) {
+    const known = steps.filter(({ applied }) => applied.lastApplied.index <= index);
+    if (known.some(({ applied }) => applied.lastApplied.term > term)) {
       throw new StorageError(
         `the database contains entries that the log has lost, for example through \`recover-quorum\`: ${REBUILD_HINT}`,
       );
     }
-    if (known.length === entries.length) {
+    if (known.length === steps.length) {
       return known.map(resultOfDuplicate);
     }
     if (this.#markers.isAhead) {
       this.#markers.markCaughtUp();
     }
-    return [...known.map(resultOfDuplicate), ...(await this.#file.apply(entries.slice(known.length)))];
+    return [...known.map(resultOfDuplicate), ...(await this.#file.apply(steps.slice(known.length)))];
   }
 
   /**
@@ -285,6 +280,6 @@ function targetFor({ lastLogId, membership: { membership } }: SnapshotMeta): Cop
   return { atLeast: lastLogId.index, membership, needsMajority: false };
 }
 
-function resultOfDuplicate({ kind }: Entry): ApplyOutcome | undefined {
-  return kind === 'normal' ? 'duplicate' : undefined;
+function resultOfDuplicate({ batch }: Step): ApplyOutcome | undefined {
+  return batch === null ? undefined : 'duplicate';
 }

@@ -1,5 +1,7 @@
 /** Helpers for log entries and applied state, shared by the consensus thread and the application thread. */
-import type { AppliedState, Entry } from 'zlayer-consensus/ports';
+import type { AppliedState, Commands } from 'zlayer-consensus/ports';
+
+import type { ApplyOutcome } from '../replica/replica.ts';
 
 /** Identifies snapshots that consist of a database file. */
 export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
@@ -12,10 +14,34 @@ export function checkBatch(entry: unknown): asserts entry is Uint8Array {
   throw new TypeError('the proposal is not a transaction batch: use `Database.transaction` instead of `propose`');
 }
 
-/** Returns the applied state after one more entry. */
-export function appliedAfter(applied: AppliedState, { logId, timeMs, membership }: Entry): AppliedState {
-  const known = membership === null ? applied.membership : { logId, membership };
-  return { lastApplied: logId, lastTimeMs: timeMs, membership: known };
+/** A batch to apply, and the position that the file has afterwards. Without a batch, only the position changes. */
+export interface Step {
+  readonly batch: Uint8Array | null;
+  readonly applied: AppliedState;
+}
+
+/** The outcome of each step; `undefined` for a step without a batch. */
+export type Outcomes = readonly (ApplyOutcome | undefined)[];
+
+/** Takes all commands of a call at once, because they are applied together. */
+export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonly Step[] {
+  const steps: Step[] = [];
+  for (let command = commands.next(); command !== null; command = commands.next()) {
+    // An empty batch is rejected like any other invalid one.
+    const batch = command.request instanceof Uint8Array ? command.request : new Uint8Array(0);
+    steps.push({ batch, applied: commands.applied });
+  }
+  const { applied } = commands;
+  const isLast = steps.at(-1)?.applied.lastApplied.index === applied.lastApplied.index;
+  return isLast ? steps : [...steps, { batch: null, applied }];
+}
+
+export function respondAll(commands: Commands<Uint8Array, ApplyOutcome>, outcomes: Outcomes): void {
+  for (const outcome of outcomes) {
+    if (outcome !== undefined) {
+      commands.respond(outcome);
+    }
+  }
 }
 
 export const NOTHING_APPLIED: AppliedState = {

@@ -17,8 +17,8 @@ import {
 } from 'zlayer-consensus';
 import type {
   AppliedState,
-  Codec,
-  Entry,
+  Commands,
+  SnapshotFormat,
   SnapshotMeta,
   StateMachine,
   StateSnapshot,
@@ -44,12 +44,15 @@ import { pause } from '../system/pause.ts';
 import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
 import { DeferredFlush } from './deferred-flush.ts';
 import {
-  appliedAfter,
   checkBatch,
   decodeAppliedState,
   encodeAppliedState,
   NOTHING_APPLIED,
+  type Outcomes,
+  respondAll,
   SNAPSHOT_CODEC_ID,
+  type Step,
+  takeSteps,
 } from './entries.ts';
 import { NodeMetadata } from './node-metadata.ts';
 
@@ -60,8 +63,6 @@ const RETRY_MS = 20;
 
 /** Errors that are reported to the caller immediately instead of being retried. */
 const FINAL: ReadonlySet<ErrorCode> = new Set(['PAYLOAD_TOO_LARGE', 'NO_SPACE']);
-
-type BatchDecoder = Pick<Codec<Uint8Array, ApplyOutcome>, 'decodeRequest'>;
 
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
@@ -80,12 +81,12 @@ export type FileCondition = 'valid' | 'unverified' | 'disputed';
 
 export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
   readonly isDurable = true;
+  readonly snapshotFormat: SnapshotFormat = { ids: [SNAPSHOT_CODEC_ID] };
   /** Reads the local file. Unlike `read`, it does not fail if the file is behind the applied index. */
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
   readonly #code: UserCode;
   readonly #queue: TransactionQueue;
-  #codec: BatchDecoder | null = null;
   #file: ReplicaFile | null = null;
   #replica: Replica | null = null;
   #metadata: NodeMetadata | null = null;
@@ -211,8 +212,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return query(this.view);
   }
 
-  async open(codec: BatchDecoder, identity: StoreIdentity): Promise<AppliedState> {
-    this.#codec = codec;
+  async open(identity: StoreIdentity): Promise<AppliedState> {
     this.#nodeId = identity.nodeId;
     this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
     const saved = this.#metadata.position;
@@ -238,17 +238,21 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     return this.#applied;
   }
 
-  apply(entries: readonly Entry[]): readonly (ApplyOutcome | undefined)[] {
+  apply(commands: Commands<Uint8Array, ApplyOutcome>): void {
+    respondAll(commands, this.applySteps(takeSteps(commands)));
+  }
+
+  /** Like `apply`, for commands that were taken on another thread. */
+  applySteps(steps: readonly Step[]): Outcomes {
     const file = this.#openFile();
     try {
       this.#flush.assertNotFailed();
       file.assertUsable();
-      const batches = entries.map((entry) => this.#batchIn(entry));
-      const responses = entries.map((entry, at) => {
-        const [batch = null, next = null] = batches.slice(at, at + 2);
-        const response = batch === null ? 'rejected' : this.#applyBatch(batch, entry.logId.index, next);
-        this.#applied = appliedAfter(this.#applied, entry);
-        return entry.kind === 'normal' ? response : undefined;
+      const responses = steps.map(({ batch, applied }, at) => {
+        const next = steps[at + 1]?.batch ?? null;
+        const outcome = batch === null ? undefined : this.#applyBatch(batch, applied.lastApplied.index, next);
+        this.#applied = applied;
+        return outcome;
       });
       this.#limitWal(file);
       return responses;
@@ -260,11 +264,6 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       }
       throw error;
     }
-  }
-
-  #batchIn({ kind, payload }: Entry): Uint8Array | null {
-    const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
-    return request instanceof Uint8Array ? request : null;
   }
 
   #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
@@ -300,7 +299,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   /** Opens a snapshot of the accepted batches. Writes continue while it is read. */
-  async snapshot(): Promise<StateSnapshot> {
+  async snapshot(): Promise<StateSnapshot & { readonly applied: AppliedState }> {
     this.#flush.now();
     const fileSnapshot = this.#openFile().openSnapshot();
     const applied = this.#applied;
@@ -316,10 +315,6 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
         resolve();
       },
     };
-  }
-
-  get snapshotFormats(): readonly string[] {
-    return [SNAPSHOT_CODEC_ID];
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {

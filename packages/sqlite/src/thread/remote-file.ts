@@ -1,21 +1,20 @@
 /** The consensus thread's proxy for the database file, and the handlers that serve it on the application thread. */
 
 import { releaseBuffer } from 'zlayer-consensus/internal';
-import type { AppliedState, Codec, Entry, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
-import type { ApplyOutcome } from '../replica/replica.ts';
-import { appliedAfter, NOTHING_APPLIED, SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
+import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
+import { NOTHING_APPLIED, type Outcomes, SNAPSHOT_CODEC_ID, type Step } from '../state-machine/entries.ts';
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call, Handlers } from './thread-rpc.ts';
 
 /** A handle to a snapshot that is open on the application thread. */
-export interface SnapshotHead extends Pick<StateSnapshot, 'applied'> {
+export interface SnapshotHead {
+  readonly applied: AppliedState;
   readonly id: number;
 }
 
 export class RemoteFile {
   readonly #call: Call;
   #applied: AppliedState = NOTHING_APPLIED;
-  #codec: Codec<Uint8Array, ApplyOutcome> | null = null;
   #restoring: AsyncIterator<Uint8Array> | null = null;
 
   constructor(call: Call) {
@@ -26,25 +25,18 @@ export class RemoteFile {
     return this.#applied;
   }
 
-  async open(codec: Codec<Uint8Array, ApplyOutcome>, identity: StoreIdentity): Promise<void> {
-    this.#codec = codec;
+  async open(identity: StoreIdentity): Promise<void> {
     // Safe, here and below: the casts match the results of `stateHandlers`.
     this.#applied = (await this.#call('open', [identity])) as AppliedState;
   }
 
-  async apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
-    const sent = entries.map((entry) => ({ ...entry, payload: this.#batchIn(entry) }));
-    const transfer = sent.map(({ payload }) => payload.buffer);
-    const results = (await this.#call('apply', [sent], { transfer })) as readonly (ApplyOutcome | undefined)[];
-    this.#applied = entries.reduce(appliedAfter, this.#applied);
-    return results;
-  }
-
-  /** Decodes the payload into a buffer of its own, which can be transferred to the other thread. */
-  #batchIn({ kind, payload }: Entry): Uint8Array<ArrayBuffer> {
-    const request: unknown = kind === 'normal' ? this.#codec?.decodeRequest(payload) : null;
+  /** Transfers the batches to the other thread. The codec has decoded each into a buffer of its own. */
+  async apply(steps: readonly Step[]): Promise<Outcomes> {
     // Safe: the codec never returns shared memory.
-    return request instanceof Uint8Array ? (request as Uint8Array<ArrayBuffer>) : new Uint8Array(0);
+    const transfer = steps.flatMap(({ batch }) => (batch === null ? [] : [batch.buffer as ArrayBuffer]));
+    const outcomes = (await this.#call('apply', [steps], { transfer })) as Outcomes;
+    this.#applied = steps.at(-1)?.applied ?? this.#applied;
+    return outcomes;
   }
 
   async persist(): Promise<void> {
@@ -100,9 +92,6 @@ interface OpenSnapshot {
   readonly chunks: AsyncIterator<Uint8Array>;
 }
 
-/** An identity codec, because `RemoteFile` has already decoded the payloads. */
-const DECODED = { decodeRequest: (batch: Uint8Array): Uint8Array => batch };
-
 /** Returns the handlers that serve `RemoteFile` on the application thread. `call` calls the consensus thread. */
 export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
   const snapshots = new Map<number, OpenSnapshot>();
@@ -118,11 +107,13 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     }
   };
   return {
-    open: (_signal, identity: StoreIdentity) => state.open(DECODED, identity),
-    apply(_signal, entries: readonly Entry[]) {
-      const results = state.apply(entries);
-      for (const { payload } of entries) {
-        releaseBuffer(payload);
+    open: (_signal, identity: StoreIdentity) => state.open(identity),
+    apply(_signal, steps: readonly Step[]) {
+      const results = state.applySteps(steps);
+      for (const { batch } of steps) {
+        if (batch !== null) {
+          releaseBuffer(batch);
+        }
       }
       return results;
     },

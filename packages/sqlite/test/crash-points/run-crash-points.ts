@@ -3,6 +3,7 @@
  * power failure would leave them. A node started on that copy must need no entry from before its last snapshot, and
  * must end up byte-identical to a node that only applied the log.
  */
+
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,6 +17,7 @@ import { FRAME_HEADER_BYTES } from '../../src/file/wal-format.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { type Copied, crash, readSalt } from '../model/crash.ts';
+import { applyEntries } from '../support/steps.ts';
 
 const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const POINTS_PER_SEED = 200;
@@ -57,7 +59,7 @@ async function start(path: string, log: Entry[]): Promise<Node> {
       return 'duplicate';
     },
   });
-  await machine.open(CODEC, { nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
+  await machine.open({ nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
   return { path, machine, snapshotIndex: 0, synced: { salt: '', frames: 0 } };
 }
 
@@ -69,7 +71,7 @@ async function step(random: Random, node: Node, log: readonly Entry[]): Promise<
     // Some transactions are still pending when the node is closed.
     machine.transaction((writer) => writer.exec(text)).catch(({ code }) => assert.match(code, /STOPPED|INDETERMINATE/));
   }
-  machine.apply(log.slice(indexOf(node), indexOf(node) + random.below(6)));
+  applyEntries(machine, log.slice(indexOf(node), indexOf(node) + random.below(6)));
   await setImmediate();
   if (random.once(8)) {
     machine.persist();
@@ -99,7 +101,7 @@ async function checkCrash(
   const restarted = await start(to, []);
   assert.ok(indexOf(restarted) >= node.snapshotIndex, 'the node needs compacted entries');
   for (const each of [restarted, witness]) {
-    each.machine.apply(arrived.slice(indexOf(each)));
+    applyEntries(each.machine, arrived.slice(indexOf(each)));
   }
   assert.equal(restarted.machine.condition, 'valid');
   await restarted.machine.close();

@@ -14,6 +14,7 @@ import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine
 import { UNWATCHED_ENTRIES_MAX } from '../../src/watch/table-changes.ts';
 import { OtherProcess } from '../support/other-process.ts';
 import { newPath } from '../support/replica.ts';
+import { applyEntries } from '../support/steps.ts';
 
 const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const COUNT = sql`SELECT count(*) AS count FROM item`;
@@ -42,7 +43,7 @@ async function openGathering(t: TestContext) {
         return await new Promise(() => undefined);
       },
     });
-    await machine.open(CODEC, { nodeId, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
+    await machine.open({ nodeId, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
     return machine;
   };
   const path = newPath(t);
@@ -50,7 +51,7 @@ async function openGathering(t: TestContext) {
   const applyAll = async (): Promise<void> => {
     await setImmediate();
     for (const machine of [origin, other]) {
-      machine.apply(log.slice(machine.applied().lastApplied.index));
+      applyEntries(machine, log.slice(machine.applied().lastApplied.index));
     }
   };
   const write = async (text: string): Promise<void> => {

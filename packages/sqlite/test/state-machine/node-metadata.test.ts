@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { msgpackCodec } from 'zlayer-consensus';
 import type { Entry, StoreIdentity } from 'zlayer-consensus/ports';
-import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
+import { applyEntries } from '../support/steps.ts';
 
 const IDENTITY: StoreIdentity = { nodeId: 1, clusterName: 'shop', instanceId: 'a', clusterId: 'b' };
 const BLANK: Entry = {
@@ -19,7 +18,7 @@ const BLANK: Entry = {
 
 async function open(path: string, identity: StoreIdentity = IDENTITY): Promise<SqliteStateMachine> {
   const machine = new SqliteStateMachine(path);
-  await machine.open(msgpackCodec<Uint8Array, ApplyOutcome>(), identity);
+  await machine.open(identity);
   return machine;
 }
 
@@ -27,7 +26,7 @@ describe('the node metadata', () => {
   test('restores the applied state after a clean shutdown', async (t) => {
     const path = newPath(t);
     const machine = await open(path);
-    machine.apply([BLANK]);
+    applyEntries(machine, [BLANK]);
     await machine.close();
     const restarted = await open(path);
     assert.deepEqual(restarted.applied().lastApplied, BLANK.logId);

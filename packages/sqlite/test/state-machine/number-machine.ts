@@ -3,11 +3,10 @@
  * inserts it. The first machine to receive a number in a given state executes the transaction, and all other machines
  * in that state reuse its batch.
  */
-import { msgpackCodec } from 'zlayer-consensus';
 import type {
   AppliedState,
-  Codec,
-  Entry,
+  Commands,
+  SnapshotFormat,
   SnapshotMeta,
   StateMachine,
   StateSnapshot,
@@ -18,7 +17,6 @@ import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
-const BATCH_CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'number'`;
 
 /** Batches by previous batch ID and number. */
@@ -27,9 +25,7 @@ const batches = new Map<string, Uint8Array>();
 export class NumberMachine implements StateMachine<number, ApplyOutcome> {
   readonly isDurable = true;
   readonly #machine: SqliteStateMachine;
-  #codec: Codec<number, ApplyOutcome> | null = null;
   #onBatch: (batch: Uint8Array) => void = () => undefined;
-  #lastApply: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
   constructor(path: string) {
@@ -42,8 +38,8 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
     });
   }
 
-  get snapshotFormats(): readonly string[] {
-    return this.#machine.snapshotFormats;
+  get snapshotFormat(): SnapshotFormat {
+    return this.#machine.snapshotFormat;
   }
 
   readNumbers(): unknown {
@@ -51,20 +47,19 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
     return connection.get(HAS_TABLE) === undefined ? [] : connection.all(sql`SELECT * FROM number`);
   }
 
-  open(codec: Codec<number, ApplyOutcome>, identity: StoreIdentity): Promise<AppliedState> {
-    this.#codec = codec;
-    return this.#machine.open(BATCH_CODEC, identity);
+  open(identity: StoreIdentity): Promise<AppliedState> {
+    return this.#machine.open(identity);
   }
 
-  applied(): AppliedState {
-    return this.#machine.applied();
-  }
-
-  /** Serializes concurrent calls. */
-  apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
-    const results = this.#lastApply.then(() => this.#apply(entries));
-    this.#lastApply = results.catch(() => undefined);
-    return results;
+  async apply(commands: Commands<number, ApplyOutcome>): Promise<void> {
+    // A closed machine cannot execute a batch, so let it throw its own error.
+    const command = this.#isClosed ? null : commands.next();
+    const batch = command === null ? null : await this.#batchFor(command.request);
+    const [outcome] = this.#machine.applySteps([{ batch, applied: commands.applied }]);
+    if (outcome !== undefined) {
+      // The suite expects the same result on every machine, including the one that executed the batch.
+      commands.respond(outcome === 'confirmed' ? 'applied' : outcome);
+    }
   }
 
   snapshot(): Promise<StateSnapshot> {
@@ -80,26 +75,11 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
     return this.#machine.close();
   }
 
-  async #apply(entries: readonly Entry[]): Promise<readonly (ApplyOutcome | undefined)[]> {
-    // A closed machine cannot execute a batch, so let it throw its own error.
-    if (this.#isClosed) {
-      return this.#machine.apply(entries);
-    }
-    const results: (ApplyOutcome | undefined)[] = [];
-    for (const entry of entries) {
-      const [result] = this.#machine.apply([entry.kind === 'normal' ? await this.#withBatch(entry) : entry]);
-      // The suite expects the same result on every machine, including the one that executed the batch.
-      results.push(result === 'confirmed' ? 'applied' : result);
-    }
-    return results;
-  }
-
-  async #withBatch(entry: Entry): Promise<Entry> {
-    const number = this.#codec?.decodeRequest(entry.payload) ?? 0;
+  async #batchFor(number: number): Promise<Uint8Array> {
     const key = `${readPosition(this.#machine.connection).batchId} ${number}`;
     const batch = batches.get(key) ?? (await this.#run(number));
     batches.set(key, batch);
-    return { ...entry, payload: BATCH_CODEC.encodeRequest(batch) };
+    return batch;
   }
 
   #run(number: number): Promise<Uint8Array> {

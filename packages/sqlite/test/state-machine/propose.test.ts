@@ -7,6 +7,7 @@ import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { type Proposer, SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
+import { applyEntries } from '../support/steps.ts';
 
 const CODEC = msgpackCodec<Uint8Array, ApplyOutcome>();
 const FULL = new NoSpaceError([1, 2], 1000);
@@ -14,7 +15,7 @@ const FULL = new NoSpaceError([1, 2], 1000);
 async function openWith(t: TestContext, propose: Proposer['propose']): Promise<SqliteStateMachine> {
   const machine = new SqliteStateMachine(newPath(t));
   machine.connect({ propose });
-  await machine.open(CODEC, { nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
+  await machine.open({ nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
   return machine;
 }
 
@@ -30,7 +31,9 @@ describe('a pending batch', () => {
     const created = machine.transaction(create);
     const payload = CODEC.encodeRequest(await proposed);
     const snapshot = await machine.snapshot();
-    machine.apply([{ logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null }]);
+    applyEntries(machine, [
+      { logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null },
+    ]);
     await created;
     assert.deepEqual(machine.connection.all(sql`SELECT * FROM item`), []);
     const copy = newPath(t);
@@ -60,7 +63,9 @@ describe('a batch whose proposal fails', () => {
         throw error;
       }
       const payload = CODEC.encodeRequest(batch);
-      machine.apply([{ logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null }]);
+      applyEntries(machine, [
+        { logId: { term: 1, index: 1 }, count: 1, kind: 'normal', timeMs: 1, payload, membership: null },
+      ]);
       return 'confirmed';
     });
     await machine.transaction(create);

@@ -98,12 +98,14 @@ describe('the node of a database', () => {
 
   test('frees the copies of a large batch immediately, and syncs the WAL in the background', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
-    const apply = t.mock.method(SqliteStateMachine.prototype, 'apply');
+    const apply = t.mock.method(SqliteStateMachine.prototype, 'applySteps');
     const validate = t.mock.method(InPlaceState.prototype, 'validate');
     const syncInBackground = t.mock.method(ReplicaFile.prototype, 'syncInBackground');
     await database.run(sql`INSERT INTO item (text) VALUES (hex(randomblob(1000000)))`);
     assert.deepEqual(database.get(sql`SELECT length(text) AS size FROM item`)?.['size'], 2_000_000);
-    const payloads = apply.mock.calls.flatMap((call) => call.arguments[0].map(({ payload }) => payload));
+    const payloads = apply.mock.calls.flatMap((call) =>
+      call.arguments[0].flatMap(({ batch }) => (batch === null ? [] : [batch])),
+    );
     const checked = validate.mock.calls.map((call) => call.arguments[0]);
     for (const copies of [payloads, checked]) {
       const sizes = copies.map((bytes) => Object(bytes).byteLength);

@@ -250,7 +250,7 @@ export class TestCluster<State, Request, Response> {
     const leader = await this.leader();
     const { index } = await this.run(leader.ensureLinearizable());
     const running = [...this.#machines.values()].filter(({ hasProcess }) => hasProcess);
-    const applied = (): number[] => running.map(({ stateMachine }) => stateMachine?.applied().lastApplied.index ?? 0);
+    const applied = (): number[] => running.map(({ node }) => node?.metrics().lastApplied?.index ?? 0);
     await this.until(() => Math.min(...applied()) >= index && new Set(applied()).size === 1);
     const state = this.state(leader.nodeId);
     for (const { id } of running) {

@@ -1,7 +1,9 @@
 /** The child process of `compareNodeVersions`. It applies the requests and reports the results and the final state. */
+
 import { FailedRequest, msgpackCodec } from 'zlayer-consensus';
 import { logId, normalEntry } from 'zlayer-consensus/core';
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
+import { StateDriver } from '../conformance/state-machine/state-driver.ts';
 
 /** Values are encoded in base64, because different Node.js versions can only exchange JSON messages. */
 export interface ApplyTask {
@@ -27,11 +29,12 @@ async function applyAll({ module, requests }: ApplyTask): Promise<ApplyOutcome> 
   // Safe: the MemStateMachine constructor validates both exports.
   const { initialState, apply } = (await import(module)) as MemStateMachineOptions<unknown, unknown, unknown>;
   const machine = new MemStateMachine({ initialState, apply });
-  await machine.open(codec);
+  const driver = new StateDriver(machine, codec);
+  await driver.open();
   const results: (string | null)[] = [];
   for (const [position, request] of requests.entries()) {
     const entry = normalEntry(logId(1, position + 1), START_MS + 1000 * position, Buffer.from(request, 'base64'));
-    const [result] = await machine.apply([entry]);
+    const [result] = await driver.apply([entry]);
     results.push(result instanceof FailedRequest ? null : base64(result));
   }
   return { version: process.version, results, state: base64(machine.state) };

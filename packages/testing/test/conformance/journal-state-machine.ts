@@ -1,13 +1,14 @@
 /** A state machine that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
 import { StorageError } from '../../../consensus/src/base/errors.ts';
-import type { Entry } from '../../../consensus/src/core/entry.ts';
+import { NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import type { Codec } from '../../../consensus/src/ports/codec.ts';
 import type { StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
 import type {
   AppliedState,
-  ApplyResult,
+  Command,
+  Commands,
   StateMachine,
   StateSnapshot,
 } from '../../../consensus/src/ports/state-machine.ts';
@@ -22,10 +23,10 @@ export interface Put {
   readonly value: number;
 }
 
-export type PutResults = readonly ApplyResult<number | null>[];
+type PutCommands = Commands<Put, number | null>;
 
 export type StateRecord =
-  | { readonly type: 'apply'; readonly entries: readonly Entry[] }
+  | { readonly type: 'apply'; readonly commands: readonly Command<Put>[]; readonly applied: AppliedState }
   | { readonly type: 'restore'; readonly meta: SnapshotMeta; readonly codecId: string; readonly bytes: Uint8Array };
 
 /** Writes one line per batch or restored snapshot, and syncs each line before the next. */
@@ -33,7 +34,8 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
   readonly isDurable: boolean = true;
   readonly process: PlainProcess;
   machine: MemStateMachine<Map<string, number>, Put, number | null> = newMachine();
-  codec: Codec<Put, number | null> | null = null;
+  applied: AppliedState = { lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP };
+  isOpen = false;
   tail: Promise<unknown> = Promise.resolve();
   hasFailed = false;
 
@@ -45,42 +47,47 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
     return this.process.disk;
   }
 
-  async open(codec: Codec<Put, number | null>, identity: StoreIdentity): Promise<AppliedState> {
+  async open(identity: StoreIdentity): Promise<AppliedState> {
     this.lock();
     try {
       this.disk.logOwner ??= storeName(identity);
       checkStoreOwner(this.disk.logOwner, identity, 'the journal');
-      this.codec = codec;
-      await this.machine.open(codec);
+      this.isOpen = true;
+      await this.machine.open();
       await this.replay();
       // Recovered data must be durable, but the previous process may have been killed before it synced.
       await this.useDisk(() => this.process.sync());
-      return this.applied();
+      return this.applied;
     } catch (error) {
       this.unlock();
       throw error;
     }
   }
 
-  applied(): AppliedState {
-    return this.machine.applied();
-  }
-
-  apply(entries: readonly Entry[]): Promise<PutResults> {
+  apply(commands: PutCommands): Promise<void> {
     return this.inTurn(async () => {
-      for (const { payload, kind } of entries) {
-        // Entries that cannot be applied must not reach the journal.
-        if (kind === 'normal') {
-          this.codec?.decodeRequest(payload);
-        }
+      const taken: Command<Put>[] = [];
+      for (let command = commands.next(); command !== null; command = commands.next()) {
+        taken.push(command);
       }
-      await this.persist({ type: 'apply', entries });
-      return await this.machine.apply(entries);
+      const { applied } = commands;
+      await this.persist({ type: 'apply', commands: taken, applied });
+      await this.execute(taken, applied, (response) => commands.respond(response));
     });
   }
 
-  snapshot(): Promise<StateSnapshot> {
-    return this.machine.snapshot();
+  async execute(
+    commands: readonly Command<Put>[],
+    applied: AppliedState,
+    respond: PutCommands['respond'],
+  ): Promise<void> {
+    const left = [...commands];
+    await this.machine.apply({ next: () => left.shift() ?? null, respond, applied, changedRecords: () => [] });
+    this.applied = applied;
+  }
+
+  snapshot(applied: AppliedState): Promise<StateSnapshot> {
+    return this.machine.snapshot(applied);
   }
 
   restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
@@ -88,9 +95,7 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
       const bytes = await collect(chunks);
       // Restore into a scratch state machine first, so that an invalid snapshot does not reach the journal.
       const aside = newMachine();
-      if (this.codec !== null) {
-        await aside.open(this.codec);
-      }
+      await aside.open();
       await aside.restore(meta, codecId, inChunks(bytes, 65_536));
       await this.persist({ type: 'restore', meta, codecId, bytes });
       await this.machine.restore(meta, codecId, inChunks(bytes, 65_536));
@@ -100,13 +105,13 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
   async close(): Promise<void> {
     await this.tail;
     await this.machine.close();
-    this.codec = null;
+    this.isOpen = false;
     this.unlock();
   }
 
   inTurn<Result>(run: () => Promise<Result>): Promise<Result> {
     const result = this.tail.then(() => {
-      if (this.codec === null) {
+      if (!this.isOpen) {
         throw new StorageError('closed');
       }
       return run();
@@ -148,9 +153,11 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
 
   async take(record: StateRecord): Promise<void> {
     if (record.type === 'apply') {
-      await this.machine.apply(record.entries);
+      await this.execute(record.commands, record.applied, () => undefined);
     } else {
       await this.machine.restore(record.meta, record.codecId, inChunks(record.bytes, 65_536));
+      const { lastLogId: lastApplied, lastTimeMs, membership } = record.meta;
+      this.applied = { lastApplied, lastTimeMs, membership };
     }
   }
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
-import type { AppliedState } from '../../../consensus/src/ports/state-machine.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import type { FixtureCapability } from '../../src/conformance/fixture.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';
@@ -51,27 +50,11 @@ class LateJournal extends JournalStateMachine {
 const MUTANTS: Readonly<Record<string, Mutant>> = {
   'writes the last applied entry separately from the state': {
     Machine: class extends JournalStateMachine {
-      #applied: AppliedState | null = null;
       override async persist(record: StateRecord): Promise<void> {
-        await super.persist(record);
-        const last = record.type === 'apply' ? record.entries.slice(-1) : [];
-        await super.persist({ type: 'apply', entries: last });
-      }
-      /** A second line, with only the last entry, marks the earlier ones as applied. */
-      override async take(record: StateRecord): Promise<void> {
-        const isNote = record.type === 'apply' && record.entries.at(-1)?.logId.index === this.#index;
-        if (!isNote) {
-          this.#applied = this.machine.applied();
-          await super.take(record);
-        } else {
-          this.#applied = null;
+        if (record.type === 'apply') {
+          await super.persist({ ...record, applied: this.applied });
         }
-      }
-      override applied(): AppliedState {
-        return this.#applied ?? super.applied();
-      }
-      get #index(): number {
-        return this.machine.applied().lastApplied.index;
+        await super.persist(record.type === 'apply' ? { ...record, commands: [] } : record);
       }
     },
     caughtBy: [ONE_MOMENT, POINTS],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
+import type { AppliedState, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';
@@ -57,8 +57,8 @@ describe('stateMachineSuite', () => {
 
 /** Its snapshots are not isolated: they yield a chunk for every row that exists when iteration reaches it. */
 class LiveSnapshots extends PutMachine {
-  override async snapshot(): Promise<StateSnapshot> {
-    const view = await super.snapshot();
+  override async snapshot(applied: AppliedState): Promise<StateSnapshot> {
+    const view = await super.snapshot(applied);
     await view.close();
     const { state } = this;
     async function* chunks(): AsyncGenerator<Uint8Array, void> {
@@ -66,7 +66,7 @@ class LiveSnapshots extends PutMachine {
         yield new TextEncoder().encode(JSON.stringify(row));
       }
     }
-    return { applied: this.applied(), codecId: view.codecId, chunks, close: async () => undefined };
+    return { codecId: view.codecId, chunks, close: async () => undefined };
   }
 }
 

@@ -1,12 +1,8 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
-import { ConsensusError, SerializationError, SnapshotError, StorageError } from '../../base/errors.ts';
+import { ConsensusError, SnapshotError, StorageError } from '../../base/errors.ts';
 import { Slices } from '../../base/slices.ts';
 import { BOOLEAN, checkOptions, FUNCTION, type OptionRules, required, SYNC_FUNCTION } from '../../base/validation.ts';
-import { NO_FAILED_ENTRIES, withFailedEntry } from '../../codec/failed-entries.ts';
-import type { Entry } from '../../core/entry.ts';
-import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
-import { NO_MEMBERSHIP, type StoredMembership } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import {
   type ApplyContext,
@@ -16,15 +12,13 @@ import {
   type Synchronous,
 } from '../../ports/apply-function.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
-import type { Codec } from '../../ports/codec.ts';
 import {
   type AppliedState,
-  type ApplyResult,
-  type ContentChecksum,
+  type Command,
+  type Commands,
   FIRST_VERSION,
-  followsApplied,
-  type KeepResponse,
   type RequestVersions,
+  type SnapshotFormat,
   type StateMachine,
   type StateSnapshot,
 } from '../../ports/state-machine.ts';
@@ -130,9 +124,20 @@ export interface MemStateMachineOptions<State, Request, Response> {
 export class MemStateMachine<State, Request, Response> implements StateMachine<Request, Response, State> {
   /** After a restart the state is rebuilt from snapshot and log. */
   readonly isDurable = false;
-  readonly readsByCodec = true;
   readonly validate?: (request: Request) => unknown;
   readonly versions: RequestVersions;
+  /** `verify` checks that a snapshot can be decoded, without retaining its values or calling the `restore` option. */
+  readonly snapshotFormat: Required<SnapshotFormat> = {
+    ids: [MEM_STATE_CODEC_ID],
+    verify: async (meta, codecId, chunks) => {
+      checkFormat(codecId);
+      await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
+    },
+    checksumOf: async (_codecId, chunks) => {
+      const crc = await crcOfFrames(chunks);
+      return this.#builder.kind === 'custom' ? null : contentChecksum(crc);
+    },
+  };
   readonly #options: MemStateMachineOptions<State, Request, Response>;
   readonly #apply: MemStateMachineOptions<State, Request, Response>['apply'];
   readonly #guardsQueries: boolean;
@@ -140,13 +145,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   readonly #timers: Timers;
   readonly #views: StateViews<State>;
   readonly #builder: StateBuilder;
-  #codec: Codec<Request, Response> | null = null;
+  #isOpen = false;
   #state: State;
-  #lastApplied: LogId = NO_LOG_ID;
-  #lastTimeMs = 0;
-  #membership: StoredMembership = NO_MEMBERSHIP;
-  #failedEntries = NO_FAILED_ENTRIES;
-  #version = 1;
   /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
   #failure: ConsensusError | null = null;
   /** Pauses applies while a snapshot is reading the live state. */
@@ -192,63 +192,34 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return this.#guardsQueries ? runGuarded(this.#state, query) : query(this.#state);
   }
 
-  async open(codec: Codec<Request, Response>): Promise<AppliedState> {
-    if (this.#codec !== null) {
+  async open(): Promise<void> {
+    if (this.#isOpen) {
       throw new StorageError('this MemStateMachine is already open: each node needs its own');
     }
-    this.#codec = codec;
-    this.#replaceState(this.#options.initialState(), {
-      lastApplied: NO_LOG_ID,
-      lastTimeMs: 0,
-      membership: NO_MEMBERSHIP,
-    });
-    return this.applied();
-  }
-
-  useVersion(version: number): void {
-    this.#version = version;
-  }
-
-  applied(): AppliedState {
-    return { lastApplied: this.#lastApplied, lastTimeMs: this.#lastTimeMs, membership: this.#membership };
+    this.#isOpen = true;
+    this.#replaceState(this.#options.initialState());
   }
 
   /**
-   * Applies committed entries in order. It is synchronous unless a snapshot has paused applies. After an exception, the
-   * earlier entries stay applied and all later calls fail.
-   * @returns One result per entry.
-   * @throws StorageError (`STORAGE`) that names the entry, with the reason as its `cause`: the request cannot be
-   * decoded, or the application threw an error that may be specific to this node (any error, with `fatalApplyErrors`)
+   * Executes committed requests in order. It is synchronous unless a snapshot has paused applies. After an exception,
+   * the earlier requests stay applied and all later calls fail.
+   * @throws StorageError (`STORAGE`) that names the entry, with the reason as its `cause`: the application threw an
+   * error that may be specific to this node (any error, with `fatalApplyErrors`)
    */
-  apply(
-    entries: readonly Entry[],
-    keep: KeepResponse = keepUnchanged,
-  ): readonly ApplyResult<Response>[] | Promise<readonly ApplyResult<Response>[]> {
-    if (this.#applies.isHeld) {
-      return this.#applies.wait(() => this.#applyAll(entries, keep));
-    }
-    return this.#applyAll(entries, keep);
+  apply(commands: Commands<Request, Response>): void | Promise<void> {
+    return this.#applies.isHeld ? this.#applies.wait(() => this.#applyAll(commands)) : this.#applyAll(commands);
   }
 
   /** Captures the current state. If it cannot be preserved by copy-on-write, applies are paused until it is encoded. */
-  async snapshot(): Promise<StateSnapshot> {
+  async snapshot({ lastApplied }: AppliedState): Promise<StateSnapshot> {
     this.#checkUsable('snapshot');
-    const applied = this.applied();
-    const failedEntries = this.#failedEntries;
     const release = this.#applies.hold();
     try {
-      return new MemStateSnapshot(applied, this.#views(this.#state, release), {
-        slices: this.#slices(),
-        failedEntries,
-      });
+      return new MemStateSnapshot(lastApplied, this.#views(this.#state, release), this.#slices());
     } catch (error) {
       release();
       throw ConsensusError.is(error) ? error : new SnapshotError('the state could not be copied', error);
     }
-  }
-
-  get snapshotFormats(): readonly string[] {
-    return [MEM_STATE_CODEC_ID];
   }
 
   /**
@@ -259,76 +230,38 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.#checkOpen('restore');
     checkFormat(codecId);
-    const { state, failedEntries } = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
+    const state = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
     this.#checkOpen('restore');
     // Unchecked cast: only the kind of the state can be verified at run time, not its type.
-    this.#replaceState(state as State, {
-      lastApplied: meta.lastLogId,
-      lastTimeMs: meta.lastTimeMs,
-      membership: meta.membership,
-    });
-    this.#failedEntries = failedEntries;
-  }
-
-  /** Checks that a snapshot can be decoded, without retaining its values. The `restore` option is not called. */
-  async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    checkFormat(codecId);
-    await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
-  }
-
-  async checksumOf(_codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
-    const crc = await crcOfFrames(chunks);
-    return this.#builder.kind === 'custom' ? null : contentChecksum(crc);
+    this.#replaceState(state as State);
   }
 
   async close(): Promise<void> {
-    this.#codec = null;
+    this.#isOpen = false;
     this.#applies.drop('the state machine was closed');
   }
 
-  #applyAll(entries: readonly Entry[], keep: KeepResponse): readonly ApplyResult<Response>[] {
-    const codec = this.#checkUsable('apply');
-    const responses: ApplyResult<Response>[] = [];
-    for (const entry of entries) {
+  #applyAll(commands: Commands<Request, Response>): void {
+    this.#checkUsable('apply');
+    for (let command = commands.next(); command !== null; command = commands.next()) {
       try {
-        // `keep` may substitute the response. Its caller knows the type of the substitute.
-        responses.push(keep(entry.logId, this.#applyOne(entry, codec)) as ApplyResult<Response>);
+        commands.respond(this.#execute(command));
       } catch (error) {
-        this.#failure = entryFailure(entry.logId, error);
+        this.#failure = entryFailure(commands.applied.lastApplied, error);
         throw this.#failure;
       }
-      this.#lastApplied = entry.logId;
-      this.#lastTimeMs = entry.timeMs;
-      if (entry.membership !== null) {
-        this.#membership = { logId: entry.logId, membership: entry.membership };
-      }
     }
-    return responses;
   }
 
-  #applyOne(entry: Entry, codec: Codec<Request, Response>): ApplyResult<Response> {
-    const { logId, kind, timeMs, payload } = entry;
-    if (!followsApplied(entry, this.#lastApplied)) {
-      const { term, index } = this.#lastApplied;
-      throw new StorageError(
-        `entry ${logId.term}:${logId.index} does not follow the last applied entry ${term}:${index}`,
-      );
-    }
-    if (kind !== 'normal') {
-      return undefined;
-    }
-    const request = decodeRequest(codec, payload);
+  #execute({ request, context }: Command<Request>): Response | FailedRequest {
     let response: Synchronous<Response>;
     try {
-      const { term, index } = logId;
-      response = this.#apply(this.#state, request, { logId: { term, index }, timeMs, version: this.#version });
+      response = this.#apply(this.#state, request, context);
     } catch (error) {
       if (this.#options.fatalApplyErrors === true) {
         throw error;
       }
-      const failed = new FailedRequest(error, { isUndone: false });
-      this.#failedEntries = withFailedEntry(this.#failedEntries, logId.index);
-      return failed;
+      return new FailedRequest(error, { isUndone: false });
     }
     // An async apply could keep modifying the state after it returns, so no node may apply later entries.
     assertSynchronous(
@@ -339,12 +272,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return response as Response;
   }
 
-  #replaceState(state: State, applied: AppliedState): void {
+  #replaceState(state: State): void {
     this.#state = state;
-    this.#lastApplied = applied.lastApplied;
-    this.#lastTimeMs = applied.lastTimeMs;
-    this.#membership = applied.membership;
-    this.#failedEntries = NO_FAILED_ENTRIES;
     this.#failure = null;
     // Open snapshots keep reading the old state, which is no longer modified.
     this.#applies.end('the state was replaced by a snapshot');
@@ -354,22 +283,19 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return new Slices(this.#clock, this.#timers);
   }
 
-  #checkOpen(action: string): Codec<Request, Response> {
-    if (this.#codec === null) {
+  #checkOpen(action: string): void {
+    if (!this.#isOpen) {
       throw new StorageError(`${action}: the state machine is not open`);
     }
-    return this.#codec;
   }
 
-  #checkUsable(action: string): Codec<Request, Response> {
+  #checkUsable(action: string): void {
     if (this.#failure !== null) {
       throw new StorageError(`${action}: ${this.#failure.message}`, this.#failure.cause);
     }
-    return this.#checkOpen(action);
+    this.#checkOpen(action);
   }
 }
-
-const keepUnchanged: KeepResponse = (_logId, response) => response;
 
 const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown>> = {
   initialState: required(SYNC_FUNCTION),
@@ -406,17 +332,6 @@ function isGenerator(candidate: (...args: never) => unknown): boolean {
 function checkFormat(codecId: string): void {
   if (codecId !== MEM_STATE_CODEC_ID) {
     throw new SnapshotError(`the snapshot is in format '${codecId}', this node reads '${MEM_STATE_CODEC_ID}'`);
-  }
-}
-
-function decodeRequest<Request>(codec: Codec<Request, unknown>, payload: Uint8Array): Request {
-  try {
-    return codec.decodeRequest(payload);
-  } catch (error) {
-    if (ConsensusError.is(error)) {
-      throw error;
-    }
-    throw new SerializationError('the request cannot be decoded', error);
   }
 }
 

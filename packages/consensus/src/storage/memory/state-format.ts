@@ -49,8 +49,6 @@ export interface StateHeader {
   readonly kind: StateKind;
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** See `withFailedEntry`. Absent if no entry has failed. */
-  readonly failedEntries?: number;
 }
 
 /** @throws TypeError if the state is a class instance, which a snapshot cannot restore */

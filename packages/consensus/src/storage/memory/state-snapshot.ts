@@ -6,11 +6,10 @@
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
 import type { Slices } from '../../base/slices.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
-import { NO_FAILED_ENTRIES } from '../../codec/failed-entries.ts';
 import { ValueFault } from '../../codec/value-writer.ts';
-import { isSameLogId, logId } from '../../core/ids.ts';
+import { isSameLogId, type LogId, logId } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import type { AppliedState, ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
+import type { ContentChecksum, StateSnapshot } from '../../ports/state-machine.ts';
 import type { CopyOnWrite, StateCopy } from './copy-on-write.ts';
 import {
   FrameEncoder,
@@ -35,31 +34,26 @@ interface MemStateView {
   release(): void;
 }
 
-interface MemStateSnapshotOptions {
-  readonly slices: Slices;
-  readonly failedEntries: number;
-}
-
 export function contentChecksum(crc: number): ContentChecksum {
   return { method: MEM_STATE_CODEC_ID, value: hex(crc) };
 }
 
 /** Encodes a view lazily, as its chunks are read. */
 export class MemStateSnapshot implements StateSnapshot {
-  readonly applied: AppliedState;
   readonly codecId: string = MEM_STATE_CODEC_ID;
   readonly pauseReason: string | undefined;
   /** `null` once the view is released, so that its data can be garbage-collected. */
   #view: MemStateView | null;
-  readonly #options: MemStateSnapshotOptions;
+  readonly #lastApplied: LogId;
+  readonly #slices: Slices;
   #isStarted = false;
   #contentCrc: number | null = null;
   #isClosed = false;
 
-  constructor(applied: AppliedState, view: MemStateView, options: MemStateSnapshotOptions) {
-    this.applied = applied;
+  constructor(lastApplied: LogId, view: MemStateView, slices: Slices) {
+    this.#lastApplied = lastApplied;
     this.pauseReason = view.pauseReason;
-    this.#options = options;
+    this.#slices = slices;
     this.#view = view;
   }
 
@@ -98,15 +92,9 @@ export class MemStateSnapshot implements StateSnapshot {
   }
 
   async *#encode(view: MemStateView): AsyncGenerator<Uint8Array, void> {
-    const { term: lastTerm, index: lastIndex } = this.applied.lastApplied;
-    const { failedEntries } = this.#options;
-    const header: StateHeader = {
-      kind: view.kind,
-      lastTerm,
-      lastIndex,
-      ...(failedEntries !== NO_FAILED_ENTRIES && { failedEntries }),
-    };
-    this.#options.slices.begin();
+    const { term: lastTerm, index: lastIndex } = this.#lastApplied;
+    const header: StateHeader = { kind: view.kind, lastTerm, lastIndex };
+    this.#slices.begin();
     const writer = new StateWriter(view.copy);
     const frames = new FrameEncoder();
     yield* this.#write(writer, [header], frames);
@@ -138,11 +126,11 @@ export class MemStateSnapshot implements StateSnapshot {
         frames.push(frame);
         if (frames.hasFullChunk) {
           yield* frames.takeFullChunks();
-          await this.#options.slices.yield();
+          await this.#slices.yield();
         }
       }
-      if (this.#options.slices.isOver) {
-        await this.#options.slices.yield();
+      if (this.#slices.isOver) {
+        await this.#slices.yield();
       }
     }
   }
@@ -208,7 +196,7 @@ export async function restoreState(
   builder: StateBuilder,
   meta: SnapshotMeta,
   values: AsyncIterable<unknown>,
-): Promise<{ readonly state: unknown; readonly failedEntries: number }> {
+): Promise<unknown> {
   const reader = new PartReader(values, builder.kind, meta);
   try {
     const state = await (builder.kind === 'custom' ? builder.restore(reader.parts()) : onlyOne(reader.parts()));
@@ -216,7 +204,7 @@ export async function restoreState(
     if (builder.kind !== 'custom' && kindOfState(state) !== builder.kind) {
       throw new SnapshotError(`the snapshot is corrupt: its state is not of kind '${builder.kind}'`);
     }
-    return { state, failedEntries: reader.failedEntries };
+    return state;
   } catch (error) {
     throw ConsensusError.is(error) ? error : new SnapshotError('the snapshot could not be restored', error);
   }
@@ -235,7 +223,6 @@ class PartReader {
   readonly #kind: StateKind;
   readonly #meta: SnapshotMeta;
   #isComplete = false;
-  #failedEntries = NO_FAILED_ENTRIES;
 
   constructor(values: AsyncIterable<unknown>, kind: StateKind, meta: SnapshotMeta) {
     this.#values = values;
@@ -243,16 +230,11 @@ class PartReader {
     this.#meta = meta;
   }
 
-  get failedEntries(): number {
-    return this.#failedEntries;
-  }
-
   async *parts(): AsyncGenerator<unknown, void> {
     let isHeader = true;
     for await (const value of this.#values) {
       if (isHeader) {
-        const { failedEntries = NO_FAILED_ENTRIES } = checkedHeader(value, this.#kind, this.#meta);
-        this.#failedEntries = failedEntries;
+        checkedHeader(value, this.#kind, this.#meta);
         isHeader = false;
       } else {
         yield value;

@@ -1,11 +1,19 @@
 /** Writes through `Raft`: their order, their responses, and what each node applies. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { NotLeaderError, PayloadTooLargeError, SerializationError } from '../../../src/base/errors.ts';
-import type { Entry } from '../../../src/core/entry.ts';
 import type { LogId } from '../../../src/core/ids.ts';
 import type { LogStore } from '../../../src/ports/log-store.ts';
-import { addressOf, type KvRequest, type Member, startCluster, writeMany } from '../../support/cluster.ts';
+import type { AppliedState, Commands } from '../../../src/ports/state-machine.ts';
+import {
+  addressOf,
+  type KvRequest,
+  type KvResponse,
+  type Member,
+  startCluster,
+  writeMany,
+} from '../../support/cluster.ts';
 import { override } from '../../support/override.ts';
 
 const requestsOf = ({ journal }: Member): readonly KvRequest[] => journal.map(({ request }) => request);
@@ -78,19 +86,17 @@ describe('client writes', () => {
   });
 
   test('A-14 the application sees only its own requests, and each entry has one result', async (t) => {
-    const batches: { entries: number; results: number }[] = [];
+    const positions: AppliedState[] = [];
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
       adapt: (parts, id) => {
         const { stateMachine } = parts;
-        const apply = (entries: readonly Entry[]) => {
-          const results = stateMachine.apply(entries);
-          assert.ok(!(results instanceof Promise));
+        const apply = (commands: Commands<KvRequest, KvResponse>) => {
+          assert.equal(stateMachine.apply(commands), undefined);
           if (id === 1) {
-            batches.push({ entries: entries.length, results: results.length });
+            positions.push(commands.applied);
           }
-          return results;
         };
         return { ...parts, stateMachine: override(stateMachine, { apply }) };
       },
@@ -99,19 +105,14 @@ describe('client writes', () => {
     await node.addLearner(2, addressOf(2));
     await node.propose({ key: 'a', value: 1 });
     await node.propose({ key: 'a', value: 2 });
-    const { stateMachine, journal } = cluster.member(1);
+    const { journal } = cluster.member(1);
     assert.deepEqual(
       journal.map(({ request }) => request.value),
       [1, 2],
     );
     // Entry 1 is the initial membership, 2 the leader's blank entry and 3 the learner. The two requests follow.
-    assert.equal(stateMachine.applied().lastApplied.index, 5);
-    assert.equal(stateMachine.applied().membership.logId.index, 3);
-    assert.ok(batches.every(({ entries, results }) => entries === results));
-    assert.equal(
-      batches.reduce((sum, { entries }) => sum + entries, 0),
-      5,
-    );
+    assert.equal(positions.at(-1)?.lastApplied.index, 5);
+    assert.equal(positions.at(-1)?.membership.logId.index, 3);
   });
 
   test('A-15 writes and membership changes succeed on a slow network', async (t) => {

@@ -1,9 +1,10 @@
 /** Linearizable reads through `Raft`, on whole nodes. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { LeaseExpiredError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../../src/base/errors.ts';
-import type { Entry } from '../../../src/core/entry.ts';
-import { startCluster } from '../../support/cluster.ts';
+import type { Commands } from '../../../src/ports/state-machine.ts';
+import { type KvRequest, type KvResponse, startCluster } from '../../support/cluster.ts';
 import { Gate } from '../../support/gate.ts';
 import { override } from '../../support/override.ts';
 
@@ -42,11 +43,11 @@ describe('linearizable reads', () => {
       ids: [1, 2, 3],
       adapt: (parts, id) => {
         const { stateMachine } = parts;
-        const apply = async (entries: readonly Entry[]) => {
+        const apply = async (commands: Commands<KvRequest, KvResponse>) => {
           if (id === 1 && isSlow) {
             await gate.opened;
           }
-          return await stateMachine.apply(entries);
+          return await stateMachine.apply(commands);
         };
         return { ...parts, stateMachine: override(stateMachine, { apply }) };
       },

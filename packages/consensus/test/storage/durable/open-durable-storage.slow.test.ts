@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import { LmdbStateMachine, openStateReader } from '../../../../lmdb/src/index.ts';
+import { encodeBatch, NO_TAG } from '../../../src/codec/batch.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
+import { encodePlain } from '../../../src/codec/session-bytes.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { Membership } from '../../../src/core/membership/membership.ts';
@@ -17,7 +19,8 @@ import type { LogStore } from '../../../src/ports/log-store.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type DurableStorage, openDurableStorage } from '../../../src/storage/data-directory.ts';
 import { MemStateMachine } from '../../../src/storage/memory/index.ts';
-import { basicNode } from '../../support/fake-node.ts';
+import { Driven } from '../../support/driven.ts';
+import { basicNode, unbatched } from '../../support/fake-node.ts';
 
 type Add = number;
 type Node = ConsensusNode<Add, number>;
@@ -240,7 +243,7 @@ function of(voters: readonly number[]): Membership {
 
 function adds(term: number, fromIndex: number, toIndex: number): Entry[] {
   return Array.from({ length: toIndex - fromIndex }, (_, offset) =>
-    normalEntry(logId(term, fromIndex + offset), 1, CODEC.encodeRequest(1)),
+    normalEntry(logId(term, fromIndex + offset), 1, encodeBatch(NO_TAG, [encodePlain(CODEC, 1)])),
   );
 }
 
@@ -298,8 +301,8 @@ async function prepare(directory: string, write: (log: LogStore) => Promise<void
 }
 
 async function prepareState(directory: string, entries: readonly Entry[]): Promise<void> {
-  const machine = onDisk(directory);
-  await machine.open(CODEC, IDENTITY);
-  await machine.apply(entries);
+  const machine = new Driven(onDisk(directory));
+  await machine.open(IDENTITY);
+  await machine.apply(entries.map(unbatched));
   await machine.close();
 }

@@ -11,6 +11,7 @@ import { EMPTY_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import { FailedRequest } from '../../../src/ports/apply-function.ts';
 import type { Codec } from '../../../src/ports/codec.ts';
 import { type ApplyContext, MemStateMachine, type MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
+import { Driven } from '../../support/driven.ts';
 
 interface Put {
   readonly key: string;
@@ -137,7 +138,6 @@ describe('MemStateMachine', () => {
       },
     );
     assert.deepEqual([...machine.state], [['a', 1]]);
-    assert.deepEqual(machine.applied().lastApplied, logId(1, 1));
   });
 
   test('wraps any codec error in an error that names the entry', async () => {
@@ -152,13 +152,6 @@ describe('MemStateMachine', () => {
       code: 'STORAGE',
       message: /entry 1:1: .*cannot be decoded/,
     });
-  });
-
-  test('advances the last applied entry only after its apply has run', async () => {
-    const machine: MemStateMachine<Map<string, number>, Put, unknown> = await openMachine(
-      () => machine.applied().lastApplied.index,
-    );
-    assert.deepEqual(machine.apply([put(1, 'a', 1), put(2, 'b', 2), put(3, 'c', 3)]), [0, 1, 2]);
   });
 
   test('fails only the request whose apply throws, and keeps its earlier changes', async () => {
@@ -192,8 +185,7 @@ describe('MemStateMachine', () => {
       message: /entry 1:2: out of stock/,
       cause: failure,
     });
-    assert.deepEqual(machine.applied().lastApplied, logId(1, 1));
-    for (const call of [async () => machine.apply([put(2, 'b', 2)]), () => machine.snapshot()]) {
+    for (const call of [async () => machine.apply([put(1, 'b', 2)]), () => machine.snapshot()]) {
       await assert.rejects(call, { code: 'STORAGE', cause: failure });
     }
   });
@@ -233,9 +225,9 @@ describe('MemStateMachine', () => {
   test('starts from the initial state on every open', async () => {
     const machine = await openMachine(putInMap);
     await machine.apply([put(1, 'a', 1)]);
-    await assert.rejects(() => machine.open(codec), { code: 'STORAGE' });
+    await assert.rejects(() => machine.open(), { code: 'STORAGE' });
     await machine.close();
-    assert.equal((await machine.open(codec)).lastApplied.index, 0);
+    assert.equal((await machine.open()).lastApplied.index, 0);
     assert.equal(machine.state.size, 0);
   });
 
@@ -264,9 +256,12 @@ const codec: Codec<Put, unknown> = msgpackCodec();
 async function openMachine(
   apply: (state: Map<string, number>, request: Put, context: ApplyContext) => unknown,
   { usedCodec = codec, ...options }: { usedCodec?: Codec<Put, unknown>; fatalApplyErrors?: boolean } = {},
-): Promise<MemStateMachine<Map<string, number>, Put, unknown>> {
-  const machine = new MemStateMachine({ ...options, initialState: () => new Map<string, number>(), apply });
-  await machine.open(usedCodec);
+): Promise<Driven<Put, unknown, Map<string, number>>> {
+  const machine = new Driven(
+    new MemStateMachine({ ...options, initialState: () => new Map<string, number>(), apply }),
+    usedCodec,
+  );
+  await machine.open();
   return machine;
 }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fc } from '../../../../../test/support/fast-check.ts';
 import { MemSnapshotStore, MemStateMachine } from '../../../src/storage/memory/index.ts';
+import { Driven } from '../../support/driven.ts';
 import {
   collect,
   filledMap,
@@ -317,7 +318,7 @@ const data = fc.letrec((tie) => ({
 
 /** A state machine that has not been opened. */
 function unopenedMachine(): MapMachine {
-  return new MemStateMachine({ initialState: () => new Map<unknown, unknown>(), apply: putInMap });
+  return new Driven(new MemStateMachine({ initialState: () => new Map<unknown, unknown>(), apply: putInMap }));
 }
 
 function hookedMachine(

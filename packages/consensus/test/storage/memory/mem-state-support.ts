@@ -1,23 +1,25 @@
 /** Helpers for the tests of `MemStateMachine` snapshots. */
+import type { AppliedSnapshot } from '../../../src/apply/session-storage.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../../src/core/entry.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../../src/core/message.ts';
 import type { Timers } from '../../../src/ports/clock.ts';
 import type { Codec } from '../../../src/ports/codec.ts';
-import type { StateMachine, StateSnapshot } from '../../../src/ports/state-machine.ts';
+import type { StateSnapshot } from '../../../src/ports/state-machine.ts';
 import { MemStateMachine, type MemStateMachineOptions } from '../../../src/storage/memory/index.ts';
 import { systemTimers } from '../../../src/system/system-ports.ts';
+import { Driven } from '../../support/driven.ts';
 
 export type Request = readonly [key: unknown, value: unknown];
-export type MapMachine = MemStateMachine<Map<unknown, unknown>, Request, null>;
+export type MapMachine = Driven<Request, null, Map<unknown, unknown>>;
 export type Options<State> = MemStateMachineOptions<State, Request, null>;
 
 const codec: Codec<Request, null> = msgpackCodec();
 
-export async function open<State>(options: Options<State>): Promise<MemStateMachine<State, Request, null>> {
-  const machine = new MemStateMachine(options);
-  await machine.open(codec);
+export async function open<State>(options: Options<State>): Promise<Driven<Request, null, State>> {
+  const machine = new Driven(new MemStateMachine(options));
+  await machine.open();
   return machine;
 }
 
@@ -47,11 +49,11 @@ export function putInMap(state: Map<unknown, unknown>, [key, value]: Request): n
 }
 
 export interface Taken {
-  readonly snapshot: StateSnapshot;
+  readonly snapshot: AppliedSnapshot;
   readonly chunks: readonly Uint8Array[];
 }
 
-export async function take(machine: StateMachine<Request, null>): Promise<Taken> {
+export async function take(machine: Driven<Request, null>): Promise<Taken> {
   const snapshot = await machine.snapshot();
   const chunks = await collect(snapshot);
   await snapshot.close();
@@ -67,8 +69,8 @@ export async function collect(snapshot: StateSnapshot): Promise<Uint8Array[]> {
 }
 
 export async function restore(
-  machine: StateMachine<Request, null>,
-  snapshot: StateSnapshot,
+  machine: Driven<Request, null>,
+  snapshot: AppliedSnapshot,
   chunks: readonly Uint8Array[],
 ): Promise<void> {
   await machine.restore(metaOf(snapshot), snapshot.codecId, stream(chunks));
@@ -78,7 +80,7 @@ async function* stream(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array
   yield* chunks;
 }
 
-export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
+export function metaOf({ applied }: AppliedSnapshot): SnapshotMeta {
   const { lastApplied, lastTimeMs, membership } = applied;
   return { id: 'a', lastLogId: lastApplied, lastTimeMs, membership };
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { fc } from '../../../../../test/support/fast-check.ts';
-import type { MemStateMachine } from '../../../src/storage/memory/index.ts';
+import type { Driven } from '../../support/driven.ts';
 import { busyTimers, collect, type Options, open, put, type Request, restore } from './mem-state-support.ts';
 
 /** A request that sets a key, or removes it if the number is `null`. */
@@ -171,7 +171,7 @@ async function filled(
   { initialState, change }: Omit<Shape, 'name'>,
   keys: number,
   onYield: () => void = () => undefined,
-): Promise<MemStateMachine<unknown, Request, null>> {
+): Promise<Driven<Request, null>> {
   const options: Options<unknown> = {
     initialState,
     apply: (state, [key, value]) => {

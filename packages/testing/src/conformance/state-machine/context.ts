@@ -1,22 +1,16 @@
 /** The fixture interface of the state machine suite, and the context and assertions that its cases share. */
+
 import assert from 'node:assert/strict';
 import { type LogIndex, type NodeId, SerializationError, type Term } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
-import type {
-  AppliedState,
-  ApplyResult,
-  Codec,
-  Entry,
-  SnapshotMeta,
-  StateMachine,
-  StateSnapshot,
-} from 'zlayer-consensus/ports';
+import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
 import type { CapabilityOptions } from '../fixture.ts';
 import { type Fixture, type FixtureFault, LOG_IDENTITY, OTHER_LOG_IDENTITY, StoreLifecycle } from '../fixture.ts';
 import { uniformMembership } from '../sample-entries.ts';
 import { collect } from '../snapshot-store/context.ts';
+import { type Results, StateDriver } from './state-driver.ts';
 
 /** The storage that a state machine under test uses, with access to the state for comparisons. */
 export interface StateMachineFixture<Request, Response> extends Fixture<StateMachine<Request, Response>> {
@@ -50,7 +44,7 @@ export interface StateMachineSuiteOptions<Request, Response> extends CapabilityO
 
 /** A state machine under test and its fixture. */
 export class Subject<Request, Response> {
-  machine: StateMachine<Request, Response>;
+  machine: StateDriver<Request, Response>;
   readonly #fixture: StateMachineFixture<Request, Response>;
   readonly #lifecycle: StoreLifecycle<StateMachine<Request, Response>>;
   readonly #codec: Codec<Request, Response>;
@@ -63,7 +57,7 @@ export class Subject<Request, Response> {
   ) {
     this.#fixture = fixture;
     this.#lifecycle = lifecycle;
-    this.machine = machine;
+    this.machine = new StateDriver(machine, codec);
     this.#codec = codec;
   }
 
@@ -74,12 +68,12 @@ export class Subject<Request, Response> {
     const lifecycle = new StoreLifecycle<StateMachine<Request, Response>>(fixture);
     const machine = await lifecycle.next();
     const subject = new Subject(fixture, lifecycle, machine, codec);
-    expectApplied(await machine.open(codec, LOG_IDENTITY), machine.applied());
+    await subject.open();
     return subject;
   }
 
   /** Calls `apply` synchronously, and converts an exception into a rejection. */
-  apply(entries: readonly Entry[]): Promise<readonly ApplyResult<Response>[]> {
+  apply(entries: readonly Entry[]): Promise<Results<Response>> {
     return markHandled((async () => await this.machine.apply(entries))());
   }
 
@@ -95,22 +89,22 @@ export class Subject<Request, Response> {
 
   /** Closes the current state machine, if any, and creates a new one without opening it. */
   async makeNext(): Promise<void> {
-    this.machine = await this.#lifecycle.next();
+    this.machine = new StateDriver(await this.#lifecycle.next(), this.#codec);
   }
 
   /** Opens the state machine as a node would whose log was restored or replaced. */
   async openBesideOtherLog(): Promise<AppliedState> {
-    return await this.machine.open(this.#codec, OTHER_LOG_IDENTITY);
+    return await this.machine.open(OTHER_LOG_IDENTITY);
   }
 
   async open(): Promise<AppliedState> {
-    return await this.machine.open(this.#codec, LOG_IDENTITY);
+    return await this.machine.open(LOG_IDENTITY);
   }
 
   /** Opens a second state machine on the same fixture without closing the current one. */
   async openBeside(): Promise<void> {
     const second = await this.#lifecycle.beside();
-    await second.open(this.#codec, LOG_IDENTITY);
+    await second.open(LOG_IDENTITY);
   }
 
   /** Kills the state machine, as a power failure would. */
@@ -269,7 +263,7 @@ export interface TakenSnapshot {
 }
 
 /** Builds a snapshot as a node does. */
-export async function takeSnapshot(machine: StateMachine<never, unknown>): Promise<TakenSnapshot> {
+export async function takeSnapshot(machine: Pick<StateDriver<never, unknown>, 'snapshot'>): Promise<TakenSnapshot> {
   const view = await machine.snapshot();
   try {
     return { meta: metaOf(view), codecId: view.codecId, bytes: await collect(view.chunks()) };
@@ -279,18 +273,18 @@ export async function takeSnapshot(machine: StateMachine<never, unknown>): Promi
 }
 
 /** Returns `null` if the state machine does not compute checksums. */
-export async function checksumOf(machine: StateMachine<never, unknown>): Promise<string | null> {
+export async function checksumOf(machine: Pick<StateDriver<never, unknown>, 'snapshot'>): Promise<string | null> {
   const view = await machine.snapshot();
   try {
     await collect(view.chunks());
-    const checksum = view.checksum?.() ?? null;
+    const checksum = view.checksum();
     return checksum === null ? null : `${checksum.method} ${checksum.value}`;
   } finally {
     await view.close();
   }
 }
 
-export function metaOf({ applied }: StateSnapshot): SnapshotMeta {
+export function metaOf({ applied }: { readonly applied: AppliedState }): SnapshotMeta {
   const { lastApplied, lastTimeMs, membership } = applied;
   const id = `${lastApplied.term}:${lastApplied.index}`;
   return { id, lastLogId: lastApplied, lastTimeMs, membership };

@@ -49,7 +49,7 @@ export const stateCrashChecks: Checks<Context> = {
   },
 
   'retains everything applied before syncInPlace after a crash, if syncInPlace is implemented': async (context) => {
-    if (context.subject.machine.syncInPlace === undefined) {
+    if (context.subject.machine.replicated.syncInPlace === undefined) {
       return;
     }
     const history = context.history();
@@ -164,7 +164,7 @@ async function applyAll(subject: Subject, entries: readonly Entry[]): Promise<vo
 }
 
 async function syncInPlace({ machine }: Subject): Promise<number | undefined> {
-  return await machine.syncInPlace?.();
+  return await machine.replicated.syncInPlace?.();
 }
 
 async function restore({ machine }: Subject, { meta, codecId, bytes }: TakenSnapshot): Promise<void> {

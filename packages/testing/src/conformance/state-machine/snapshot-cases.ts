@@ -178,10 +178,10 @@ export const restoreChecks: Checks<Context> = {
   'verifies a valid snapshot and rejects a truncated one without changing its state, if verify is implemented': async (
     context,
   ) => {
-    const { machine } = context.subject;
+    const machine = context.subject.machine.replicated;
     await context.subject.apply(context.history());
     const { meta, codecId, bytes } = await takeSnapshot(machine);
-    assert.ok(machine.snapshotFormats?.includes(codecId) ?? true, `'${codecId}' is missing from snapshotFormats`);
+    assert.ok(machine.snapshotFormats?.includes(codecId) ?? true, `'${codecId}' is missing from snapshotFormat.ids`);
     await context.subject.apply([context.request(3, 61)]);
     await machine.verify?.(meta, codecId, inChunks(bytes, 500));
     for (const prefixBytes of machine.verify === undefined ? [] : [0, 1, bytes.byteLength / 2, bytes.byteLength - 1]) {
@@ -310,8 +310,8 @@ export const stateChecksumChecks: Checks<StateMachineContext<unknown, unknown>> 
     const one = await checksumOf(subject.machine);
     const { codecId, bytes } = await takeSnapshot(subject.machine);
     await subject.apply(context.requests(3, 61, 100));
-    const again = await subject.machine.checksumOf?.(codecId, inOneChunk(bytes));
-    if (again !== undefined) {
+    const again = await subject.machine.replicated.checksumOf(codecId, inOneChunk(bytes));
+    if (subject.machine.machine.snapshotFormat?.checksumOf !== undefined) {
       assert.equal(again && `${again.method} ${again.value}`, one);
     }
   },

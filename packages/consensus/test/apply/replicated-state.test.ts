@@ -1,16 +1,19 @@
 /** Deduplication of requests in client sessions (thesis §6.3). */
+
 import assert from 'node:assert/strict';
 import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
+import { ReplicatedState } from '../../src/apply/replicated-state.ts';
 import { EncodedResponse, RejectedResult } from '../../src/apply/result-codec.ts';
-import { SessionStateMachine } from '../../src/apply/session-state-machine.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
+import { encodeBatch, NO_TAG } from '../../src/codec/batch.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { encodeForSession, encodePlain, encodeRegistration, putSessionHeader } from '../../src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { MemStateMachine } from '../../src/storage/memory/mem-state-machine.ts';
+import { FakeStateMachine } from '../support/fake-state-machine.ts';
 
 const IDENTITY = { nodeId: 1, clusterName: 'test', clusterId: null, instanceId: 'a' };
 const plainCodec = msgpackCodec<unknown, unknown>();
@@ -19,7 +22,7 @@ const plainCodec = msgpackCodec<unknown, unknown>();
 class Applied {
   readonly requests: unknown[] = [];
   readonly codec = new CheckedCodec(plainCodec, {}, 1_000_000);
-  readonly machine = new SessionStateMachine(
+  readonly machine = new ReplicatedState(
     new MemStateMachine<unknown[], unknown, unknown>({
       initialState: () => [],
       apply: (state, request) => {
@@ -34,13 +37,23 @@ class Applied {
   );
 
   async open(): Promise<this> {
-    await this.machine.open(this.codec, IDENTITY);
+    await this.machine.open(IDENTITY);
     return this;
+  }
+
+  /** Applies entries of one request each. */
+  async results(entries: readonly Entry[]): Promise<readonly unknown[]> {
+    const parts = entries.map((entry) => {
+      const payload = entry.kind === 'normal' ? encodeBatch(NO_TAG, [entry.payload]) : entry.payload;
+      return { entry: { ...entry, payload }, from: 0, to: 1, decoded: null };
+    });
+    const results = await this.machine.apply(parts, (response) => response);
+    return entries.map((_, at) => results[at]);
   }
 
   /** Returns the results as a caller would receive them. */
   async apply(...entries: readonly Entry[]): Promise<readonly unknown[]> {
-    return (await this.machine.apply(entries)).map((result) => {
+    return (await this.results(entries)).map((result) => {
       if (result instanceof RejectedResult) {
         return result.error.code;
       }
@@ -123,7 +136,7 @@ describe('requests in client sessions', () => {
   test('fail with the original error when a failed request is retried', async () => {
     const applied = await new Applied().open();
     await applied.apply(registration(1), sent(2, { session: 1, number: 1, request: 'fail' }));
-    const [repeated] = await applied.machine.apply([sent(3, { session: 1, number: 1, request: 'fail' })]);
+    const [repeated] = await applied.results([sent(3, { session: 1, number: 1, request: 'fail' })]);
     assert.ok(repeated instanceof RejectedResult && repeated.error.code === 'APPLY_FAILED');
     assert.deepEqual(
       { ...repeated.error },
@@ -152,6 +165,23 @@ describe('requests in client sessions', () => {
     const applied = await new Applied().open();
     assert.deepEqual(await applied.apply(sent(1, { session: 9, number: 1 })), ['SESSION_EXPIRED']);
   });
+});
+
+test('a state machine that takes all commands before it answers never gets a retry', async () => {
+  const machine = new FakeStateMachine();
+  const state = new ReplicatedState(machine, new CheckedCodec(plainCodec, {}, 1000));
+  const retried = sent(0, { session: 1, number: 1 }).payload;
+  const requests = [
+    encodeRegistration(1000),
+    encodePlain(plainCodec, 'a'),
+    retried,
+    retried,
+    encodePlain(plainCodec, 'b'),
+  ];
+  const entry = normalEntry(logId(1, 1), 0, encodeBatch(NO_TAG, requests), requests.length);
+  const results = await state.apply([{ entry, from: 0, to: entry.count, decoded: null }], (response) => response);
+  assert.deepEqual([...results], [undefined, 'done a', 'done r1', 'done r1', 'done b']);
+  assert.deepEqual(machine.state, ['a', 'r1', 'b']);
 });
 
 describe('a snapshot', () => {

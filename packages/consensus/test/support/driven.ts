@@ -1,0 +1,35 @@
+/** A `StateDriver` for tests, which also exposes the state. */
+import { StateDriver } from '../../../testing/src/conformance/state-machine/state-driver.ts';
+import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
+import type { SnapshotMeta } from '../../src/core/message.ts';
+import type { Codec } from '../../src/ports/codec.ts';
+import type { StoreIdentity } from '../../src/ports/log-store.ts';
+import type { AppliedState, StateMachine } from '../../src/ports/state-machine.ts';
+
+export class Driven<Request, Response, View = unknown> extends StateDriver<
+  Request,
+  Response,
+  StateMachine<Request, Response, View>
+> {
+  constructor(machine: StateMachine<Request, Response, View>, codec: Codec<Request, Response> = msgpackCodec()) {
+    super(machine, codec);
+  }
+
+  /** The state of a `MemStateMachine`. */
+  get state(): View {
+    return Reflect.get(this.machine, 'state');
+  }
+
+  /** Without an identity, an `LmdbStateMachine` neither records nor checks its owner. */
+  override open(identity?: StoreIdentity): Promise<AppliedState> {
+    return this.replicated.open(identity as StoreIdentity);
+  }
+
+  read<T>(query: (view: View) => T): T {
+    return this.machine.read?.(query) as T;
+  }
+
+  async verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    await this.replicated.verify?.(meta, codecId, chunks);
+  }
+}
