@@ -12,7 +12,6 @@
  */
 
 import {
-  BusyError,
   ConsensusError,
   CorruptionError,
   SerializationError,
@@ -40,7 +39,7 @@ import type { CheckedCodec } from './checked-codec.ts';
 import { RejectedResult } from './result-codec.ts';
 import { resultOf, toCachedResponse } from './session-responses.ts';
 import { changedRecords } from './session-storage.ts';
-import { isExpired, SESSIONS_MAX, type SessionState, type SessionTable } from './session-table.ts';
+import { isExpired, type SessionState, type SessionTable } from './session-table.ts';
 
 /** The positions `[from, to)` of an entry. */
 export interface EntryPart {
@@ -281,9 +280,8 @@ export class CommandCursor implements Commands<unknown, unknown> {
   #takeInternal(payload: Uint8Array): boolean {
     const { machine, table, onActivated } = this.#deps;
     const wrapped = unwrap(payload);
-    if (wrapped.type === 'registration' && !table.register(this.#index, wrapped.ttlMs, this.#timeMs)) {
-      const message = `the limit of ${SESSIONS_MAX} client sessions is reached; reuse sessions, or wait until some expire`;
-      this.#reject(new BusyError('sessions', message));
+    if (wrapped.type === 'registration') {
+      table.register(this.#index, wrapped.ttlMs, this.#timeMs);
     }
     if (wrapped.type === 'activation') {
       table.activate(wrapped.version);

@@ -10,7 +10,7 @@ import type { LogIndex } from '../core/ids.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
 
-/** Further registrations are rejected until sessions expire. Must be the same in all releases, or replicas diverge. */
+/** A further registration evicts a session. Must be the same in all releases, or replicas diverge. */
 export const SESSIONS_MAX = 10_000;
 
 /** Beyond this size, the oldest sessions lose their cached responses. Their duplicates are still detected. */
@@ -74,23 +74,26 @@ export class SessionTable {
     return Array.from(this.#sessions.values(), (session) => ({ ...session, responses: session.responses.copy() }));
   }
 
-  /** Removes expired sessions and adds a new one. Returns false if the table is full. */
-  register(id: number, ttlMs: number, timeMs: number): boolean {
+  /**
+   * Removes expired sessions and adds a new one. If the table is still full, the session that has been idle longest is
+   * evicted. To its client, that is the same as an expiry.
+   */
+  register(id: number, ttlMs: number, timeMs: number): void {
+    let oldest: SessionState | null = null;
+    // The order is that of registration on every node, so ties are broken in the same way.
     for (const session of this.#sessions.values()) {
       if (isExpired(session, timeMs)) {
-        this.#changed(session);
-        this.#drop(session, session.responses.newest);
-        this.#sessions.delete(session.id);
-        this.#last = undefined;
+        this.#remove(session);
+      } else if (oldest === null || session.usedMs < oldest.usedMs) {
+        oldest = session;
       }
     }
-    if (this.#sessions.size >= SESSIONS_MAX) {
-      return false;
+    if (oldest !== null && this.#sessions.size >= SESSIONS_MAX) {
+      this.#remove(oldest);
     }
     const session = newSession({ id, ttlMs, usedMs: timeMs, acknowledgedUpTo: 0 });
     this.#sessions.set(id, session);
     this.#changed(session);
-    return true;
   }
 
   /** Refreshes the session and drops the acknowledged responses. Called for every request, including duplicates. */
@@ -157,6 +160,13 @@ export class SessionTable {
         this.#responseBytes += responseBytes(cached);
       }
     }
+  }
+
+  #remove(session: SessionState): void {
+    this.#changed(session);
+    this.#drop(session, session.responses.newest);
+    this.#sessions.delete(session.id);
+    this.#last = undefined;
   }
 
   #changed(session: SessionState): Set<number> | null {

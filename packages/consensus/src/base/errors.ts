@@ -152,7 +152,7 @@ export class BusyError extends ConsensusError {
    * - `'pending-entries'`, `'delayed-entries'`: entries that are not yet both applied and durable on the node;
    * - `'changes'`: pending membership changes and leadership transfers;
    * - `'waits'`: calls that are waiting for a leader or another condition;
-   * - `'session'`, `'sessions'`: unacknowledged requests of one client session, and client sessions in the cluster;
+   * - `'session'`: unacknowledged requests of one client session;
    * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
    * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
    * - `'version'`: a new cluster has not agreed on a request version yet.
@@ -170,7 +170,6 @@ export class BusyError extends ConsensusError {
     | 'changes'
     | 'waits'
     | 'session'
-    | 'sessions'
     | 'snapshot-chunks'
     | 'watches'
     | 'transactions'

@@ -6,6 +6,7 @@ import { describe, test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
 import { ReplicatedState } from '../../src/apply/replicated-state.ts';
 import { EncodedResponse, RejectedResult } from '../../src/apply/result-codec.ts';
+import { SESSIONS_MAX } from '../../src/apply/session-table.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
 import { encodeBatch, NO_TAG } from '../../src/codec/batch.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
@@ -159,6 +160,16 @@ describe('requests in client sessions', () => {
     );
     assert.deepEqual(await applied.apply(sent(4, { session: 1, number: 3, timeMs: 2801 })), ['SESSION_EXPIRED']);
     assert.deepEqual(applied.requests, ['r1', 'r2']);
+  });
+
+  test('are rejected when a full table has evicted the session, which is the one that was idle longest', async () => {
+    const applied = await new Applied().open();
+    await applied.results(Array.from({ length: SESSIONS_MAX }, (_, at) => registration(at + 1)));
+    const request = (offset: number, session: number): Entry =>
+      sent(SESSIONS_MAX + offset, { session, number: offset, request: session, timeMs: 5 });
+    await applied.apply(request(1, 1), registration(SESSIONS_MAX + 2, 1000, 5));
+    const results = await applied.apply(request(3, 1), request(4, 2), request(5, 3), request(6, SESSIONS_MAX + 2));
+    assert.deepEqual(results, [{ count: 2 }, 'SESSION_EXPIRED', { count: 3 }, { count: 4 }]);
   });
 
   test('are rejected when the session does not exist', async () => {

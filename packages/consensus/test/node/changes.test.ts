@@ -136,3 +136,20 @@ async function cutLog(node: KvNode): Promise<void> {
     }
   }
 }
+
+test('starts within a batch, and gives each request its own log ID', async (t) => {
+  const node = (await startCluster(t, { ids: [1] })).node(1);
+  const before = node.metrics().lastApplied.index;
+  // Requests that are proposed in one iteration of the event loop share an entry.
+  await Promise.all(['a', 'b', 'c'].map((key) => node.propose({ key, value: 1 })));
+  const seen: unknown[] = [];
+  for await (const { logId, request } of node.changes({ from: before + 2 })) {
+    if (seen.push([logId.index - before, request.key]) === 2) {
+      break;
+    }
+  }
+  assert.deepEqual(seen, [
+    [2, 'b'],
+    [3, 'c'],
+  ]);
+});

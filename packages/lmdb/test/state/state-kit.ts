@@ -24,7 +24,7 @@ export interface Changes {
 
 export type Machine = Driven<Changes, number, StateReadTransaction>;
 
-export const codec: Codec<Changes, number> = msgpackCodec();
+const codec: Codec<Changes, number> = msgpackCodec();
 
 /** The response is the number of changes. */
 export function machineIn(directory: string, options: { readonly fatalApplyErrors?: boolean } = {}): Machine {
