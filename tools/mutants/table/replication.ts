@@ -55,7 +55,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'const matchIndex = state.log.lastIndex;',
       },
     ],
-    pinned: [44, 13, 19],
+    pinned: [6],
   },
   {
     name: 'truncation-without-conflict',
@@ -69,7 +69,16 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       },
       { file: APPEND, search: 'log.has(entry.logId) || ', replace: '' },
     ],
-    pinned: [18],
+    pinned: [10],
+  },
+  {
+    name: 'ack-within-batch',
+    bug: 'A follower acknowledges only the first index of a batch, so the leader commits a part of it.',
+    origin: 'an entry is committed whole',
+    patches: [
+      { file: APPEND, search: 'prevLogId.index : lastIndexOf(last);', replace: 'prevLogId.index : last.logId.index;' },
+    ],
+    pinned: [5],
   },
   {
     name: 'commit-by-earlier-leader',
