@@ -39,6 +39,10 @@ export class SessionModel {
     if (wrapped.type === 'activation' || wrapped.type === 'recovery' || wrapped.type === 'discarded') {
       return blankEntry(logId, timeMs);
     }
+    if (wrapped.type === 'close') {
+      this.#sessions.delete(wrapped.sessionId);
+      return blankEntry(logId, timeMs);
+    }
     if (wrapped.type === 'plain') {
       return normalEntry(logId, timeMs, wrapped.request);
     }

@@ -283,6 +283,9 @@ export class CommandCursor implements Commands<unknown, unknown> {
     if (wrapped.type === 'registration') {
       table.register(this.#index, wrapped.ttlMs, this.#timeMs);
     }
+    if (wrapped.type === 'close') {
+      table.close(wrapped.sessionId);
+    }
     if (wrapped.type === 'activation') {
       table.activate(wrapped.version);
       onActivated();

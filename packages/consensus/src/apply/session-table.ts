@@ -96,6 +96,14 @@ export class SessionTable {
     this.#changed(session);
   }
 
+  /** Removes a session, if it still exists. */
+  close(id: number): void {
+    const session = this.#sessions.get(id);
+    if (session !== undefined) {
+      this.#remove(session);
+    }
+  }
+
   /** Refreshes the session and drops the acknowledged responses. Called for every request, including duplicates. */
   use(session: SessionState, acknowledgedUpTo: number, timeMs: number): void {
     session.usedMs = Math.max(session.usedMs, timeMs);

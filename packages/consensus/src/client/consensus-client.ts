@@ -67,6 +67,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   readonly #failover: Failover;
   /** The session that `propose` uses. */
   readonly #session: Session<Request, Response, CallOptions>;
+  #hasProposed = false;
 
   /** @throws TypeError for an unknown option, `CONFIG` for an invalid value */
   constructor(options: ClientOptions<Request, Response>) {
@@ -85,6 +86,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
    * @throws the other errors of `ConsensusNode.propose`
    */
   propose(request: Request, options?: CallOptions): Promise<Response> {
+    this.#hasProposed = true;
     return this.#session.propose(request, options);
   }
 
@@ -213,9 +215,19 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     await this.#admin('transferLeadership', { id: to ?? undefined }, options);
   }
 
-  /** Closes all connections and rejects the pending calls. Idempotent. */
+  /**
+   * Ends the session that `propose` uses (see `Session.close`), then closes all connections and rejects the pending
+   * calls. Idempotent.
+   */
   async close(): Promise<void> {
-    await this.#failover.close();
+    try {
+      // Without a session there is nothing to wait for, and the client is closed at once.
+      if (this.#hasProposed) {
+        await this.#session.close();
+      }
+    } finally {
+      await this.#failover.close();
+    }
   }
 
   /** Calls `close`, for `await using`. */

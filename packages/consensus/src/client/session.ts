@@ -3,10 +3,16 @@
 import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
 import type { ErrorCode } from '../base/errors.ts';
-import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../base/errors.ts';
+import { BusyError, ConsensusError, IndeterminateError, SessionExpiredError, TimeoutError } from '../base/errors.ts';
 import { fixedPause, isLeaderChange, isTransient, retry } from '../base/retry.ts';
 import { checkOptions, integerAtLeast, type OptionRules } from '../base/validation.ts';
-import { encodeRegistration, numberIn, putSessionHeader, UNACKNOWLEDGED_MAX } from '../codec/session-bytes.ts';
+import {
+  encodeClose,
+  encodeRegistration,
+  numberIn,
+  putSessionHeader,
+  UNACKNOWLEDGED_MAX,
+} from '../codec/session-bytes.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Timers } from '../ports/clock.ts';
 
@@ -77,6 +83,9 @@ const DEFAULT_SESSION_TTL_MS = 600_000;
 /** The pause between retries. The first retry of a request is immediate. */
 const PAUSE_MS = 20;
 
+/** `close` is often part of a shutdown, which must not wait long for a cluster that is unreachable. */
+const CLOSE_TIMEOUT_MS = 500;
+
 /**
  * Proposes requests that are applied at most once and return their original response, even if leaders or connections are
  * lost (thesis §6.3). Created by `ConsensusNode.session` and `ConsensusClient.session`.
@@ -89,6 +98,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   readonly #ttlMs: number;
   #registration: Registration<Response, Options> | null = null;
   #registering: Promise<Registration<Response, Options>> | null = null;
+  #closing: Promise<void> | null = null;
 
   /** @internal */
   constructor(options: SessionOptions, deps: SessionDeps<Options>) {
@@ -105,10 +115,12 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
    * @throws `INDETERMINATE` if the outcome is still unknown at the deadline, or when the session expires. The request
    *   will not be applied after this session's next one.
    * @throws `BUSY` if 4,096 requests were made since the oldest pending one, and the errors of `ConsensusNode.propose`
+   * @throws `SESSION_EXPIRED` after `close`; the request was not applied
    */
   propose(request: Request, options?: Options): Promise<Response> {
     try {
       const payload = this.#deps.encode(request);
+      this.#assertOpen();
       return this.#registration === null
         ? this.#registerAndSend({ payload, options, deadline: this.#deps.deadline(options) })
         : this.#send(payload, options, this.#registration);
@@ -117,7 +129,40 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     }
   }
 
+  /**
+   * Ends the session, so that the cluster discards its cached responses. Await its requests first: those that are still
+   * pending may fail. Idempotent. It waits for at most 500 ms and does not fail if the cluster is unreachable; the
+   * session then expires after its `ttlMs`.
+   */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { send, isStopped } = this.#deps;
+    if (this.#registration === null || isStopped()) {
+      return;
+    }
+    // Safe: all other options are optional.
+    const options = { timeoutMs: CLOSE_TIMEOUT_MS } as Options;
+    try {
+      await send(encodeClose(this.#registration.numbers.sessionId), options, () => undefined);
+    } catch (error) {
+      if (!ConsensusError.is(error)) {
+        throw error;
+      }
+    }
+  }
+
+  #assertOpen(): void {
+    if (this.#closing !== null) {
+      throw new SessionExpiredError('this client session was closed');
+    }
+  }
+
   async #registerAndSend(call: SessionCall<Options>): Promise<Response> {
+    this.#assertOpen();
     const registration = this.#registration ?? (await this.#register(call.deadline));
     return await this.#send(call.payload, restOf(call), registration);
   }
@@ -222,7 +267,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
 
 /** Assigns the sequence numbers of a session, and tracks which requests are still pending. */
 class SequenceNumbers {
-  readonly #sessionId: number;
+  readonly sessionId: number;
   #last = 0;
   /** No request up to this number is pending. The cluster discards their cached responses. */
   #acknowledgedUpTo = 0;
@@ -230,7 +275,7 @@ class SequenceNumbers {
   readonly #released = new Set<number>();
 
   constructor(sessionId: number) {
-    this.#sessionId = sessionId;
+    this.sessionId = sessionId;
   }
 
   /**
@@ -243,7 +288,7 @@ class SequenceNumbers {
       throw new BusyError('session', message);
     }
     this.#last += 1;
-    putSessionHeader(payload, this.#sessionId, this.#last, this.#acknowledgedUpTo);
+    putSessionHeader(payload, this.sessionId, this.#last, this.#acknowledgedUpTo);
     return this.#last;
   }
 

@@ -8,6 +8,7 @@
  *   activation    = 3 : u8 | version : u32           later requests have this version
  *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
  *   discarded     = 5 : u8                           replaces a request that an operator has skipped
+ *   close         = 6 : u8 | session : u64           ends that session
  * ```
  *
  * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
@@ -29,6 +30,7 @@ const REGISTRATION = 2;
 const ACTIVATION = 3;
 const RECOVERY = 4;
 const DISCARDED = 5;
+const CLOSE = 6;
 
 const SESSION_ID_OFFSET = 1;
 const NUMBER_OFFSET = 9;
@@ -54,6 +56,7 @@ export type WrappedRequest =
   | { readonly type: 'plain'; readonly request: Uint8Array }
   | (RequestNumber & { readonly type: 'in-session'; readonly request: Uint8Array })
   | { readonly type: 'registration'; readonly ttlMs: number }
+  | { readonly type: 'close'; readonly sessionId: number }
   | { readonly type: 'activation'; readonly version: number }
   | { readonly type: 'recovery'; readonly bumpIndex: number }
   | { readonly type: 'discarded' };
@@ -124,9 +127,13 @@ export function encodeRegistration(ttlMs: number): Uint8Array {
   return withCounter(REGISTRATION, ttlMs);
 }
 
-/** True for a registration and for a request in a session, valid or not. */
+export function encodeClose(sessionId: number): Uint8Array {
+  return withCounter(CLOSE, sessionId);
+}
+
+/** True for a payload that registers, uses or ends a session, valid or not. */
 export function needsSessions(payload: Uint8Array): boolean {
-  return payload[0] === REGISTRATION || payload[0] === IN_SESSION;
+  return payload[0] === REGISTRATION || payload[0] === IN_SESSION || payload[0] === CLOSE;
 }
 
 export function encodeActivation(version: number): Uint8Array {
@@ -176,7 +183,7 @@ export function unwrapRequests(payload: Uint8Array): readonly Uint8Array[] {
   if (wrapped.type === 'plain' || wrapped.type === 'in-session') {
     return [wrapped.request];
   }
-  if (wrapped.type === 'registration') {
+  if (wrapped.type === 'registration' || wrapped.type === 'close') {
     return [];
   }
   throw new SerializationError(`a client may not propose a request of the type ${wrapped.type}`);
@@ -212,6 +219,8 @@ function readRequest(reader: ByteReader, payload: Uint8Array): WrappedRequest {
       };
     case REGISTRATION:
       return { type: 'registration', ttlMs: reader.counter() };
+    case CLOSE:
+      return { type: 'close', sessionId: reader.counter() };
     case ACTIVATION:
       return { type: 'activation', version: reader.u32() };
     case RECOVERY:

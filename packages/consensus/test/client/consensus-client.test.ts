@@ -184,6 +184,15 @@ describe('a client', () => {
     assert.deepEqual(appliedKeys(cluster, 1), []);
   });
 
+  test('ends its session when it is closed', async (t) => {
+    const { cluster, client } = await start(t, { ids: [1] });
+    await client.propose({ key: 'a', value: 1 });
+    await client.close();
+    const snapshot = await cluster.node(1).raft.runtime.context.stateMachine.snapshot();
+    await snapshot.close();
+    assert.doesNotMatch(snapshot.codecId, /^client-sessions/);
+  });
+
   test('rejects calls with STOPPED after close', async (t) => {
     const { client } = await start(t, { ids: [1] });
     await client.propose({ key: 'a', value: 1 });

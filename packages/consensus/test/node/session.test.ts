@@ -52,6 +52,29 @@ describe('a client session', () => {
     }
   });
 
+  test('is removed from the replicated state by close, and accepts no requests afterwards', async (t) => {
+    const node = (await startCluster(t, { ids: [1] })).node(1);
+    const hasSessions = async (): Promise<boolean> => {
+      const snapshot = await node.raft.runtime.context.stateMachine.snapshot();
+      await snapshot.close();
+      return snapshot.codecId.startsWith('client-sessions/');
+    };
+    const session = node.session();
+    await session.propose({ key: 'a', value: 1 });
+    assert.equal(await hasSessions(), true);
+    await Promise.all([session.close(), session.close()]);
+    assert.equal(await hasSessions(), false);
+    await assert.rejects(session.propose({ key: 'a', value: 2 }), { code: 'SESSION_EXPIRED' });
+  });
+
+  test('resolves close although the cluster is unreachable', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    const session = cluster.node(2).session();
+    await session.propose({ key: 'a', value: 1 });
+    cluster.isolate(2);
+    assert.equal(await session.close(), undefined);
+  });
+
   test('registers again after it expires, if no outcome is unknown', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const node = cluster.node(1);

@@ -1,8 +1,11 @@
 /** Remote calls to whole nodes, in virtual time. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SerializationError } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/core/ids.ts';
+import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import { clientId, type PeerRequest } from '../../src/ports/network.ts';
 import {
   decodeReply,
@@ -120,7 +123,13 @@ for (const [route, endpoint] of [['directly', 1] as const, ['through a follower'
       adapt: ({ logStore, snapshotStore, stateMachine, network }) => ({
         logStore: override(logStore, { isDurable: true }),
         snapshotStore: override(snapshotStore, { isDurable: true }),
-        stateMachine: override(stateMachine, { isDurable: true }),
+        stateMachine: override(stateMachine, {
+          isDurable: true,
+          open: async (identity) => {
+            await stateMachine.open(identity);
+            return { lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP };
+          },
+        }),
         network,
       }),
     });
