@@ -164,15 +164,15 @@ export function authenticateCaller(request: IncomingMessage, config: AccessConfi
 }
 
 /**
- * True if a request that was authenticated as `caller` would no longer be, or would get a lower role. A token or
- * credentials that cannot be read withdraw nothing.
+ * True if a request that was authenticated as `caller` would no longer be, or would get a lower role. A source that
+ * cannot be read, such as a deleted token file, withdraws nothing from a peer, so that the cluster keeps its quorum.
  */
 export function isWithdrawn(request: IncomingMessage, config: AccessConfig, { identity }: Caller): boolean {
   try {
     const now = authenticateCaller(request, config);
     return now.identity.name !== identity.name || !includesRole(now.identity.role, identity.role);
   } catch (error) {
-    return !(error instanceof HttpRejection);
+    return !(error instanceof HttpRejection && identity.role === 'peer');
   }
 }
 
@@ -195,7 +195,7 @@ function matchCredentials(
   const matches = ({ token, certificate: name }: Credential): boolean =>
     (token !== undefined || name !== undefined) &&
     (name === undefined || names.includes(name)) &&
-    (token === undefined || hasToken(authorization, token));
+    (token === undefined || (authorization !== undefined && hasToken(authorization, token)));
   const all = attempt(() => Object.entries(typeof credentials === 'function' ? credentials() : credentials), []);
   const [found] = all.filter(([, credential]) => attempt(() => matches(credential), false));
   const hasAuthToken = authToken !== undefined && attempt(() => hasToken(authorization, authToken), false);

@@ -77,15 +77,11 @@ function certificatesIn(pems: SecureContextOptions['ca']): readonly X509Certific
 /** Parsing a certificate is slow, and open connections are checked every second. */
 const verified = new WeakMap<Duplex, DetailedPeerCertificate | null>();
 
-/** Returns the certificate of the other end, or `null` unless it was verified when this connection was opened. */
-export function verifiedCertificate(socket: Duplex): PeerCertificate | null {
-  // Plain sockets do not have this method.
-  const { isSessionReused } = socket as Partial<TLSSocket>;
-  // A resumed session does not count: its certificate may have expired since it was verified.
-  return isSessionReused?.call(socket) === false ? chainOf(socket) : null;
-}
-
-function chainOf(socket: Duplex): DetailedPeerCertificate | null {
+/**
+ * Returns the certificate of the other end, or `null` unless it was verified. A resumed session has the certificate of
+ * its first connection, which may have expired since: check it with `hasExpired`.
+ */
+export function verifiedCertificate(socket: Duplex): DetailedPeerCertificate | null {
   // Safe: only a TLS socket is `authorized`.
   const secure = socket as TLSSocket;
   if (!verified.has(socket)) {
@@ -157,7 +153,7 @@ export class TlsRotation {
   serve(server: Server): void {
     this.#servers.add(server);
     server.on('secureConnection', (socket) => {
-      const chain = chainOf(socket);
+      const chain = verifiedCertificate(socket);
       // The handshake may have begun before the authorities changed.
       if (chain !== null && this.#authorities !== null && !isTrusted(chain, this.#authorities)) {
         socket.destroy();

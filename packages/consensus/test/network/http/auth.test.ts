@@ -1,10 +1,13 @@
 /** Secure by default: without a token or a certificate, nodes connect only over loopback. */
 
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import type { Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import { connect as connectTls, type PeerCertificate } from 'node:tls';
 import { ManualClock } from '../../../../../test/support/manual-clock.ts';
@@ -15,6 +18,7 @@ import { identifyByAltName } from '../../../src/network/http/auth.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
+import { clientId } from '../../../src/ports/network.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
 import { closeServer, listen } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
@@ -203,6 +207,23 @@ describe('a token', () => {
     await beat(3);
     assert.equal(raft.stats().openStreams, 1);
   });
+
+  test("that can no longer be read closes a client's streams", async (t) => {
+    const time = new ManualClock();
+    const authToken = 'the-token-of-a-client';
+    let read = (): string => authToken;
+    const credentials = { orders: { role: 'write', token: () => read() } } as const;
+    const { addr, raft } = await start(t, { credentials, clock: time, timers: time });
+    const network = await openNetwork(t, { authToken }, clientId(0.5));
+    const events = new RecordingEvents();
+    network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(heartbeat(1));
+    await events.messages.first();
+    time.advance(1000);
+    assert.equal(raft.stats().openStreams, 1);
+    read = () => assert.fail('the file was deleted');
+    time.advance(1000);
+    assert.equal(raft.stats().openStreams, 0);
+  });
 });
 
 describe('a certificate', () => {
@@ -211,8 +232,9 @@ describe('a certificate', () => {
   const three = makeCertificate('three', 'zlayer-consensus:/suite/3');
   const foreign = makeCertificate('foreign', 'zlayer-consensus:/other/1');
   const nameless = makeCertificate('nameless');
+  const application = makeCertificate('application', 'spiffe://example/application', { isClientOnly: true });
   // Each certificate is self-signed. Trusting all of them simulates a common CA.
-  const ca = [one, two, three, foreign, nameless].map(({ cert }) => cert);
+  const ca = [one, two, three, foreign, nameless, application].map(({ cert }) => cert);
 
   async function startTls(t: TestContext, options: RaftServiceOptions = {}, own = two): Promise<Started> {
     return await start(t, options, (raft) => {
@@ -257,24 +279,59 @@ describe('a certificate', () => {
     assert.match(lines.join(), /cannot authenticate a caller on another machine \(\w*CERT\w*\)/);
   });
 
-  test('is not trusted in a resumed session, which may outlive it', async (t) => {
-    const { addr } = await startTls(t);
-    const request = `POST /raft/handshake HTTP/1.1\r\n${headerLines({ ...GOOD_HEADERS, host: 'localhost' })}\r\n`;
-    const sessions: Buffer[] = [];
-    const ask = async (session?: Buffer): Promise<readonly [isResumed: boolean, response: string]> => {
-      const port = Number(addr.split(':')[1]);
-      const socket = connectTls({ ...one, ca, port, host: '127.0.0.1', ...(session === undefined ? {} : { session }) });
-      socket.on('session', (issued: Buffer) => sessions.push(issued));
-      let isResumed = false;
-      socket.once('secureConnect', () => {
-        isResumed = socket.isSessionReused();
+  test("of a node is accepted while a client's token cannot be read", async (t) => {
+    let read = (): string => 'the-token-of-a-client';
+    const { addr } = await startTls(t, { credentials: { orders: { role: 'write', token: () => read() } } });
+    read = () => assert.fail('the file was deleted');
+    assert.equal(await handshake(await openNetwork(t, { tls: { ...one, ca } }), addr), 2);
+  });
+
+  /** Returns a function that resolves with the status of a handshake of node 1. Later calls resume the first session. */
+  function resumingCaller(addr: string, certificate: object, extra: object = {}): () => Promise<number> {
+    const headers = { ...GOOD_HEADERS, host: 'localhost', 'x-zlayer-call-back': addr, ...extra };
+    let first: Buffer | undefined;
+    return async () => {
+      const session = first;
+      const socket = connectTls({ ...certificate, ca, port: Number(addr.split(':')[1]), host: '127.0.0.1', session });
+      socket.on('session', (issued: Buffer) => {
+        first ??= issued;
       });
-      socket.write(request);
-      const response = Buffer.concat(await socket.toArray()).toString();
-      return [isResumed, response.slice(0, 12)];
+      await once(socket, 'secureConnect');
+      assert.equal(socket.isSessionReused(), session !== undefined);
+      socket.write(`POST /raft/handshake HTTP/1.1\r\n${headerLines(headers)}\r\n`);
+      const [, status] = (await text(socket)).split(' ');
+      assert.ok(first !== undefined);
+      return Number(status);
     };
-    assert.deepEqual(await ask(), [false, 'HTTP/1.1 200']);
-    assert.deepEqual(await ask(sessions[0]), [true, 'HTTP/1.1 401']);
+  }
+
+  test('restricts the holder of the authToken in a resumed session too', async (t) => {
+    const authToken = 'the-cluster-secret';
+    const { addr } = await startTls(t, { authToken, credentials: { a: { role: 'read', certificate: 'nameless' } } });
+    for (const [certificate, status] of [
+      [one, 200],
+      [three, 409],
+      [application, 403],
+      [nameless, 403],
+    ] as const) {
+      const ask = resumingCaller(addr, certificate, { authorization: `Bearer ${authToken}` });
+      assert.deepEqual([await ask(), await ask()], [status, status]);
+    }
+  });
+
+  test('is rejected in a resumed session if it was never verified, or has expired since', async (t) => {
+    const { addr } = await start(t, {}, (raft) => {
+      const server = createTlsServer({ ...two, ca: one.cert, requestCert: true, rejectUnauthorized: false }, raft);
+      return server.prependListener('secureConnection', pretendRemote);
+    });
+    for (const unverified of [{}, makeCertificate('other', 'zlayer-consensus:/suite/1')]) {
+      const ask = resumingCaller(addr, unverified);
+      assert.deepEqual([await ask(), await ask()], [401, 401]);
+    }
+    const ask = resumingCaller(addr, one);
+    assert.deepEqual([await ask(), await ask()], [200, 200]);
+    t.mock.timers.enable({ apis: ['Date'], now: Date.parse(new X509Certificate(one.cert).validTo) + 1 });
+    assert.equal(await ask(), 401);
   });
 
   test('authenticates the server', async (t) => {
