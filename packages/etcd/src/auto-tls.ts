@@ -53,8 +53,11 @@ async function peerFiles(options: EtcdOptions): Promise<EtcdOptions> {
     return {};
   }
   const hosts = hostsOf(urls);
-  if (options.allowUnauthenticated !== true && !hosts.every(isLoopback)) {
-    const rule = 'does not authenticate peers on other machines; use peerCertFile, or set allowUnauthenticated';
+  const isRemote = !hostsOf([...urls, ...(options.listenPeerUrls ?? [])]).every(isLoopback);
+  // The peer port gives access to all keys, so it must not be a way around the client certificates.
+  if (options.allowUnauthenticated !== true && (isRemote || options.trustedCaFile !== undefined)) {
+    const callers = isRemote ? 'peers on other machines' : 'peers, as trustedCaFile requires';
+    const rule = `does not authenticate ${callers}; use peerCertFile, or set allowUnauthenticated`;
     throw new ConfigError([{ field: 'peerAutoTls', value: true, rule }]);
   }
   const { generate } = await import('selfsigned');

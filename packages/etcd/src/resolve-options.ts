@@ -171,7 +171,7 @@ function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly E
 /**
  * As in etcd, any certificate signed by the peer CA identifies a peer. The library requires either a certificate that
  * names a node or a token, so the cluster token serves as that token. It need not be secret, because the TLS handshake
- * has already authenticated the peer. A certificate that is limited to client authentication is denied everything.
+ * has already authenticated the peer. A certificate that is limited to client authentication can reach no key.
  */
 function peerCredentials(
   urls: readonly URL[],

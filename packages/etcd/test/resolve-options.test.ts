@@ -3,6 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { withAutoTls } from '../src/auto-tls.ts';
 import type { EtcdOptions } from '../src/options.ts';
 import { resolveOptions } from '../src/resolve-options.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -84,4 +85,16 @@ test('does not leave the peer port open when clients need a certificate', () => 
   const [first, second] = [1, 2].map(() => resolveOptions({ trustedCaFile }).node.authToken);
   assert.match(String(first), /^[\da-f-]{36}$/);
   assert.notEqual(first, second, 'a single member gets a token that nobody knows');
+});
+
+test('rejects generated peer certificates with client certificates, or on a port for other machines', async (t) => {
+  const dataDir = quickDirectory();
+  t.after(() => rmSync(dataDir, { recursive: true }));
+  const common = { dataDir, peerAutoTls: true, advertisePeerUrl: 'https://127.0.0.1:2380' };
+  for (const [options, message] of [
+    [{ trustedCaFile: 'ca.pem' }, /as trustedCaFile requires/],
+    [{ listenPeerUrls: ['https://0.0.0.0:2380'] }, /peers on other machines/],
+  ] as const) {
+    await assert.rejects(withAutoTls({ ...common, ...options }), { code: 'CONFIG', message });
+  }
 });
