@@ -2,7 +2,7 @@
 import type { Clock } from '../ports/clock.ts';
 
 /** The pause before a node that failed is called again. */
-const BACKOFF_MS = 100;
+export const BACKOFF_MS = 100;
 
 /** For this long after a node was unreachable, the client ignores hints that it is the leader and uses a relay. */
 const UNREACHABLE_MS = 10_000;

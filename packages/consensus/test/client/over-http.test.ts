@@ -4,9 +4,11 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
+import { ManualClock } from '../../../../test/support/manual-clock.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
+import { BACKOFF_MS } from '../../src/client/node-selector.ts';
 import { type CommonNodeOptions, ConfigError, startNode } from '../../src/index.ts';
 import { HttpNetwork } from '../../src/network/http/index.ts';
 import { makeCertificate } from '../network/http/self-signed.ts';
@@ -55,11 +57,28 @@ describe('a client over HTTP', () => {
     });
     t.after(() => client.close());
     assert.equal(await client.propose('a'), 1);
-    const outsider = new ConsensusClient({ endpoints: [address], tls: { ...own, ca } });
-    t.after(() => outsider.close());
+    const limit = { timeoutMs: BACKOFF_MS / 2 };
+    // The deadline passes only once the node has been refused, and the client pauses before its next attempt.
+    const callAsOutsider = async (call: (outsider: ConsensusClient) => Promise<unknown>): Promise<unknown> => {
+      const time = new ManualClock();
+      const network = new HttpNetwork({ tls: { ...own, ca }, connectTimeoutMs: 60_000 });
+      const outsider = new ConsensusClient({ endpoints: [address], network, clock: time, timers: time });
+      t.after(() => outsider.close());
+      const isPaused = time.whenSet(BACKOFF_MS);
+      const calling = call(outsider);
+      await Promise.race([isPaused, calling]);
+      time.advance(limit.timeoutMs);
+      return await calling;
+    };
     const message = /nothing was changed \(the certificate was issued to node 1 of the cluster "shop"/;
-    await assert.rejects(outsider.propose('b', { timeoutMs: 200 }), { code: 'TIMEOUT', message });
-    await assert.rejects(outsider.query(1, { timeoutMs: 200 }), { code: 'PEER_REFUSED', reason: 'cluster' });
+    await assert.rejects(
+      callAsOutsider((outsider) => outsider.propose('b', limit)),
+      { code: 'TIMEOUT', message },
+    );
+    await assert.rejects(
+      callAsOutsider((outsider) => outsider.query(1, limit)),
+      { code: 'PEER_REFUSED', reason: 'cluster' },
+    );
   });
 
   test('rejects an oversized response with a remedy, without retrying', async (t) => {
