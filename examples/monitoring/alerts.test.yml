@@ -105,3 +105,20 @@ tests:
             exp_annotations:
               summary: Requests to orders fail with BUSY, 2 each second.
               action: docs/reference/errors.md says what the code means.
+  - name: a certificate that expires soon, and a short-lived one that is renewed in time
+    interval: 1m
+    input_series:
+      - { series: 'zlayer_consensus_certificate_remaining_days{cluster="orders",node="1"}', values: '13x5 90x5' }
+      - series: 'zlayer_consensus_health_reason{cluster="orders",node="1",code="CERTIFICATE_EXPIRING"}'
+        values: '1x5 stale'
+      - { series: 'zlayer_consensus_certificate_remaining_days{cluster="orders",node="2"}', values: '0.5x11' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: ConsensusCertificateExpiring
+        exp_alerts:
+          - exp_labels: { cluster: orders, node: 1, severity: warning }
+            exp_annotations:
+              summary: The certificate of node 1 in orders expires soon.
+              action: Renew the certificate or its authority. The node loads the new files without a restart.
+      - { eval_time: 3m, alertname: ConsensusNodeNeedsHelp, exp_alerts: [] }
+      - { eval_time: 8m, alertname: ConsensusCertificateExpiring, exp_alerts: [] }

@@ -9,6 +9,8 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
 import { issueToken, userOfToken } from '../src/auth/credentials.ts';
 import { RULES } from '../src/auth/rules.ts';
+import { ROUTES } from '../src/http/json-gateway.ts';
+import { GrpcServer } from '../src/rpc/grpc-server.ts';
 import { status } from '../src/rpc/status.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -113,26 +115,67 @@ test(`manages and enforces users and roles like etcd ${etcdVersion}`, { skip }, 
   assert.deepEqual(await run(client, steps), await run(realClient, steps));
 });
 
-test('denies every method without a user, and the administrative ones without the role root', async (t) => {
+/**
+ * The least privileged caller that may send an empty request to each method. Written out, so that a new method needs a
+ * decision here. `root` includes the methods that need a permission for the empty key or name, which alice lacks.
+ */
+const NEEDED: Readonly<Record<string, Readonly<Partial<Record<'nobody' | 'user' | 'root', string>>>>> = {
+  'etcdserverpb.KV': { user: 'Txn', root: 'Range RangeStream Put DeleteRange Compact' },
+  'etcdserverpb.Watch': { user: 'Watch' },
+  'etcdserverpb.Lease': { user: 'LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases' },
+  'etcdserverpb.Cluster': { user: 'MemberList', root: 'MemberAdd MemberRemove MemberUpdate MemberPromote' },
+  'etcdserverpb.Maintenance': { user: 'Status Alarm', root: 'Snapshot Defragment Hash HashKV MoveLeader' },
+  'etcdserverpb.Auth': {
+    nobody: 'Authenticate AuthStatus',
+    root: `AuthEnable AuthDisable UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole
+      RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission`,
+  },
+  'v3lockpb.Lock': { root: 'Lock Unlock' },
+  'v3electionpb.Election': { user: 'Proclaim Resign', root: 'Campaign Leader Observe' },
+  'grpc.health.v1.Health': { nobody: 'Check Watch' },
+};
+
+function neededFor(path: string): string {
+  const [, service = '', method = ''] = path.split('/');
+  const found = Object.entries(NEEDED[service] ?? {}).find(([, methods]) => methods.split(/\s+/).includes(method));
+  return found?.[0] ?? assert.fail(`${path} has no rule`);
+}
+
+test('the access matrix: every credential against every gRPC method and JSON route', async (t) => {
+  const added = t.mock.method(GrpcServer.prototype, 'add');
   const { address, client } = await startEnabled(t);
-  const token = `${(await login(client, 'alice')).get('token')}`;
-  const open: string[] = [];
-  for (const [service, rules] of Object.entries(RULES)) {
-    for (const [method, { role }] of Object.entries(rules)) {
-      const send = (headers: object) =>
-        rawCall(address, { ':path': `/${service}/${method}`, ...headers }, Buffer.alloc(0));
-      if (role === null) {
-        open.push(method);
-        continue;
-      }
-      assert.equal(await send({}), status.INVALID_ARGUMENT, method);
-      assert.equal(await send({ token: token.slice(0, -1) }), status.UNAUTHENTICATED, method);
-      if (role === 'admin') {
-        assert.equal(await send({ token }), status.PERMISSION_DENIED, method);
-      }
+  const alice = `${(await login(client, 'alice')).get('token')}`;
+  // The methods come from the server, so that one that was registered without its guard fails too.
+  const served = added.mock.calls.flatMap(({ arguments: [name, service] }) =>
+    Object.keys(service).map((method) => `/${name}/${method}`),
+  );
+  const ruled = Object.entries(RULES).flatMap(([name, rules]) => Object.keys(rules).map((each) => `/${name}/${each}`));
+  assert.deepEqual(served.toSorted(), ruled.toSorted());
+  const overGrpc = (path: string, headers: object) => rawCall(address, { ':path': path, ...headers }, Buffer.alloc(0));
+  const overJson = async (path: string, headers: Record<string, string>): Promise<number> => {
+    const response = await fetch(`http://${address}${path}`, { method: 'POST', headers });
+    return JSON.parse((await response.text()) || '{}').code ?? status.OK;
+  };
+  const entries = [
+    ...served.map((path) => ({ path, method: path, send: overGrpc })),
+    ...[...ROUTES].flatMap(([route, method]) =>
+      [route, route.replace('/v3/', '/v3beta/')].map((path) => ({ path, method, send: overJson })),
+    ),
+  ];
+  for (const { path, method, send } of entries) {
+    const needed = neededFor(method);
+    if (needed === 'nobody') {
+      continue;
+    }
+    assert.equal(await send(path, {}), status.INVALID_ARGUMENT, path);
+    assert.equal(await send(path, { authorization: alice.slice(0, -1) }), status.UNAUTHENTICATED, path);
+    // A watch that is allowed never ends. The next test covers its permissions.
+    if (method !== '/etcdserverpb.Watch/Watch') {
+      const code = await send(path, { authorization: alice });
+      assert.notEqual(code, status.UNAUTHENTICATED, path);
+      assert.equal(code === status.PERMISSION_DENIED, needed === 'root', path);
     }
   }
-  assert.deepEqual(open, ['Authenticate', 'AuthStatus', 'Check', 'Watch']);
 });
 
 test('applies key permissions to nested transactions, leases, locks, elections, watches and JSON', async (t) => {

@@ -55,7 +55,8 @@ const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
 };
 
-const ROUTES: ReadonlyMap<string, string> = new Map(
+/** The gRPC path of the method at each HTTP path. */
+export const ROUTES: ReadonlyMap<string, string> = new Map(
   Object.entries(SERVICES).flatMap(([service, methods]) =>
     Object.entries(methods).map(([path, method]) => [`/v3/${path}`, `/${service}/${method}`] as const),
   ),

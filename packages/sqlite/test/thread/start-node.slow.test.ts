@@ -5,7 +5,9 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { ConsensusClient } from 'zlayer-consensus/client';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { Donor } from '../../src/copy/donor.ts';
 import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
@@ -141,6 +143,22 @@ describe('the node of a database', () => {
     while (await isAccepted('the-second-token-of-this-test')) {
       await setTimeout(50, undefined, { signal: t.signal });
     }
+  });
+
+  test('serves copies of its file to peers only', async (t) => {
+    const [address = '', clientAddress = ''] = await freeAddresses(2);
+    const [authToken, token] = ['the-token-of-the-nodes', 'the-token-of-an-operator'];
+    const credentials = { operator: { role: 'admin', token } } as const;
+    const handle = t.mock.method(Donor.prototype, 'handle', async () => 'served');
+    await openAlone(t, { address, peers: [address], clientAddress, authToken, credentials });
+    const begin = (endpoint: string, authToken: string): Promise<unknown> => {
+      const client = new ConsensusClient({ endpoints: [endpoint], authToken, timeoutMs: 60_000 });
+      return client.call({ type: 'begin/1', atLeast: 0, nodeId: 2, instanceId: 'two' }).finally(() => client.close());
+    };
+    await assert.rejects(begin(address, token), { code: 'PERMISSION_DENIED' });
+    await assert.rejects(begin(clientAddress, authToken), { code: 'PERMISSION_DENIED' });
+    assert.equal(handle.mock.callCount(), 0);
+    assert.equal(await begin(address, authToken), 'served');
   });
 
   test('runs on the application thread if asked to', async (t) => {

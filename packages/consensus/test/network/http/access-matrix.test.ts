@@ -5,11 +5,12 @@ import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConsensusClient } from '../../../src/client/index.ts';
+import { encodeActivation, encodeDiscarded, encodeRecovery } from '../../../src/codec/session-bytes.ts';
 import { type CommonNodeOptions, type NodeEvent, startNode } from '../../../src/index.ts';
 import { type Credentials, HttpNetwork } from '../../../src/network/http/index.ts';
 import { type AccessCall, ROLES, type Role } from '../../../src/ports/access.ts';
 import { clientId } from '../../../src/ports/network.ts';
-import { METHODS, type MethodName } from '../../../src/rpc/methods.ts';
+import { encodeRequest, METHODS, type MethodName } from '../../../src/rpc/methods.ts';
 import { ROUTES } from '../../../src/telemetry/routes.ts';
 import { SILENT } from '../../support/cluster.ts';
 import { call, GOOD_HEADERS, requestStream } from './raw-http.ts';
@@ -75,7 +76,7 @@ function connect(t: TestContext, options: ConstructorParameters<typeof Consensus
   return client;
 }
 
-/** Returns a function that calls a method with an empty body. No handler runs: an allowed call fails with `PROTOCOL`. */
+/** Returns a function that calls a method. Without a body no handler runs: an allowed call fails with `PROTOCOL`. */
 async function openStream(t: TestContext, addr: string, options: { readonly authToken?: string }) {
   const network = new HttpNetwork(options);
   t.after(() => network.close());
@@ -83,8 +84,8 @@ async function openStream(t: TestContext, addr: string, options: { readonly auth
   const { instanceId, clusterId } = await network.handshake(addr, { signal: neverAborted() });
   await network.open(new RecordingHandler(clientId(0.5), { clusterId }));
   const connection = network.connect({ nodeId: 1, addr, instanceId }, new RecordingEvents());
-  return async (method: string): Promise<string> => {
-    const request = { method, body: new Uint8Array(0), timeoutMs: 60_000, isUrgent: true };
+  return async (method: string, body: Uint8Array = new Uint8Array(0)): Promise<string> => {
+    const request = { method, body, timeoutMs: 60_000, isUrgent: true };
     const response = await connection.request(request, { signal: neverAborted() });
     return response.type === 'failed' ? response.error.code : 'OK';
   };
@@ -117,6 +118,17 @@ describe('the access matrix', () => {
         await assert.rejects(openStream(t, addr, options), { code: 'UNAUTHENTICATED' });
       }
     }
+  });
+
+  test('a writer cannot propose the request types of the leader and of the offline tools', async (t) => {
+    const { node, address } = await startOne(t, SECURED);
+    await node.propose('a');
+    const send = await openStream(t, address, { authToken: tokenOf('write') });
+    const codes: string[] = [];
+    for (const payload of [encodeActivation(1), encodeRecovery(1), encodeDiscarded()]) {
+      codes.push(await send('propose', encodeRequest('propose', { payload }, 60_000).body));
+    }
+    assert.deepEqual(codes, ['PROTOCOL', 'SERIALIZATION', 'SERIALIZATION']);
   });
 
   test('HTTP routes, at all three listeners', async (t) => {

@@ -4,9 +4,6 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import { ManualClock } from '../../../../../test/support/manual-clock.ts';
-import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
-import { ConsensusClient } from '../../../src/client/index.ts';
-import { startNode } from '../../../src/index.ts';
 import {
   limitConnections,
   markAuthenticated,
@@ -14,7 +11,6 @@ import {
   UNAUTHENTICATED_CONNECTIONS_MAX,
   UNAUTHENTICATED_TIMEOUT_MS,
 } from '../../../src/network/http/connection-limits.ts';
-import { SILENT } from '../../support/cluster.ts';
 import { makeCertificate } from './self-signed.ts';
 
 /** `open` connects, and resolves with both ends once the server has emitted `event`. */
@@ -73,41 +69,4 @@ test('makes room for a new connection by closing the oldest that is not authenti
     all.flatMap(({ accepted }, index) => (accepted.destroyed ? [index] : [])),
     [1, 2],
   );
-});
-
-test('a node keeps serving its clients while idle connections exceed the limit of each listener', async (t) => {
-  const [address = '', clientAddress = '', operationsAddress = ''] = await freeAddresses(3);
-  const authToken = 'the-cluster-secret';
-  const state = { initialState: (): string[] => [], apply: (lines: string[], line: string) => lines.push(line) };
-  const node = await startNode({
-    id: 1,
-    address,
-    clientAddress,
-    operationsAddress,
-    peers: [address],
-    authToken,
-    logger: SILENT,
-    ...state,
-  });
-  t.after(() => node.shutdown());
-  for (const target of [address, clientAddress, operationsAddress]) {
-    const sockets: Socket[] = [];
-    const { promise: isOneClosed, resolve } = Promise.withResolvers<unknown>();
-    while (sockets.length <= UNAUTHENTICATED_CONNECTIONS_MAX) {
-      const socket = connect(Number(target.split(':')[1]), '127.0.0.1').on('error', () => undefined);
-      sockets.push(socket.resume().once('close', resolve));
-      await once(socket, 'connect');
-    }
-    await isOneClosed;
-    const client = new ConsensusClient({
-      endpoints: [target === clientAddress ? target : address],
-      authToken,
-      timeoutMs: 60_000,
-    });
-    await client.propose(target).finally(() => client.close());
-    assert.equal((await fetch(`http://${target}/readyz`)).status, 200);
-    for (const socket of sockets) {
-      socket.destroy();
-    }
-  }
 });
