@@ -133,12 +133,20 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     return payload;
   }
 
+  /** The result never refers to `response`, which may be a part of the state. */
   encodeResponse(response: unknown): Uint8Array {
-    return this.#inner.encodeResponse(response);
+    return this.#unshared(this.#inner.encodeResponse(response));
   }
 
+  /** The result never refers to `bytes`, which a client session may have cached. */
   decodeResponse(bytes: Uint8Array): unknown {
-    return this.#inner.decodeResponse(bytes);
+    return this.#inner.decodeResponse(this.#unshared(bytes));
+  }
+
+  /** Copies the bytes, unless the codec is the default one, whose output never shares memory with its input. */
+  #unshared(bytes: Uint8Array): Uint8Array {
+    // The `slice` method of a `Buffer` does not copy.
+    return this.#defaultCodec === null ? Uint8Array.prototype.slice.call(bytes) : bytes;
   }
 }
 

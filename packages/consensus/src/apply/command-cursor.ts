@@ -8,7 +8,7 @@
  *   result                           response       response                     the cached response of 18
  * ```
  *
- * This runs for every request on every node. It reads the batches in place, and allocates only the command.
+ * This runs for every request on every node. It reads the batches in place, without a view for each request.
  */
 
 import {
@@ -86,11 +86,11 @@ export class CommandCursor implements Commands<unknown, unknown> {
   #membership: StoredMembership;
   /** The request at that index, if it is a command. */
   #request: unknown;
-  /** The indexes of the commands that await a response are those from `#answered` up to `#issued`. */
+  /** A queue of the log indexes of unanswered commands. It occupies the elements `[#answered, #issued)`. */
   readonly #pending: LogIndex[] = [];
   #answered = 0;
   #issued = 0;
-  /** The session and the number of the pending command. A command in a session is never pending together with others. */
+  /** The session of the unanswered command, and its number there. Such a command is always the only unanswered one. */
   #session: SessionState | null = null;
   #number = 0;
 
@@ -151,6 +151,10 @@ export class CommandCursor implements Commands<unknown, unknown> {
   }
 
   changedRecords(): Iterable<StateRecord> {
+    // A response changes the records. If it were stored later than its command, a crash could separate the two.
+    if (this.pendingCount > 0) {
+      throw new TypeError('the state machine must respond to every command before it calls `changedRecords`');
+    }
     return changedRecords(this.#deps.codec, this.#deps.table);
   }
 
@@ -166,7 +170,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
         return false;
       }
       if (kind !== 'normal') {
-        // The state machine gets to see the position after each such entry, because it may start a new term.
+        // Returning lets the state machine see the position after this entry, which may start a new term.
         this.#consume(part, 0);
         return false;
       }

@@ -88,7 +88,11 @@ export interface Commands<Request, Response> {
   respond(response: Response | FailedRequest): void;
   /** The position that the state has once all commands taken so far are executed. A durable state stores it. */
   readonly applied: AppliedState;
-  /** Returns the records that have changed since they were last returned. See `StateMachine.records`. */
+  /**
+   * Returns the records that have changed since they were last returned. See `StateMachine.records`. Call it after the
+   * last `respond` and before the transaction commits: no caller receives a response until `apply` has ended.
+   * @throws TypeError if a command is unanswered, because the records include the responses
+   */
   changedRecords(): Iterable<StateRecord>;
 }
 

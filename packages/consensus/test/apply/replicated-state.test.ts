@@ -5,14 +5,21 @@ import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { CheckedCodec } from '../../src/apply/checked-codec.ts';
 import { ReplicatedState } from '../../src/apply/replicated-state.ts';
-import { EncodedResponse, RejectedResult } from '../../src/apply/result-codec.ts';
+import { EncodedResponse, RejectedResult, ResultCodec } from '../../src/apply/result-codec.ts';
 import { SESSIONS_MAX } from '../../src/apply/session-table.ts';
 import { ConsensusError } from '../../src/base/errors.ts';
 import { encodeBatch, NO_TAG } from '../../src/codec/batch.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { encodeForSession, encodePlain, encodeRegistration, putSessionHeader } from '../../src/codec/session-bytes.ts';
+import {
+  encodeActivation,
+  encodeForSession,
+  encodePlain,
+  encodeRegistration,
+  putSessionHeader,
+} from '../../src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
+import type { Commands } from '../../src/ports/state-machine.ts';
 import { MemStateMachine } from '../../src/storage/memory/mem-state-machine.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 
@@ -195,7 +202,59 @@ test('a state machine that takes all commands before it answers never gets a ret
   assert.deepEqual(machine.state, ['a', 'r1', 'b']);
 });
 
+/** Applies the requests in one entry, which follows the last applied one. */
+async function applyBatch(state: ReplicatedState, requests: readonly Uint8Array[]): Promise<readonly unknown[]> {
+  const at = logId(1, state.applied().lastApplied.index + 1);
+  const entry = normalEntry(at, 0, encodeBatch(NO_TAG, requests), requests.length);
+  return await state.apply([{ entry, from: 0, to: entry.count, decoded: null }], (response) => response);
+}
+
+test('the changed records cannot be taken before a response, which they would lack after a restart', async () => {
+  const machine = Object.assign(new FakeStateMachine(), {
+    isDurable: true,
+    records: () => [],
+    apply(commands: Commands<unknown, unknown>): void {
+      commands.next();
+      Array.from(commands.changedRecords());
+      commands.respond('stored');
+    },
+  });
+  const state = new ReplicatedState(machine, new CheckedCodec(plainCodec, {}, 1000));
+  await assert.rejects(applyBatch(state, [encodeRegistration(1000), sent(0, { session: 1, number: 1 }).payload]), {
+    name: 'TypeError',
+    message: /respond to every command before/,
+  });
+});
+
+test('a codec that does not copy shares no memory between the state, a cached response and a caller', async () => {
+  const same = (bytes: unknown): Uint8Array => bytes as Uint8Array;
+  const codec = new CheckedCodec({ ...plainCodec, encodeResponse: same, decodeResponse: same }, {}, 1000);
+  const machine = new MemStateMachine<{ count: Uint8Array }, unknown, unknown>({
+    initialState: () => ({ count: new Uint8Array(1) }),
+    apply: ({ count }) => count.fill((count[0] ?? 0) + 1),
+  });
+  const state = new ReplicatedState(machine, codec);
+  await state.open(IDENTITY);
+  await applyBatch(state, [encodeRegistration(1000)]);
+  const send = async (number: number): Promise<Uint8Array> => {
+    const [result] = await applyBatch(state, [sent(0, { session: 1, number }).payload]);
+    return same(new ResultCodec(codec).copy(logId(1, 1), result));
+  };
+
+  (await send(1)).fill(9);
+  assert.deepEqual(machine.state.count, Uint8Array.of(1));
+  assert.deepEqual(await send(2), Uint8Array.of(2));
+  assert.deepEqual(await send(1), Uint8Array.of(1));
+});
+
 describe('a snapshot', () => {
+  test('is refused after a failed call, which has moved the state past the applied position', async () => {
+    const { machine, requests } = await new Applied().open();
+    await assert.rejects(applyBatch(machine, [encodePlain(plainCodec, 'a'), encodeActivation(2)]), { code: 'STORAGE' });
+    assert.deepEqual([requests, machine.applied().lastApplied.index], [['a'], 0]);
+    await assert.rejects(machine.snapshot(), { code: 'STORAGE' });
+  });
+
   async function restored(from: Applied): Promise<Applied> {
     const snapshot = await from.machine.snapshot();
     const { lastApplied, lastTimeMs, membership } = snapshot.applied;

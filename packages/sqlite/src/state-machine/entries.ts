@@ -27,7 +27,7 @@ export type Outcomes = readonly (ApplyOutcome | undefined)[];
 export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonly Step[] {
   const steps: Step[] = [];
   for (let command = commands.next(); command !== null; command = commands.next()) {
-    // An empty batch is rejected like any other invalid one.
+    // A request that is not binary data becomes an empty batch, which the replica rejects.
     const batch = command.request instanceof Uint8Array ? command.request : new Uint8Array(0);
     steps.push({ batch, applied: commands.applied });
   }

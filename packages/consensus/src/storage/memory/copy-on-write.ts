@@ -170,7 +170,7 @@ export class StateCopy {
       }
       copies.add(value, { ...original, content: copyContent(original) });
       if (isGuarded) {
-        // Safe, as above: the type is 'map'.
+        // Safe: `isGuarded` implies that the type is 'map'.
         addGuards(value as AnyMap);
         this.#guarded.push(value as AnyMap);
       }

@@ -243,13 +243,13 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
 
   #applyAll(commands: Commands<Request, Response>): void {
     this.#checkUsable('apply');
-    for (let command = commands.next(); command !== null; command = commands.next()) {
-      try {
+    try {
+      for (let command = commands.next(); command !== null; command = commands.next()) {
         commands.respond(this.#execute(command));
-      } catch (error) {
-        this.#failure = entryFailure(commands.applied.lastApplied, error);
-        throw this.#failure;
       }
+    } catch (error) {
+      this.#failure = entryFailure(commands.applied.lastApplied, error);
+      throw this.#failure;
     }
   }
 
