@@ -81,8 +81,9 @@ export class LeaseClock implements LeaseTracker {
   }
 
   /**
-   * Restarts the TTL of leases without a log entry. Returns the leases that were still alive, or `null` if this node
-   * was not the leader for the whole call, in which case nothing was renewed.
+   * Restarts the TTL of leases without a log entry. Returns the leases that were still alive, or `null` if nothing was
+   * renewed because that needs the log: this node was not the leader for the whole call, or it still awaits a
+   * revocation that it proposed in an earlier term.
    */
   async renew(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[] | null> {
     const term = this.#leadingTerm();
@@ -91,6 +92,11 @@ export class LeaseClock implements LeaseTracker {
     }
     await this.#deps.node.ensureLinearizable(options);
     if (this.#leadingTerm() !== term) {
+      return null;
+    }
+    // Such a revocation may have waited in the queue of proposals, and be appended in this term. Only a new period
+    // makes it fail.
+    if (leases.some((lease) => (this.#leases.get(lease)?.proposedTerm ?? term) !== term)) {
       return null;
     }
     return leases.filter((lease) => {

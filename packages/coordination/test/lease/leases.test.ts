@@ -192,6 +192,22 @@ describe('a lease', () => {
     assert.ok(!exists());
   });
 
+  test('survives a revocation of an earlier term that is appended after a renewal', async (t) => {
+    const { leader, exists } = await start(t);
+    const propose = leader.propose.bind(leader);
+    const queued = Promise.withResolvers<void>();
+    t.mock.method(leader, 'propose', async (request: Request, options: ProposeOptions) => {
+      await (request.type === 'revoke' ? queued.promise : null);
+      return await propose(request, options);
+    });
+    await leader.advance(TTL_MS + 1000);
+    leader.lead(true);
+    assert.equal(await leader.renewals.renew(LEASE, TTL_MS), true);
+    queued.resolve();
+    await settle();
+    assert.deepEqual([exists(), leader.entries], [true, 2]);
+  });
+
   test('is renewed without a log entry by a holder on the leader', async (t) => {
     const { leader, exists } = await start(t);
     const lease = hold(leader);
