@@ -99,7 +99,10 @@ function runCompact(state: StateWriter, { revision }: CompactRequest): SingleRes
 }
 
 function runImport(state: StateWriter, { revision, keys }: ImportRequest): SingleResponse {
-  if (state.revision > 1 && !(state.revision === revision && state.compactRevision === revision)) {
+  // A store that was compacted to its newest revision looks like an import in progress. An import resets the counters,
+  // which would bring back the keys of an unfinished deletion.
+  const isImporting = state.revision === revision && state.compactRevision === revision && state.deletions.length === 0;
+  if (state.revision > 1 && !isImporting) {
     throw new CoordinationError('MALFORMED', 'keys can be imported only into a new store');
   }
   const [texts, positions] = [new Set<string>(), new Set<string>()];

@@ -342,3 +342,11 @@ test('imports keys only into a new store, where they behave like any others', ()
   apply({ type: 'compact', revision: 102 });
   assert.equal([...tables.table('changes').range()].length, 2);
 });
+
+test('rejects an import that would bring back the keys of an unfinished deletion', () => {
+  const { apply } = stateAfter(put('a', ''), put('b', ''));
+  apply({ type: 'delete', key: bytes('a'), end: bytes('c'), keysPerStep: 1 });
+  apply({ type: 'compact', revision: 4 });
+  assert.equal(apply({ type: 'import', revision: 4, keys: [] }).type, 'rejected');
+  assert.deepEqual(apply(range('a', 'c')), { type: 'range', revision: 4, keyValues: [], count: null, hasMore: false });
+});
