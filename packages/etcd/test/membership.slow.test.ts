@@ -23,7 +23,9 @@ const peerUrls = async (count: number) => (await freeAddresses(count)).map((addr
 
 test('keeps the ID of a member from its addition to its removal, through any member', async (t) => {
   const [n1 = '', n2 = '', n3 = ''] = await peerUrls(3);
-  const first = await startMember(t, { name: 'n1', advertisePeerUrl: n1 });
+  // A short pause of the machine must not depose the leader, or make a voter count as unresponsive.
+  const electionTimeoutMs = 2000;
+  const first = await startMember(t, { name: 'n1', advertisePeerUrl: n1, electionTimeoutMs });
   const members = [first];
   const initialCluster: Record<string, string> = { n1 };
   const ids: (bigint | undefined)[] = [];
@@ -33,7 +35,7 @@ test('keeps the ID of a member from its addition to its removal, through any mem
     assert.deepEqual(find(await list(first), ID), { ID, name: '', peerURLs: [url], clientURLs: [], isLearner: true });
     assert.equal((await call(first, 'Promote', { ID })).code, status.FAILED_PRECONDITION);
     initialCluster[name] = url;
-    const added = await startMember(t, { name, initialCluster, initialClusterState: 'existing' });
+    const added = await startMember(t, { name, initialCluster, initialClusterState: 'existing', electionTimeoutMs });
     const listed = await list(added);
     assert.deepEqual([listed.header?.memberId, find(listed, ID)?.name, find(listed, ID)?.isLearner], [ID, name, true]);
     assert.equal(find(await call(added, 'Promote', { ID }), ID)?.isLearner, false);

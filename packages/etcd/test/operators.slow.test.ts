@@ -76,8 +76,10 @@ test('fails MoveLeader to a member that is down with a code that clients do not 
 
 test('rejects a removal that would cost the quorum, with hexadecimal IDs and no mention of force', async (t) => {
   const initialCluster = Object.fromEntries((await freeAddresses(3)).map((peer, at) => [`n${at}`, `http://${peer}`]));
+  // A short pause of the machine must not change the leader.
+  const electionTimeoutMs = 2000;
   const members = await Promise.all(
-    Object.keys(initialCluster).map((name) => startMember(t, { name, initialCluster })),
+    Object.keys(initialCluster).map((name) => startMember(t, { name, initialCluster, electionTimeoutMs })),
   );
   await Promise.all(members.map(({ clientAddresses: [address = ''] }) => whenAllVote(address)));
   const leader = members.find(({ keys }) => keys.node.metrics().state === 'leader');
@@ -85,7 +87,7 @@ test('rejects a removal that would cost the quorum, with hexadecimal IDs and no 
   assert.ok(leader !== undefined && gone !== undefined && follower !== undefined);
   const goneId = gone.keys.node.nodeId;
   await gone.keys.node.raft.shutdown();
-  while ((leader.keys.node.metrics().replication?.get(goneId)?.contactAgeMs ?? 0) <= 2000) {
+  while ((leader.keys.node.metrics().replication?.get(goneId)?.contactAgeMs ?? 0) <= 2 * electionTimeoutMs) {
     await leader.keys.put('key', '');
   }
   // A follower receives the error from the leader, over the network.

@@ -18,8 +18,8 @@ describe('once', () => {
       [true, 1],
       [false, 1],
     ]);
-    const { position } = database;
-    assert.deepEqual([await call(), database.position], [[false, 1], position]);
+    const { mock } = t.mock.method(database, 'transaction');
+    assert.deepEqual([await call(), mock.callCount()], [[false, 1], 0]);
   });
 
   test('runs the function again after it has failed', async (t) => {

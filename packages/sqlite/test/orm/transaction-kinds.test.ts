@@ -8,6 +8,8 @@ import { READERS_MAX } from '../../src/file/replica-file.ts';
 import { drizzle } from '../../src/orm/drizzle.ts';
 import { knexConfig } from '../../src/orm/knex.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
+import { decodeEnvelope } from '../../src/replica/envelope.ts';
+import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { openAlone } from '../support/databases.ts';
 
@@ -26,7 +28,18 @@ describe('a read-only transaction', () => {
     };
     const withKnex = knex(knexConfig(database, LONG));
     t.after(() => withKnex.destroy());
-    const { position } = database;
+    // Whether a write is followed by an entry that releases the write token depends on timing, so those do not count.
+    let entryCount = 0;
+    const { apply } = TransactionQueue.prototype;
+    t.mock.method(
+      TransactionQueue.prototype,
+      'apply',
+      function (this: TransactionQueue, ...given: Parameters<typeof apply>) {
+        const { batch, wantsToken } = decodeEnvelope(given[0]);
+        entryCount += batch.byteLength > 0 || wantsToken ? 1 : 0;
+        return apply.call(this, ...given);
+      },
+    );
     await withKnex.transaction((tx) => check(async (text) => await tx.raw(text)), { readOnly: true });
     await new Kysely({ dialect: new ReplicatedDialect(database, LONG) })
       .transaction()
@@ -35,7 +48,7 @@ describe('a read-only transaction', () => {
     await drizzle(database, LONG).transaction((tx) => check(async (text) => await tx.all(drizzleSql.raw(text))), {
       accessMode: 'read only',
     });
-    assert.equal(database.position - position, 3);
+    assert.equal(entryCount, 3);
   });
 
   test('sees neither an open transaction nor a batch that the log has yet to accept', async (t) => {
