@@ -13,7 +13,13 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'sessions-not-in-snapshots',
     bug: 'A snapshot omits the client sessions, so a node that restores it applies retried requests again.',
     origin: 'thesis §6.3',
-    patches: [{ file: STATE_MACHINE, search: 'isSeparate ? this.#table.copy() : []', replace: '[]' }],
+    patches: [
+      {
+        file: STATE_MACHINE,
+        search: 'isSeparate ? this.#table.copy() : []',
+        replace: 'this.#table.copy().slice(0, 0)',
+      },
+    ],
     options: { settings: { ...options.settings, isStateDurable: false } },
     pinned: [1],
   },

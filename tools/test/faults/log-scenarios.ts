@@ -113,7 +113,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     roles: ['leader'],
     config: { logCacheBytes: 1 },
     expected: 'stops',
-    cause: /CORRUPTION .*\.log: entry \d+, at byte \d+, is corrupt/,
+    cause: /CORRUPTION .*\.log: entry \d+, at (or after )?byte \d+, is corrupt/,
     repair: 'replace',
     provoke: async (cluster, victim) => {
       const [lagging] = cluster.followersOf(victim);

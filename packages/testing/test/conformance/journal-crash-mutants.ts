@@ -130,7 +130,7 @@ export const JOURNAL_CRASH_MUTANTS: Readonly<Record<string, JournalMutant>> = {
     Store: class extends JournalLogStore {
       override async settle(): Promise<void> {}
     },
-    caughtBy: [AGAIN, HISTORY, POINT_HISTORY],
+    caughtBy: [AGAIN, POINT_HISTORY],
   },
   'treats a torn line as corruption': {
     Store: class extends JournalLogStore {

@@ -1,7 +1,7 @@
 /** A log store that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
 import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
-import type { Entry } from '../../../consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../consensus/src/core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
@@ -142,11 +142,11 @@ export class JournalLogStore extends PlainLogStore {
         this.entries.push(...record.entries);
         return;
       case 'truncate':
-        this.entries = this.entries.filter((entry) => entry.logId.index < record.fromIndex);
+        this.entries = this.entries.filter((entry) => lastIndexOf(entry) < record.fromIndex);
         return;
       case 'purge':
         if (record.upTo.index > this.lastPurged.index) {
-          this.entries = this.entries.filter((entry) => entry.logId.index > record.upTo.index);
+          this.entries = this.entries.filter((entry) => lastIndexOf(entry) > record.upTo.index);
           this.lastPurged = record.upTo;
         }
         return;

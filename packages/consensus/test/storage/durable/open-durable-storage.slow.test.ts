@@ -3,8 +3,10 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import { LmdbStateMachine, openStateReader } from '../../../../lmdb/src/index.ts';
+import { NoSpaceError } from '../../../src/base/errors.ts';
 import { encodeBatch, NO_TAG } from '../../../src/codec/batch.ts';
 import { msgpackCodec } from '../../../src/codec/msgpack-codec.ts';
 import { encodePlain } from '../../../src/codec/session-bytes.ts';
@@ -46,12 +48,11 @@ describe('openDurableStorage', () => {
   test('rejects writes but serves reads while the disk is full, and accepts writes once there is space', async (t) => {
     const directory = temporary(t);
     const full = await startNode(t, directory, inMemory([]), { minFreeDiskBytes: Number.MAX_SAFE_INTEGER });
-    const events = full.events();
     await full.bootstrap();
-    for await (const event of events) {
-      if (event.type === 'reason-stated' && event.reason.code === 'NO_SPACE') {
-        break;
-      }
+    // The node reports its own disk before it leads. Only the leader's alarm, which has this message, rejects writes.
+    const alarm = new NoSpaceError([1], Number.MAX_SAFE_INTEGER).message;
+    while (!full.health().reasons.some(({ message }) => message === alarm)) {
+      await setTimeout(10, undefined, { signal: t.signal });
     }
     await assert.rejects(full.propose(1), { code: 'NO_SPACE', nodes: [1] });
     assert.equal(await full.read(() => 'read'), 'read');
