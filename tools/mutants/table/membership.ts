@@ -140,7 +140,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'promoted-before-caught-up',
@@ -153,7 +153,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         replace: 'if (status.matchIndex < targetIndex) return true;\n    if (status.matchIndex < targetIndex)',
       },
     ],
-    pinned: [4],
+    pinned: [2],
   },
   {
     name: 'learner-counted-in-quorum',

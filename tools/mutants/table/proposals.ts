@@ -42,7 +42,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: '',
       },
     ],
-    pinned: [2],
+    pinned: [19],
   },
   {
     name: 'appended-request-resent',

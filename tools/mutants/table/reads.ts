@@ -176,7 +176,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.max(core.state.commitIndex, Math.min(leader.blankIndex, 0));',
       },
     ],
-    pinned: [2],
+    pinned: [9],
   },
   {
     name: 'read-index-by-earlier-round',
@@ -222,7 +222,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader', 'follower'], isOneWay: false, forMs: 3000 }]],
       }),
     },
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'read-within-apply',

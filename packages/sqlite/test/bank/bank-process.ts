@@ -29,9 +29,9 @@ const CONFIG = { electionTimeoutMinMs: 600, electionTimeoutMaxMs: 1200, heartbea
 
 process.on('disconnect', () => process.exit());
 let isStopping = false;
-/** Set by SIGUSR2, which asks the process to die in the middle of its next async transaction. */
+/** Set by SIGHUP, which asks the process to die in the middle of its next async transaction. */
 let diesInTransaction = false;
-process.on('SIGUSR2', () => {
+process.on('SIGHUP', () => {
   diesInTransaction = true;
 });
 const orders = on(process, 'message');

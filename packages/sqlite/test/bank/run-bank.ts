@@ -52,7 +52,7 @@ export async function runBank(
       // Occasionally kill all nodes, as in a power failure.
       const victims = random.once(8) ? IDS : [random.pick<number>(IDS)];
       // Every third single victim dies inside an async transaction, with the write lease.
-      const signal = victims.length === 1 && kill % 3 === 0 ? 'SIGUSR2' : 'SIGKILL';
+      const signal = victims.length === 1 && kill % 3 === 0 ? 'SIGHUP' : 'SIGKILL';
       await Promise.all(victims.map((id) => bank.end(id, signal)));
       for (const id of victims) {
         bank.count(tearLog(random, bank.pathOf(id)) ? 'torn logs' : 'logs that were synced');
