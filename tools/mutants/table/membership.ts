@@ -65,7 +65,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         replace: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs.slice(-1)) {',
       },
     ],
-    pinned: [7],
+    pinned: [2],
   },
   {
     name: 'membership-effective-on-commit',
@@ -194,7 +194,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [510],
+    pinned: [231],
   },
   {
     name: 'instance-id-ignored',

@@ -65,7 +65,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'batch.term > core.term',
       },
     ],
-    pinned: [2],
+    pinned: [7],
   },
   {
     name: 'apply-error-stops-cluster',
@@ -107,7 +107,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['hostile'] },
-    pinned: [6],
+    pinned: [7],
   },
   {
     name: 'no-admission-control',

@@ -139,7 +139,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 6000 }]],
       }),
     },
-    pinned: [11],
+    pinned: [5],
   },
   {
     name: 'lease-kept-after-transfer',

@@ -68,7 +68,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [7],
+    pinned: [17],
   },
   {
     name: 'session-responses-evicted-early',
@@ -82,6 +82,6 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [7],
+    pinned: [2],
   },
 ];

@@ -28,7 +28,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       intensity: 4,
       settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
     },
-    pinned: [5],
+    pinned: [10],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -41,7 +41,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: '  if (state.membership.effective.logId.index === 0) state.membership.resetTo(membership);\n',
       },
     ],
-    pinned: [7],
+    pinned: [2],
   },
   {
     name: 'purge-beyond-snapshot',
