@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { type TestContext, test } from 'node:test';
+import { after, type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
@@ -17,14 +17,16 @@ function certificates(t: TestContext, ...args: readonly string[]): Promise<numbe
   return runCli(['certificates', ...args], { terminal, signal: t.signal });
 }
 
-function temporaryDirectory(t: TestContext): string {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-certificates-'));
-  t.after(() => rmSync(root, { recursive: true }));
-  return root;
+// The files must outlast the nodes and the client, which may read them while they close.
+const parent = mkdtempSync(join(tmpdir(), 'zlayer-certificates-'));
+after(() => rmSync(parent, { recursive: true }));
+
+function temporaryDirectory(): string {
+  return mkdtempSync(join(parent, 'test-'));
 }
 
 test('reuses the authority, keeps keys private, and overwrites nothing', async (t) => {
-  const to = temporaryDirectory(t);
+  const to = temporaryDirectory();
   assert.equal(await certificates(t, '--to', to, '--node', '7=a.example,10.0.0.1', '--cluster-name', 'my app'), 0);
   assert.equal(await certificates(t, '--to', to, '--client', 'alice'), 0);
   const read = (name: string): X509Certificate => new X509Certificate(readFileSync(join(to, `${name}.pem`)));
@@ -38,7 +40,7 @@ test('reuses the authority, keeps keys private, and overwrites nothing', async (
 });
 
 test('all certificates and the authority of a loaded cluster are replaced without a failed call or an election', async (t) => {
-  const root = temporaryDirectory(t);
+  const root = temporaryDirectory();
   const names = ['node-1', 'node-2', 'node-3', 'orders'];
   for (const generation of ['old', 'new']) {
     const nodes = [1, 2, 3].flatMap((id) => ['--node', `${id}=127.0.0.1`]);
