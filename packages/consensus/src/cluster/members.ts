@@ -140,7 +140,7 @@ export class Members {
     }
   }
 
-  /** Learners are determined anew in each attempt, because an overlapping call may have demoted one of `ids`. */
+  /** Each attempt looks up the learners again, because an overlapping call may have demoted one of `ids`. */
   async replaceVoters(ids: readonly NodeId[], options: ChangeMembershipOptions): Promise<void> {
     const deadline = this.#deadline(options, CHANGE_OPTIONS);
     checkNodeIds(ids);

@@ -193,7 +193,7 @@ export interface ForwardHandlerDeps {
   readonly check: (payload: Uint8Array) => unknown;
 }
 
-/** What the leader has decided about the batches of one start of a follower, in the current term. */
+/** The leader's decisions in the current term about the batches from one follower process. */
 interface Decisions {
   /** The follower no longer sends batches with a lower sequence number, so their decisions are dropped. */
   oldestSequence: number;
