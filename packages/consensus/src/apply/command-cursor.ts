@@ -24,6 +24,7 @@ import {
   acknowledgedUpToIn,
   isInSession,
   numberIn,
+  ownerIn,
   PLAIN,
   PLAIN_HEADER_BYTES,
   SESSION_HEADER_BYTES,
@@ -264,6 +265,10 @@ export class CommandCursor implements Commands<unknown, unknown> {
       this.#reject(new SessionExpiredError(`client session ${sessionId} has expired`));
       return false;
     }
+    if (session.owner !== ownerIn(payload, start)) {
+      this.#reject(new SessionExpiredError(`client session ${sessionId} was opened with another credential`));
+      return false;
+    }
     const number = numberIn(payload, start);
     table.use(session, acknowledgedUpToIn(payload, start), this.#timeMs);
     if (session.responses.has(number)) {
@@ -285,10 +290,10 @@ export class CommandCursor implements Commands<unknown, unknown> {
     const { machine, table, onActivated } = this.#deps;
     const wrapped = unwrap(payload);
     if (wrapped.type === 'registration') {
-      table.register(this.#index, wrapped.ttlMs, this.#timeMs);
+      table.register(this.#index, wrapped, this.#timeMs);
     }
     if (wrapped.type === 'close') {
-      table.close(wrapped.sessionId);
+      table.close(wrapped.sessionId, wrapped.owner);
     }
     if (wrapped.type === 'activation') {
       table.activate(wrapped.version);

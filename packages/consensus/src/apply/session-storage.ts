@@ -2,7 +2,8 @@
  * The stored form of the session table, as named records:
  *
  * ```text
- *   "17"        ttl in ms : u64 | last used, ms : u64 | acknowledged up to : u64    the session registered by entry 17
+ *   "17"        the session that entry 17 registered: owner : u32 | ttl, ms : u64 | last used, ms : u64 |
+ *               acknowledged up to : u64
  *   "17/4"      the cached response to its request 4
  *   "skipped"   see `SkippedEntries`
  *   "version"   the active request version : u32
@@ -82,8 +83,9 @@ export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): rea
   return [...sessions.values()].sort((a, b) => a.id - b.id);
 }
 
-function encodeSession({ ttlMs, usedMs, responses }: SessionState): Uint8Array {
-  const writer = new ByteWriter(24);
+function encodeSession({ owner, ttlMs, usedMs, responses }: SessionState): Uint8Array {
+  const writer = new ByteWriter(28);
+  writer.u32(owner);
   writer.counter(ttlMs);
   writer.counter(usedMs);
   writer.counter(responses.acknowledgedUpTo);
@@ -95,9 +97,10 @@ function sessionIn(id: number, bytes: Uint8Array): SessionState {
     bytes,
     (problem, cause) => new CorruptionError(`client session ${id} is corrupt: ${problem}`, cause),
   );
+  const owner = reader.u32();
   const [ttlMs, usedMs, acknowledgedUpTo] = [reader.counter(), reader.counter(), reader.counter()];
   reader.end();
-  return newSession({ id, ttlMs, usedMs, acknowledgedUpTo });
+  return newSession({ id, owner, ttlMs, usedMs, acknowledgedUpTo });
 }
 
 const FORMAT = 'client-sessions/1+';

@@ -19,6 +19,8 @@ const RESPONSE_BYTES_MAX = 32 * 1024 * 1024;
 export interface SessionState {
   /** The index of the entry that registered the session. */
   readonly id: number;
+  /** Stands for the credential that registered the session. See `session-bytes.ts`. */
+  readonly owner: number;
   readonly ttlMs: number;
   /** The `timeMs` of the last entry that used the session. */
   usedMs: number;
@@ -28,10 +30,11 @@ export interface SessionState {
 export function newSession({
   acknowledgedUpTo,
   id,
+  owner,
   ttlMs,
   usedMs,
-}: Pick<SessionState, 'id' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
-  return { id, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo) };
+}: Pick<SessionState, 'id' | 'owner' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
+  return { id, owner, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo) };
 }
 
 /** Expiry uses the timestamp of a log entry, never the local clock, so that all nodes agree. */
@@ -78,7 +81,7 @@ export class SessionTable {
    * Removes expired sessions and adds a new one. If the table is still full, the session that has been idle longest is
    * evicted. To its client, that is the same as an expiry.
    */
-  register(id: number, ttlMs: number, timeMs: number): void {
+  register(id: number, { owner, ttlMs }: Pick<SessionState, 'owner' | 'ttlMs'>, timeMs: number): void {
     let oldest: SessionState | null = null;
     // The order is that of registration on every node, so ties are broken in the same way.
     for (const session of this.#sessions.values()) {
@@ -91,15 +94,15 @@ export class SessionTable {
     if (oldest !== null && this.#sessions.size >= SESSIONS_MAX) {
       this.#remove(oldest);
     }
-    const session = newSession({ id, ttlMs, usedMs: timeMs, acknowledgedUpTo: 0 });
+    const session = newSession({ id, owner, ttlMs, usedMs: timeMs, acknowledgedUpTo: 0 });
     this.#sessions.set(id, session);
     this.#changed(session);
   }
 
-  /** Removes a session, if it still exists. */
-  close(id: number): void {
+  /** Removes a session, if it still exists and belongs to `owner`. */
+  close(id: number, owner: number): void {
     const session = this.#sessions.get(id);
-    if (session !== undefined) {
+    if (session?.owner === owner) {
       this.#remove(session);
     }
   }

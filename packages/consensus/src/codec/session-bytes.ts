@@ -3,16 +3,19 @@
  *
  * ```text
  *   plain         = 0 : u8 | request
- *   in a session  = 1 : u8 | session : u64 | number : u64 | unacknowledged : u16 | request
- *   registration  = 2 : u8 | ttl in ms : u64
+ *   in a session  = 1 : u8 | owner : u32 | session : u64 | number : u64 | unacknowledged : u16 | request
+ *   registration  = 2 : u8 | owner : u32 | ttl in ms : u64
  *   activation    = 3 : u8 | version : u32           later requests have this version
  *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
  *   discarded     = 5 : u8                           replaces a request that an operator has skipped
- *   close         = 6 : u8 | session : u64           ends that session
+ *   close         = 6 : u8 | owner : u32 | session : u64
  * ```
  *
  * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
  * responses up to `number - unacknowledged`.
+ *
+ * Only its owner can use or close a session. The node that receives a client's request sets the owner (`withOwner`), so
+ * a client cannot choose it. It is 0 for the sessions that a node opens itself.
  */
 
 import { SerializationError } from '../base/errors.ts';
@@ -20,6 +23,7 @@ import type { Entry } from '../core/entry.ts';
 import type { Codec } from '../ports/codec.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from './batch.ts';
 import { ByteReader, putCounter, putU32, u32At } from './bytes.ts';
+import { crcOf } from './crc.ts';
 import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
 
 type RequestEncoder = Pick<Codec<unknown, unknown>, 'encodeRequest'>;
@@ -32,13 +36,15 @@ const RECOVERY = 4;
 const DISCARDED = 5;
 const CLOSE = 6;
 
-const SESSION_ID_OFFSET = 1;
-const NUMBER_OFFSET = 9;
-const UNACKNOWLEDGED_OFFSET = 17;
+const OWNER_OFFSET = 1;
+const OWNER_END = 5;
+const SESSION_ID_OFFSET = OWNER_END;
+const NUMBER_OFFSET = 13;
+const UNACKNOWLEDGED_OFFSET = 21;
 
 /** The bytes that precede the application's request. */
 export const PLAIN_HEADER_BYTES = 1;
-export const SESSION_HEADER_BYTES = 19;
+export const SESSION_HEADER_BYTES = 23;
 
 /** The maximum span from a session's oldest unacknowledged request to its newest. */
 export const UNACKNOWLEDGED_MAX = 4096;
@@ -55,8 +61,8 @@ export interface RequestNumber {
 export type WrappedRequest =
   | { readonly type: 'plain'; readonly request: Uint8Array }
   | (RequestNumber & { readonly type: 'in-session'; readonly request: Uint8Array })
-  | { readonly type: 'registration'; readonly ttlMs: number }
-  | { readonly type: 'close'; readonly sessionId: number }
+  | { readonly type: 'registration'; readonly owner: number; readonly ttlMs: number }
+  | { readonly type: 'close'; readonly owner: number; readonly sessionId: number }
   | { readonly type: 'activation'; readonly version: number }
   | { readonly type: 'recovery'; readonly bumpIndex: number }
   | { readonly type: 'discarded' };
@@ -92,6 +98,7 @@ export function encodeForSession(
 export function putSessionHeader(bytes: Uint8Array, sessionId: number, number: number, acknowledgedUpTo: number): void {
   const unacknowledged = number - acknowledgedUpTo;
   bytes[0] = IN_SESSION;
+  putU32(bytes, OWNER_OFFSET, 0);
   putCounter(bytes, SESSION_ID_OFFSET, sessionId);
   putCounter(bytes, NUMBER_OFFSET, number);
   bytes[UNACKNOWLEDGED_OFFSET] = unacknowledged;
@@ -106,6 +113,11 @@ export function isInSession(bytes: Uint8Array, start: number = 0, end: number = 
   const number = numberIn(bytes, start);
   const unacknowledged = unacknowledgedIn(bytes, start);
   return Number.isSafeInteger(number) && unacknowledged > 0 && unacknowledged <= Math.min(number, UNACKNOWLEDGED_MAX);
+}
+
+/** Requires `isInSession`. */
+export function ownerIn(bytes: Uint8Array, start: number): number {
+  return u32At(bytes, start + OWNER_OFFSET);
 }
 
 /** Requires `isInSession`. */
@@ -124,16 +136,29 @@ export function acknowledgedUpToIn(bytes: Uint8Array, start: number = 0): number
 }
 
 export function encodeRegistration(ttlMs: number): Uint8Array {
-  return withCounter(REGISTRATION, ttlMs);
+  return withCounter(REGISTRATION, OWNER_END, ttlMs);
 }
 
 export function encodeClose(sessionId: number): Uint8Array {
-  return withCounter(CLOSE, sessionId);
+  return withCounter(CLOSE, OWNER_END, sessionId);
 }
 
 /** True for a payload that registers, uses or ends a session, valid or not. */
 export function needsSessions(payload: Uint8Array): boolean {
   return payload[0] === REGISTRATION || payload[0] === IN_SESSION || payload[0] === CLOSE;
+}
+
+/**
+ * Returns a client's payload with the owner that stands for its credential. A checksum of the name suffices, because
+ * operators choose the names, not clients.
+ */
+export function withOwner(payload: Uint8Array, credentialName: string): Uint8Array {
+  if (!needsSessions(payload) || payload.byteLength < OWNER_END) {
+    return payload;
+  }
+  const copy = new Uint8Array(payload);
+  putU32(copy, OWNER_OFFSET, crcOf([Buffer.from(credentialName)]) || 1);
+  return copy;
 }
 
 export function encodeActivation(version: number): Uint8Array {
@@ -149,7 +174,7 @@ export function isActivation(payload: Uint8Array): boolean {
 
 /** Only the offline tools create this request, alone in its entry. */
 export function encodeRecovery(bumpIndex: number): Uint8Array {
-  return withCounter(RECOVERY, bumpIndex);
+  return withCounter(RECOVERY, PLAIN_HEADER_BYTES, bumpIndex);
 }
 
 /** Only the offline tools create this request. */
@@ -218,9 +243,9 @@ function readRequest(reader: ByteReader, payload: Uint8Array): WrappedRequest {
         request: reader.raw(reader.remaining),
       };
     case REGISTRATION:
-      return { type: 'registration', ttlMs: reader.counter() };
+      return { type: 'registration', owner: reader.u32(), ttlMs: reader.counter() };
     case CLOSE:
-      return { type: 'close', sessionId: reader.counter() };
+      return { type: 'close', owner: reader.u32(), sessionId: reader.counter() };
     case ACTIVATION:
       return { type: 'activation', version: reader.u32() };
     case RECOVERY:
@@ -250,10 +275,10 @@ function withHeader(type: number, headerBytes: number, request: Uint8Array): Uin
   return bytes;
 }
 
-function withCounter(type: number, value: number): Uint8Array {
-  const bytes = new Uint8Array(9);
+function withCounter(type: number, offset: number, value: number): Uint8Array {
+  const bytes = new Uint8Array(offset + 8);
   bytes[0] = type;
-  putCounter(bytes, 1, value);
+  putCounter(bytes, offset, value);
   return bytes;
 }
 

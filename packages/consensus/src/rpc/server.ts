@@ -9,7 +9,7 @@ import {
   PeerRefusedError,
   ProtocolError,
 } from '../base/errors.ts';
-import { unwrapRequests } from '../codec/session-bytes.ts';
+import { unwrapRequests, withOwner } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
@@ -118,7 +118,12 @@ export class RpcServer {
       throw new ProtocolError(`unknown method "${method.slice(0, 100)}"; the caller may run a newer release`);
     }
     this.#checkSender(from, caller, method);
-    const request = decodeRequest(method, body);
+    let request = decodeRequest(method, body);
+    // A request that a member relays already has the owner that this member determined.
+    const isRelayed = !isClientId(from) && caller.identity.role === 'peer';
+    if (method === 'propose' && 'payload' in request && !isRelayed) {
+      request = { ...request, payload: withOwner(request.payload, caller.identity.name) };
+    }
     this.#authorize(caller, method, request);
     const context = { from, signal, timeoutMs: Math.max(1, timeoutMs) };
     const result = await (isAdminMethod(method)

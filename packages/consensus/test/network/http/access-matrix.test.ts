@@ -5,8 +5,17 @@ import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConsensusClient } from '../../../src/client/index.ts';
-import { encodeActivation, encodeDiscarded, encodeRecovery } from '../../../src/codec/session-bytes.ts';
-import { type CommonNodeOptions, type NodeEvent, startNode } from '../../../src/index.ts';
+import {
+  encodeActivation,
+  encodeClose,
+  encodeDiscarded,
+  encodeForSession,
+  encodeRecovery,
+  encodeRegistration,
+  putSessionHeader,
+  withOwner,
+} from '../../../src/codec/session-bytes.ts';
+import { type CommonNodeOptions, msgpackCodec, type NodeEvent, startNode } from '../../../src/index.ts';
 import { type Credentials, HttpNetwork } from '../../../src/network/http/index.ts';
 import { type AccessCall, ROLES, type Role } from '../../../src/ports/access.ts';
 import { clientId } from '../../../src/ports/network.ts';
@@ -77,13 +86,13 @@ function connect(t: TestContext, options: ConstructorParameters<typeof Consensus
 }
 
 /** Returns a function that calls a method. Without a body no handler runs: an allowed call fails with `PROTOCOL`. */
-async function openStream(t: TestContext, addr: string, options: { readonly authToken?: string }) {
+async function openStream(t: TestContext, addr: string, options: { readonly authToken?: string }, nodeId = 1) {
   const network = new HttpNetwork(options);
   t.after(() => network.close());
   await network.open(new RecordingHandler(clientId(0.5)));
   const { instanceId, clusterId } = await network.handshake(addr, { signal: neverAborted() });
   await network.open(new RecordingHandler(clientId(0.5), { clusterId }));
-  const connection = network.connect({ nodeId: 1, addr, instanceId }, new RecordingEvents());
+  const connection = network.connect({ nodeId, addr, instanceId }, new RecordingEvents());
   return async (method: string, body: Uint8Array = new Uint8Array(0)): Promise<string> => {
     const request = { method, body, timeoutMs: 60_000, isUrgent: true };
     const response = await connection.request(request, { signal: neverAborted() });
@@ -129,6 +138,34 @@ describe('the access matrix', () => {
       codes.push(await send('propose', encodeRequest('propose', { payload }, 60_000).body));
     }
     assert.deepEqual(codes, ['PROTOCOL', 'SERIALIZATION', 'SERIALIZATION']);
+  });
+
+  test("a writer can neither use nor close another credential's session, on any node", async (t) => {
+    const { node, address: first } = await startOne(t, SECURED);
+    const [second = ''] = await freeAddresses(1);
+    const learner = await startNode({ id: 2, address: second, peers: [first], join: true, ...SECURED, ...STATE });
+    t.after(() => learner.shutdown());
+    const proposer = async (role: Role, address: string) => {
+      const send = await openStream(t, address, { authToken: tokenOf(role) }, [first, second].indexOf(address) + 1);
+      return (payload: Uint8Array) => send('propose', encodeRequest('propose', { payload }, 60_000).body);
+    };
+    const sessionId = node.metrics().lastLogIndex + 1;
+    assert.equal(await (await proposer('write', first))(encodeRegistration(600_000)), 'OK');
+    const request = (number: number): Uint8Array => {
+      const payload = encodeForSession(msgpackCodec(), `request ${number}`);
+      putSessionHeader(payload, sessionId, number, 0);
+      // Claiming the right owner does not help.
+      return withOwner(payload, 'write');
+    };
+    for (const [index, address] of [first, second].entries()) {
+      const [owner, other] = [await proposer('write', address), await proposer('admin', address)];
+      assert.equal(await other(request(index + 1)), 'SESSION_EXPIRED');
+      assert.equal(await other(withOwner(encodeClose(sessionId), 'write')), 'OK');
+      assert.equal(await owner(request(index + 1)), 'OK');
+      assert.equal(await other(request(index + 1)), 'SESSION_EXPIRED');
+    }
+    const owner = await proposer('write', second);
+    assert.deepEqual([await owner(encodeClose(sessionId)), await owner(request(3))], ['OK', 'SESSION_EXPIRED']);
   });
 
   test('HTTP routes, at all three listeners', async (t) => {
