@@ -17,14 +17,14 @@ node.onQuery(() => VALUE);
 const server = new GrpcServer(1024);
 server.add('etcdserverpb.KV', { Put: unary(() => ({})), Range: unary(() => ({ kvs: [{ value: VALUE }] })) });
 for (const port of clientPorts) {
-  await openClientPort(
-    port,
-    server.accept.bind(server),
-    (_request, response) => {
+  await openClientPort(port, {
+    accept: server.accept.bind(server),
+    listener: (_request, response) => {
       const { user, system } = process.cpuUsage();
       response.end(`process_cpu_seconds_total ${(user + system) / 1e6}\n`);
     },
-    consoleLogger,
-  );
+    isAuthenticated: () => true,
+    logger: consoleLogger,
+  });
 }
 console.log('ready to serve clients');

@@ -7,6 +7,8 @@ export interface EtcdOptions extends LockOptions {
   readonly name?: string;
   /** The data directory, which is created if necessary. Default: `<name>.etcd` in the working directory. */
   readonly dataDir?: string;
+  /** Lets the group of the data directory read its files, for a backup agent. Default `false`: only the owner can. */
+  readonly groupReadable?: boolean;
   /**
    * Runs a single member that keeps nothing on disk, for tests. Both of its ports are then free ports on 127.0.0.1 by
    * default, and it logs only errors. Default `false`.

@@ -73,6 +73,7 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
       address: own.host,
       peers: all.map(({ host }) => host),
       directory,
+      groupReadable: options.groupReadable,
       lockTimeoutMs: options.lockTimeoutMs,
       allowUnlocked: options.allowUnlocked,
       join: options.initialClusterState === 'existing',

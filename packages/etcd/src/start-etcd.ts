@@ -11,7 +11,8 @@ import {
   memoryStateMachine,
   OPERATIONS_MAX,
 } from 'zlayer-coordination';
-import { guardService } from './auth/guard.ts';
+import { AuditLog } from './auth/audit-log.ts';
+import { guardService, isAuthenticated } from './auth/guard.ts';
 import { withAutoTls } from './auto-tls.ts';
 import { httpEndpoints } from './http/endpoints.ts';
 import { Database } from './member/database-space.ts';
@@ -25,7 +26,7 @@ import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
 import type { EtcdOptions } from './options.ts';
 import { resolveOptions } from './resolve-options.ts';
 import { authService } from './rpc/auth-service.ts';
-import { type ClientPort, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
+import { type ClientPort, type ClientPortDeps, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
 import { GrpcServer, type Service } from './rpc/grpc-server.ts';
 import { healthService } from './rpc/health-service.ts';
@@ -78,7 +79,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
   const member = new Member({ keys, state, database, times, logger });
   startBackgroundTasks(member, options);
-  const api = grpcServer(member, options);
+  const api = grpcServer(member, new AuditLog(logger), options);
   const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
     for (const port of open) {
@@ -91,9 +92,16 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
     }
   };
   const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
+    const deps: ClientPortDeps = {
+      accept: server.accept.bind(server),
+      listener: httpEndpoints(member, server, api),
+      // The metrics ports take no token.
+      isAuthenticated: (headers) => server === api && isAuthenticated(member, headers),
+      logger,
+    };
     for (const port of ports) {
       try {
-        open.push(await openClientPort(port, server.accept.bind(server), httpEndpoints(member, server, api), logger));
+        open.push(await openClientPort(port, deps));
       } catch (error) {
         await shutdown();
         const rule = `must be a local address that is not in use (${String(error)})`;
@@ -172,11 +180,12 @@ function log(line: string): void {
 
 function grpcServer(
   member: Member,
+  audit: AuditLog,
   { maxRequestBytes = REQUEST_BYTES_MAX, maxTxnOps = OPERATIONS_MAX, clientCertAuth = false }: EtcdOptions,
 ): GrpcServer {
   const server = new GrpcServer(maxRequestBytes);
   const add = (name: string, service: Service): void =>
-    server.add(name, guardService({ member, acceptsCertificates: clientCertAuth }, name, service));
+    server.add(name, guardService({ member, audit, acceptsCertificates: clientCertAuth }, name, service));
   add('etcdserverpb.Auth', authService(member));
   add('etcdserverpb.KV', kvService(member, maxTxnOps));
   add('etcdserverpb.Watch', watchService(member));

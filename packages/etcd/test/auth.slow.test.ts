@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
@@ -263,4 +263,43 @@ test('rejects a token after its expiry, or with another key', () => {
   assert.equal(userOfToken(auth, token, 0), user);
   assert.throws(() => userOfToken(auth, token, Number.MAX_SAFE_INTEGER), /invalid auth token/);
   assert.throws(() => userOfToken({ ...auth, tokenKey: 'other' }, token, 0), /invalid auth token/);
+});
+
+test('logs administrative calls with their user and result, rejections at a limited rate, and no password', async (t) => {
+  const lines: string[] = [];
+  t.mock.method(process.stderr, 'write', (line: string) => lines.push(line) > 0);
+  const { client, address } = await startEnabled(t);
+  lines.length = 0;
+  const add = { name: 'bob', password: 'the-secret' };
+  await run(client, [
+    ['root', 'Auth.UserAdd', add],
+    ['root', 'Auth.UserAdd', add],
+    ['root', 'KV.Put', { key: Buffer.from('a') }],
+    ['alice', 'Auth.UserDelete', { name: 'bob' }],
+    [null, 'Auth.Authenticate', { name: 'root', password: 'the-secret' }],
+  ]);
+  const authorization = `${(await login(client, 'root')).get('token')}`;
+  const post = (headers: Record<string, string>) =>
+    fetch(`http://${address}/v3/auth/role/add`, { method: 'POST', headers, body: '{"name":"other"}' });
+  assert.equal((await post({})).headers.get('connection'), 'close');
+  assert.equal((await post({ authorization })).headers.get('connection'), 'keep-alive');
+  assert.deepEqual(lines.filter((line) => /^rejected|requested by/.test(line)).slice(0, 3), [
+    'UserAdd {"name":"bob"}, requested by "root" at 127.0.0.1, ended with OK\n',
+    'UserAdd {"name":"bob"}, requested by "root" at 127.0.0.1, ended with FailedPrecondition\n',
+    'rejected UserDelete from 127.0.0.1: etcdserver: permission denied\n',
+  ]);
+  assert.ok(lines.includes('"root" at 127.0.0.1 requested RoleAdd {"name":"other"}\n'));
+  assert.doesNotMatch(lines.join(), /the-secret|Put/);
+});
+
+test('lets the group read all files only with groupReadable', { skip: process.platform === 'win32' }, async (t) => {
+  for (const groupReadable of [false, true]) {
+    const dataDir = quickDirectory();
+    await startMember(t, { dataDir, groupReadable, advertisePeerUrl: `http://${await freeAddresses(1)}` });
+    t.after(() => rmSync(dataDir, { recursive: true }));
+    for (const name of ['.', ...readdirSync(dataDir, { recursive: true, encoding: 'utf8' })]) {
+      const stats = statSync(join(dataDir, name));
+      assert.ok(stats.isSocket() || (stats.mode & 0o047) === (groupReadable ? 0o040 : 0), name);
+    }
+  }
 });

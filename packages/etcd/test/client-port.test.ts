@@ -8,10 +8,19 @@ import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { consoleLogger } from 'zlayer-consensus';
-import { type ClientPort, openClientPort } from '../src/rpc/client-port.ts';
+import { systemTimers } from 'zlayer-consensus/internal';
+import { type ClientPort, type ClientPortDeps, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 
 const GRPC = { ':method': 'POST', ':path': '/', 'content-type': 'application/grpc' };
+
+const LOOPBACK = { host: '127.0.0.1', port: 0 };
+const PAGES: ClientPortDeps = {
+  accept: () => assert.fail(),
+  listener: (_request, response) => response.end('a page'),
+  isAuthenticated: () => true,
+  logger: consoleLogger,
+};
 
 describe('a client port', () => {
   let port: ClientPort;
@@ -31,12 +40,7 @@ describe('a client port', () => {
   };
 
   before(async () => {
-    port = await openClientPort(
-      { host: '127.0.0.1', port: 0 },
-      accept,
-      (_request, response) => response.end('a page'),
-      consoleLogger,
-    );
+    port = await openClientPort(LOOPBACK, { ...PAGES, accept });
     // Small flow-control windows force the sender to wait repeatedly.
     session = connect(`http://${port.address}`, { settings: { initialWindowSize: 1000 } });
   });
@@ -104,14 +108,49 @@ describe('a client port', () => {
   });
 });
 
+test('keeps a connection only after a request has authenticated it', async (t) => {
+  const checks: (() => void)[] = [];
+  const own = await openClientPort(LOOPBACK, {
+    ...PAGES,
+    accept: (stream) => ({
+      onData: () => undefined,
+      onEnd: () => stream.end({ ':status': 200 }),
+      onCancel: () => undefined,
+    }),
+    isAuthenticated: ({ authorization }) => authorization === 'valid',
+    timers: {
+      ...systemTimers,
+      setTimer: (_delayMs, check) => {
+        checks.push(check);
+        return { cancel: () => undefined };
+      },
+    },
+  });
+  t.after(() => own.close());
+  const call = async (session: ClientHttp2Session, headers: object): Promise<ClientHttp2Session> => {
+    await buffer(session.request({ ...GRPC, ...headers }).end());
+    return session;
+  };
+  const open = (): ClientHttp2Session => connect(`http://${own.address}`).on('error', () => undefined);
+  const [known, unknown] = [await call(open(), { authorization: 'valid' }), await call(open(), {})];
+  const closed = new Promise((resolve) => unknown.once('close', resolve));
+  // Each check stands for a second, and schedules the next one while a connection is waiting.
+  for (const check of checks) {
+    check();
+  }
+  await closed;
+  await call(known, {});
+  for (const [authorization, connection] of [
+    ['invalid', 'close'],
+    ['valid', 'keep-alive'],
+  ] as const) {
+    const { headers } = await fetch(`http://${own.address}/`, { headers: { authorization } });
+    assert.equal(headers.get('connection'), connection);
+  }
+});
+
 test('rejects HTTP requests with a foreign Host or Origin', async (t) => {
-  const options = { host: '127.0.0.1', port: 0, allowedHosts: ['etcd.example'] };
-  const own = await openClientPort(
-    options,
-    () => assert.fail(),
-    (_request, response) => response.end(),
-    consoleLogger,
-  );
+  const own = await openClientPort({ ...LOOPBACK, allowedHosts: ['etcd.example'] }, PAGES);
   t.after(() => own.close());
   for (const [headers, status] of [
     [{ host: 'etcd.example:2379' }, 200],

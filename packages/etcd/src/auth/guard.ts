@@ -5,12 +5,14 @@
  * a new user or permission works at once on every member, and a read is checked again before it responds, so that it
  * never returns keys after a revocation has completed.
  */
+import type { IncomingHttpHeaders } from 'node:http2';
 import { ConsensusError } from 'zlayer-consensus';
 import { checkAccess, systemClock } from 'zlayer-consensus/internal';
 import type { Member } from '../member/member.ts';
 import type { Call, CallListener } from '../rpc/grpc-call.ts';
 import type { Handler, Service } from '../rpc/grpc-server.ts';
 import { nameOfStatus, type StatusError, statusOf } from '../rpc/status.ts';
+import type { AuditLog } from './audit-log.ts';
 import { type AuthState, type AuthUser, authError, isPermitted, ROOT } from './auth-state.ts';
 import { userOfToken } from './credentials.ts';
 import { type Access, RULES, type Rule } from './rules.ts';
@@ -20,6 +22,7 @@ const WAITING_MAX = 1000;
 
 export interface GuardDeps {
   readonly member: Member;
+  readonly audit: AuditLog;
   /** True if the common name of a verified client certificate identifies a user. */
   readonly acceptsCertificates: boolean;
 }
@@ -37,6 +40,25 @@ export function guardService(deps: GuardDeps, name: string, service: Service): S
   return Object.fromEntries(guarded);
 }
 
+/** True if authentication is disabled, or if the headers have a valid token. */
+export function isAuthenticated(member: Member, headers: IncomingHttpHeaders): boolean {
+  try {
+    const auth = member.setting('auth');
+    if (auth.tokenKey !== null) {
+      userOfToken(auth, tokenIn(headers) ?? '', systemClock.wallMs());
+    }
+    return true;
+  } catch {
+    // The call itself reports the reason to its client.
+    return false;
+  }
+}
+
+function tokenIn(headers: IncomingHttpHeaders): string | null {
+  const token = headers['token'] ?? headers.authorization;
+  return token === undefined ? null : `${token}`.replace(/^Bearer /, '');
+}
+
 class GuardedCall implements Call {
   readonly listener: CallListener;
   readonly #deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> };
@@ -49,6 +71,8 @@ class GuardedCall implements Call {
   #isCancelled = false;
   /** The request, if it only reads. */
   #read: object | null = null;
+  /** Present while an administrative call is running. */
+  #logResult: ((result: string) => void) | null = null;
 
   constructor(
     deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> },
@@ -73,6 +97,10 @@ class GuardedCall implements Call {
     return this.#call.hasEnded;
   }
 
+  remoteAddress(): string {
+    return this.#call.remoteAddress();
+  }
+
   certificateName(): string | null {
     return this.#call.certificateName();
   }
@@ -91,10 +119,17 @@ class GuardedCall implements Call {
   }
 
   end(): void {
+    this.#logResult?.('OK');
+    this.#logResult = null;
     this.#call.end();
   }
 
   fail(error: unknown): void {
+    this.#logResult?.(nameOfStatus(statusOf(error).code));
+    this.#logResult = null;
+    if (this.#deps.method === 'Authenticate') {
+      this.#logRejection(error);
+    }
     this.#call.fail(error);
   }
 
@@ -115,6 +150,7 @@ class GuardedCall implements Call {
       if (denial === null) {
         this.#deliver(message);
       } else if (message !== null && 'createRequest' in message) {
+        this.#logRejection(denial);
         // Only this watch fails. The Go client recognizes the reason by this text, and then renews its token.
         const cancelReason = `rpc error: code = ${nameOfStatus(denial.code)} desc = ${denial.details}`;
         this.#call.send({
@@ -125,6 +161,7 @@ class GuardedCall implements Call {
           cancelReason,
         });
       } else {
+        this.#logRejection(denial);
         this.#reject(denial);
       }
     }
@@ -140,11 +177,21 @@ class GuardedCall implements Call {
     }
     // The handler of a read uses only the first message.
     this.#read ??= this.#deps.rule.isRead?.(message) === true ? message : null;
+    if (this.#logResult === null && !this.hasEnded && this.#deps.rule.isAudited?.(message) === true) {
+      const { audit, member, method } = this.#deps;
+      const auth = member.setting('auth');
+      const user = auth.tokenKey === null ? (this.certificateName() ?? 'anonymous') : this.#userOf(auth).name;
+      this.#logResult = audit.requested({ method, address: this.remoteAddress() }, user, message);
+    }
     this.#inner.onMessage(message);
   }
 
+  #logRejection(error: unknown): void {
+    this.#deps.audit.rejected({ method: this.#deps.method, address: this.remoteAddress() }, statusOf(error).details);
+  }
+
   #reject(error: unknown): void {
-    this.#call.fail(error);
+    this.fail(error);
     this.#cancel();
   }
 
@@ -176,9 +223,9 @@ class GuardedCall implements Call {
   }
 
   #userOf(auth: AuthState): AuthUser {
-    const token = this.headers['token'] ?? this.headers.authorization;
-    if (token !== undefined) {
-      return userOfToken(auth, `${token}`.replace(/^Bearer /, ''), this.#startedAtMs);
+    const token = tokenIn(this.headers);
+    if (token !== null) {
+      return userOfToken(auth, token, this.#startedAtMs);
     }
     const name = this.#deps.acceptsCertificates ? this.certificateName() : null;
     const user = auth.users.find((each) => each.name === name);

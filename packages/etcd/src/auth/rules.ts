@@ -25,6 +25,8 @@ export interface Rule<Message = never> {
   readonly allows?: (access: Access, message: Message) => boolean;
   /** True if the call changes nothing. It is then checked again before each response. */
   readonly isRead?: (message: Message) => boolean;
+  /** True if the call is logged as an administrative action. */
+  readonly isAudited?: (message: Message) => boolean;
 }
 
 interface LockMessage {
@@ -37,7 +39,7 @@ interface LeaderMessage {
 }
 
 const OPEN: Rule = { role: null };
-const ADMIN: Rule = { role: 'admin' };
+const ADMIN: Rule = { role: 'admin', isAudited: () => true };
 const USER: Rule = { role: 'write' };
 
 const reading = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({
@@ -107,6 +109,13 @@ const LEAD = writing(
 );
 const OWN_LEASE = writing((access, { ID }: LeaseMessage) => mayUseLease(access, 'write', ID));
 
+/** Lists alarms, as opposed to raising or clearing one. */
+const listsAlarms = ({ action }: { readonly action: number }): boolean => action === 0;
+const ALARM: Rule<{ readonly action: number }> = {
+  ...writing((_access, message) => listsAlarms(message)),
+  isAudited: (message) => !listsAlarms(message),
+};
+
 const adminOnly = (...methods: readonly string[]) => Object.fromEntries(methods.map((method) => [method, ADMIN]));
 
 /** By service and method. A method without a rule cannot be registered. */
@@ -135,7 +144,7 @@ export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
   },
   'etcdserverpb.Maintenance': {
     Status: USER,
-    Alarm: writing((_access, { action }: { readonly action: number }) => action === 0),
+    Alarm: ALARM,
     Snapshot: { ...ADMIN, isRead: () => true },
     ...adminOnly('Defragment', 'Hash', 'HashKV', 'MoveLeader'),
   },

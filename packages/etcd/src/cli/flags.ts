@@ -41,6 +41,7 @@ const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['auto-tls', (autoTls) => ({ autoTls })],
   ['peer-auto-tls', (peerAutoTls) => ({ peerAutoTls })],
   ['in-memory', (inMemory) => ({ inMemory })],
+  ['group-readable', (groupReadable) => ({ groupReadable })],
   ['allow-unlocked', (allowUnlocked) => ({ allowUnlocked })],
 ]);
 

@@ -21,6 +21,7 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
   --data-dir DIRECTORY                Default: NAME.etcd
   --in-memory                         run a single member that keeps nothing on disk, on free ports by default
   --lock-timeout TIME                 how long to wait if another process uses the directory. Default: 0s
+  --group-readable                    let the data directory's group read it, for a backup agent
   --allow-unlocked                    start even if the file system cannot lock the directory
   --listen-client-urls URL,URL        Default: http://localhost:2379
   --advertise-client-urls URL,URL     client URLs in the member list. Default: the listen URLs

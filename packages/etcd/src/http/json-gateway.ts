@@ -150,6 +150,10 @@ class JsonCall implements Call {
     return this.#body.writableEnded || this.#body.destroyed;
   }
 
+  remoteAddress(): string {
+    return this.#response.req.socket.remoteAddress ?? 'unknown';
+  }
+
   /** As in etcd, the gateway takes only tokens. A browser would present a certificate for any page's requests. */
   certificateName(): null {
     return null;

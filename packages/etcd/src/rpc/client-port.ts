@@ -2,12 +2,13 @@
 
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
-import { createServer as createHttp2Server, type ServerHttp2Session } from 'node:http2';
+import { createServer as createHttp2Server, type IncomingHttpHeaders, type ServerHttp2Session } from 'node:http2';
 import { createServer, isIPv6, type Server as NetServer, type Socket } from 'node:net';
-import { createServer as createSecureServer } from 'node:tls';
+import { createServer as createSecureServer, TLSSocket } from 'node:tls';
 import type { Logger } from 'zlayer-consensus';
 import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/internal';
 import type { TlsFiles } from 'zlayer-consensus/network/http';
+import type { Timers } from 'zlayer-consensus/ports';
 import { type HttpListener, serveHttp2, setHead } from '../http/exchange.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';
 
@@ -19,6 +20,20 @@ export interface ClientPortOptions {
   readonly tls?: TlsFiles | undefined;
   /** The host names, besides `localhost` and IP addresses, under which HTTP requests are served. Default: any. */
   readonly allowedHosts?: readonly string[];
+}
+
+export interface ClientPortDeps {
+  /** Serves gRPC calls. */
+  readonly accept: Accept;
+  /** Serves all other requests. */
+  readonly listener: HttpListener;
+  /**
+   * True if a request with these headers authenticates its connection, which ends the limits of `limitConnections`. A
+   * verified client certificate does so too.
+   */
+  readonly isAuthenticated: (headers: IncomingHttpHeaders) => boolean;
+  readonly logger: Logger;
+  readonly timers?: Timers;
 }
 
 export interface ClientPort {
@@ -71,72 +86,96 @@ function rejectForeignSites(listener: HttpListener, allowedHosts: readonly strin
   };
 }
 
-/** Creates a server that limits connections until they have sent a request, and reloads its certificates. */
-function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, logger: Logger): NetServer {
+/** Creates a server that limits connections until they are authenticated, and reloads its certificates. */
+function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, deps: ClientPortDeps): NetServer {
+  const { logger } = deps;
   if (tls === undefined) {
     const server = createServer(SOCKET_OPTIONS, serve);
-    limitConnections(server);
+    limitConnections(server, deps);
     return server;
   }
   const needsCa = tls.caFile !== undefined;
   const rotation = new TlsRotation({ source: tls, needsCa, logger });
   const options = { ...rotation.current, ...SOCKET_OPTIONS, requestCert: needsCa, rejectUnauthorized: needsCa };
   const server = createSecureServer({ ...options, ALPNCallback: chooseProtocol }, serve);
-  limitConnections(server);
+  limitConnections(server, deps);
   rotation.serve(server);
   const closed = new AbortController();
   server.once('listening', () => rotation.start(closed.signal)).once('close', () => closed.abort());
   return server;
 }
 
+function isVerified(socket: Socket): boolean {
+  return socket instanceof TLSSocket && socket.authorized;
+}
+
+/** Calls `serve` once the first bytes have arrived, which remain unread. */
+function detectProtocol(socket: Socket, serve: (isHttp2: boolean) => void): void {
+  // Handles a disconnect before the protocol is known. Afterwards, the HTTP servers add their own listeners.
+  socket.on('error', () => socket.destroy());
+  socket.once('readable', () => {
+    const chunk: Buffer | null = socket.read();
+    if (chunk === null) {
+      socket.destroy();
+      return;
+    }
+    socket.unshift(chunk);
+    serve(chunk.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE));
+  });
+}
+
 /** Resolves when the port is listening. */
 export async function openClientPort(
   { host, port, tls, allowedHosts }: ClientPortOptions,
-  accept: Accept,
-  listener: HttpListener,
-  logger: Logger,
+  deps: ClientPortDeps,
 ): Promise<ClientPort> {
-  const onRequest = rejectForeignSites(listener, allowedHosts ?? null);
-  const http = createHttpServer(HTTP_OPTIONS, onRequest);
-  http.on('request', ({ socket }) => markAuthenticated(socket));
+  const onRequest = rejectForeignSites(deps.listener, allowedHosts ?? null);
+  const unauthenticated = new WeakSet<Socket>();
+  const authenticate = (socket: Socket, headers: IncomingHttpHeaders): boolean => {
+    if (unauthenticated.has(socket) && (isVerified(socket) || deps.isAuthenticated(headers))) {
+      unauthenticated.delete(socket);
+      markAuthenticated(socket);
+    }
+    return !unauthenticated.has(socket);
+  };
+  const http = createHttpServer(HTTP_OPTIONS, (request, response) => {
+    // If a probe kept its connection, the limits could close it during a later request.
+    if (!authenticate(request.socket, request.headers)) {
+      response.setHeader('connection', 'close');
+    }
+    onRequest(request, response);
+  });
   const http2 = createHttp2Server(HTTP2_OPTIONS);
   const sessions = new Set<ServerHttp2Session>();
-  http2.on('stream', (stream, headers) => {
-    if (headers['content-type']?.startsWith('application/grpc') === true) {
-      ServerStream.serve(stream, headers, accept);
-    } else {
-      serveHttp2(stream, headers, onRequest);
-    }
-  });
-  http2.on('session', (session) => {
+  const serveSession = (session: ServerHttp2Session, socket: Socket): void => {
     sessions.add(session);
     session.once('close', () => sessions.delete(session));
-  });
+    // A gRPC client may connect long before its first call.
+    session.once('remoteSettings', () => authenticate(socket, {}));
+    session.on('stream', (stream, headers) => {
+      const isAuthenticated = authenticate(socket, headers);
+      if (headers['content-type']?.startsWith('application/grpc') === true) {
+        ServerStream.serve(stream, headers, deps.accept);
+      } else {
+        serveHttp2(stream, headers, onRequest);
+        stream.once('close', () => isAuthenticated || session.close());
+      }
+    });
+  };
   // A protocol error closes that client's session; nothing else needs to be done.
   http2.on('sessionError', () => undefined);
   const sockets = new Set<Socket>();
   const serve = (socket: Socket): void => {
     sockets.add(socket);
+    unauthenticated.add(socket);
     socket.once('close', () => sockets.delete(socket));
-    // Handles a disconnect before the protocol is known. Afterwards, the HTTP servers add their own listeners.
-    socket.on('error', () => socket.destroy());
-    socket.once('readable', () => {
-      const chunk: Buffer | null = socket.read();
-      if (chunk === null) {
-        socket.destroy();
-        return;
-      }
-      socket.unshift(chunk);
-      if (chunk.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE)) {
-        // A gRPC client may connect long before its first call. The event is emitted synchronously.
-        http2.once('session', (session) => session.once('remoteSettings', () => markAuthenticated(socket)));
-        http2.emit('connection', socket);
-      } else {
-        http.emit('connection', socket);
-      }
+    detectProtocol(socket, (isHttp2) => {
+      // The `session` event is emitted synchronously.
+      const server = isHttp2 ? http2.once('session', (session) => serveSession(session, socket)) : http;
+      server.emit('connection', socket);
     });
   };
-  const server = createListener(tls, serve, logger);
+  const server = createListener(tls, serve, deps);
   await once(server.listen({ host, port, exclusive: true }), 'listening');
   const bound = server.address();
   const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port;

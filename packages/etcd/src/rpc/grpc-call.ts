@@ -31,6 +31,8 @@ export interface Call {
   readonly headers: IncomingHttpHeaders;
   /** True if the call has ended. Further messages are dropped. */
   readonly hasEnded: boolean;
+  /** Returns the IP address of the client. */
+  remoteAddress(): string;
   /** Returns the common name of the client's verified certificate, or `null` if it does not identify the caller. */
   certificateName(): string | null;
   send(message: object): void;
@@ -59,6 +61,10 @@ export class GrpcCall implements Call {
 
   get hasEnded(): boolean {
     return this.#stream.hasEnded;
+  }
+
+  remoteAddress(): string {
+    return this.#stream.remoteAddress();
   }
 
   certificateName(): string | null {

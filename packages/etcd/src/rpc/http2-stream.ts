@@ -51,6 +51,10 @@ export class ServerStream {
     return this.#hasEnded || this.#stream.destroyed || this.#stream.closed;
   }
 
+  remoteAddress(): string {
+    return this.#stream.session?.socket.remoteAddress ?? 'unknown';
+  }
+
   /** Returns the common name of the client's certificate, or `null` unless it was verified and has exactly one. */
   certificateName(): string | null {
     const { session } = this.#stream;
