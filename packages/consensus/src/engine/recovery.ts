@@ -45,18 +45,21 @@ export async function openStores(deps: CheckedDeps): Promise<OpenedStores> {
   const lateFailure = Promise.withResolvers<unknown>();
   const { nodeId, config, logger, logStore, snapshotStore, stateMachine, random } = deps;
   const { clusterName, storageTimeoutMs } = config;
+  const onCleanupFailure = (error: unknown): void =>
+    logger.warn({ nodeId, error }, 'failed to remove an obsolete file; the next start tries again');
   const logState = await logStore.open({
     nodeId,
     clusterName,
     newInstanceId: random.uniqueId(),
     storageTimeoutMs,
     onFailure: lateFailure.resolve,
+    onCleanupFailure,
   });
   const { identity, warning } = logState;
   if (warning !== undefined) {
     logger.warn({ nodeId }, warning);
   }
-  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs });
+  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure });
   const opening = stateMachine.open(identity, { storageTimeoutMs });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));

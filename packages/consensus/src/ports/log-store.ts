@@ -21,6 +21,8 @@ export interface StoreOptions {
    * nothing.
    */
   readonly storageTimeoutMs?: number | undefined;
+  /** Called if obsolete data cannot be removed. That only wastes space, so the node logs it and continues. */
+  readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
 }
 
 /** The options of `LogStore.open`, which identify the node that opens the store. */

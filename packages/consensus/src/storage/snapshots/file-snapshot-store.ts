@@ -63,7 +63,7 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #fileSystem: FileSystem;
   readonly #retained: RetainedSnapshots;
   #isOpen = false;
-  #storageTimeoutMs: number | undefined;
+  #options: StoreOptions = {};
   /** Serializes the calls that modify the store. */
   #queue: Promise<unknown> = Promise.resolve();
   #lastSequence = 0;
@@ -88,8 +88,15 @@ export class FileSnapshotStore implements SnapshotStore {
     requireWithin('blockBytes', blockBytes, [BLOCK_BYTES_MIN, BLOCK_BYTES_MAX]);
     this.#directory = directory;
     this.#blockBytes = blockBytes;
-    const system = systemFileSystemWith((call) => retryTransient(call, this.#storageTimeoutMs));
-    this.#fileSystem = checkedFileSystem(options.fileSystem ?? system);
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#options.storageTimeoutMs));
+    const fileSystem = checkedFileSystem(options.fileSystem ?? system);
+    // Most callers continue after a failed removal, so it is reported here.
+    const remove = (path: string): Promise<void> =>
+      fileSystem.remove(path).catch((error: unknown) => {
+        this.#options.onCleanupFailure?.(error);
+        throw error;
+      });
+    this.#fileSystem = { ...fileSystem, remove };
     this.#retained = new RetainedSnapshots({
       fileSystem: this.#fileSystem,
       directory,
@@ -111,7 +118,7 @@ export class FileSnapshotStore implements SnapshotStore {
       if (this.#isOpen) {
         throw new StorageError('this FileSnapshotStore is already open: each node needs its own');
       }
-      this.#storageTimeoutMs = options?.storageTimeoutMs;
+      this.#options = options ?? {};
       await this.#fileSystem.makeDirectory(this.#directory);
       const state = await readDirectory(this.#fileSystem, this.#directory);
       if (identity !== undefined) {

@@ -26,6 +26,7 @@ interface OpenedLogDeps {
   readonly highWater: HighWaterFile;
   readonly reader: LogReader;
   readonly warning: string | undefined;
+  readonly onCleanupFailure: LogStoreOpenOptions['onCleanupFailure'];
 }
 
 /** An open log: its metadata, its writer and its reader. */
@@ -39,10 +40,11 @@ export class OpenedLog {
   readonly #segments: SegmentWriter;
   readonly #highWater: HighWaterFile;
   readonly #reader: LogReader;
+  readonly #onCleanupFailure: OpenedLogDeps['onCleanupFailure'];
   #firstSegment: number;
   #dropping: Promise<void> = Promise.resolve();
 
-  constructor({ image, identity, segments, highWater, reader, warning }: OpenedLogDeps) {
+  constructor({ image, identity, segments, highWater, reader, warning, onCleanupFailure }: OpenedLogDeps) {
     this.image = image;
     this.identity = identity;
     this.warning = warning;
@@ -50,6 +52,7 @@ export class OpenedLog {
     this.#highWater = highWater;
     this.#segments = segments;
     this.#reader = reader;
+    this.#onCleanupFailure = onCleanupFailure;
     this.#firstSegment = image.positions.all[0]?.segment ?? segments.number;
   }
 
@@ -95,7 +98,9 @@ export class OpenedLog {
   dropPurged(): void {
     const firstNeeded = this.image.positions.all[0]?.segment ?? this.#segments.number;
     for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
-      this.#dropping = this.#dropping.then(() => this.#drop(number)).catch(() => undefined);
+      this.#dropping = this.#dropping
+        .then(() => this.#drop(number))
+        .catch((error: unknown) => this.#onCleanupFailure?.(error));
     }
     this.#firstSegment = Math.max(this.#firstSegment, firstNeeded);
   }
@@ -127,7 +132,7 @@ export async function openLog(deps: SegmentWriterDeps, options: LogStoreOpenOpti
   const { fileSystem, directory } = deps;
   const recovered = await new LogRecovery(fileSystem, directory).recover();
   const image = recovered?.image ?? new LogImage();
-  const { nodeId, clusterName, newInstanceId } = options;
+  const { nodeId, clusterName, newInstanceId, onCleanupFailure } = options;
   const identity = recovered?.identity ?? { nodeId, instanceId: newInstanceId, clusterId: null, clusterName };
   checkOwner(identity, options, directory);
   const segments = new SegmentWriter(deps);
@@ -149,7 +154,8 @@ export async function openLog(deps: SegmentWriterDeps, options: LogStoreOpenOpti
     throw error;
   }
   const reader = new LogReader(fileSystem, directory);
-  return new OpenedLog({ image, identity, segments, highWater, reader, warning: warningOf(deps, recovered) });
+  const warning = warningOf(deps, recovered);
+  return new OpenedLog({ image, identity, segments, highWater, reader, warning, onCleanupFailure });
 }
 
 type LogFiles = Pick<OpenedLogDeps, 'segments' | 'highWater'>;

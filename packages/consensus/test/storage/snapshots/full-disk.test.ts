@@ -10,7 +10,7 @@ import {
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import type { FileSystem } from '../../../src/ports/file-system.ts';
 import { FileSnapshotStore } from '../../../src/storage/index.ts';
-import { complete, expectDiskError, namesIn, openStore, smallSample, writePart } from './snapshot-disk.ts';
+import { complete, expectDiskError, makeStore, namesIn, openStore, smallSample, writePart } from './snapshot-disk.ts';
 
 const OLDER = smallSample(10);
 const NEWER = smallSample(20);
@@ -75,14 +75,17 @@ describe('a sync that fails', () => {
   }
 });
 
-test('publishes even if an older snapshot cannot be removed, and removes it on the next open', async () => {
+test('publishes even if an older snapshot cannot be removed, reports that, and removes it on the next open', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
-  const store = await openStore(fileSystem, 0);
+  const store = makeStore(fileSystem, 0);
+  const failures: unknown[] = [];
+  await store.open(undefined, { onCleanupFailure: (error) => failures.push(error) });
   await complete(store, OLDER);
   faults.failing = 'remove';
   await complete(store, NEWER);
   assert.equal(namesIn(fileSystem).length, 2);
+  assert.match(failures.join(), /0000000000000001\.snapshot/);
   await store.close();
   faults.failing = null;
   await openStore(fileSystem, 0);

@@ -18,6 +18,8 @@ export class LogFixture {
   operations: DiskOperation[] = [];
   /** If true, the next sync fails. */
   isSyncFailing = false;
+  /** The errors that the store passed to `onCleanupFailure`. */
+  readonly cleanupFailures: unknown[] = [];
   fileSystem: MemFileSystem;
   #store: FileLogStore | null = null;
 
@@ -39,7 +41,8 @@ export class LogFixture {
     const { fileSystem } = this;
     const options = { directory: DIRECTORY, segmentBytes: SEGMENT_BYTES, fileSystem, timers: IMMEDIATE_TIMERS };
     this.#store = new FileLogStore(options);
-    return await this.#store.open({ nodeId, clusterName: 'test', newInstanceId });
+    const onCleanupFailure = (error: unknown): void => void this.cleanupFailures.push(error);
+    return await this.#store.open({ nodeId, clusterName: 'test', newInstanceId, onCleanupFailure });
   }
 
   get store(): FileLogStore {

@@ -26,6 +26,19 @@ describe('FileLogStore', () => {
     );
   });
 
+  test('reports a purged segment that cannot be removed, and continues', async (t) => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 30; index += 1) {
+      await fixture.store.append([sampleEntry(1, index, 3000)]);
+    }
+    t.mock.method(fixture.fileSystem, 'remove', () => Promise.reject(new Error('the file is in use')));
+    await fixture.store.purge(logId(1, 29));
+    await fixture.store.append([sampleEntry(1, 31)]);
+    await fixture.store.close();
+    assert.match(fixture.cleanupFailures.join(), /\.log/);
+  });
+
   test('finds each of several entries that were appended together', async () => {
     const fixture = new LogFixture();
     await fixture.open();
