@@ -1,4 +1,4 @@
-/** What a consumer of the library does first, over real HTTP on loopback. */
+/** The first steps of a typical application, over real HTTP on loopback. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -11,7 +11,7 @@ import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 
 interface Member {
   readonly node: ConsensusNode<number, number>;
-  /** As if the process had died: nothing is answered any more. */
+  /** Stops responding, as if the process had died. */
   stop(): Promise<void>;
 }
 
@@ -72,7 +72,7 @@ test('K-01 three nodes over HTTP replicate 100 writes to everyone', { timeout: 3
   }
 });
 
-test('K-03 when the leader dies the survivors agree on another one, and writes go on', {
+test('K-03 when the leader dies the survivors agree on another one, and writes continue', {
   timeout: 30_000,
 }, async () => {
   const members = await Promise.all([1, 2, 3].map(startMember));

@@ -23,7 +23,7 @@ interface Options {
   readonly profile?: true;
 }
 
-const EPILOG = `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(18)}${title}`).join('\n')}`;
+const EPILOG = `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`;
 
 /** @throws UsageError */
 export function parseArguments(argv: readonly string[]): BenchArguments {

@@ -1,7 +1,8 @@
 /**
  * Timeouts for calls to the stores and the state machine, which may never complete if a volume hangs or loses its
  * connection. Log appends and hard state writes are too frequent for a timer each; the watchdog checks the oldest one
- * in flight instead, and reports the same error.
+ * in flight instead, and reports the same error. The watchdog cannot check the other calls, because most of them also
+ * occur during recovery, before it runs.
  */
 import { StorageError } from '../base/errors.ts';
 import type { SnapshotMeta } from '../core/message.ts';
@@ -94,7 +95,6 @@ export function storageTimeoutError(what: string, ms: number): StorageError {
 }
 
 /** Wraps the stores so that a call that never completes eventually fails. */
-
 export function withStoreTimeouts(deps: RuntimeDeps): RuntimeDeps {
   const { logStore, snapshotStore } = deps;
   return { ...deps, logStore: timedLog(logStore, deps), snapshotStore: timedSnapshots(snapshotStore, deps) };
