@@ -3,7 +3,7 @@
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
-import { open, type RootDatabase, type Transaction } from 'lmdb';
+import type { RootDatabase, Transaction } from 'lmdb';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
 import {
   CORRUPTION_HINT,
@@ -93,6 +93,7 @@ export class StateEnvironment {
   }
 
   static async #open(directory: string, noSync: boolean, retry: Retry): Promise<StateEnvironment> {
+    const { open } = await loadLmdb();
     try {
       await checkFreeSpace(directory);
       const options = {
@@ -367,4 +368,14 @@ function firstBytes(stored: Buffer, count: number): Uint8Array {
 
 function corrupt(path: string, key: RowKey, problem: string): CorruptionError {
   return new CorruptionError(`row ${JSON.stringify(key)} in ${path} is corrupt: ${problem}; ${CORRUPTION_HINT}`);
+}
+
+/** Loads the native package on first use, so that a bundle that stores nothing on disk can run without it. */
+async function loadLmdb(): Promise<typeof import('lmdb')> {
+  try {
+    return await import('lmdb');
+  } catch (error) {
+    const hint = 'it has native code, so a bundle must leave it external, and it must be installed next to the bundle';
+    throw new StorageError(`cannot load the package lmdb: ${hint}`, error);
+  }
 }

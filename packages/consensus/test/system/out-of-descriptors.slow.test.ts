@@ -67,6 +67,8 @@ describe('while the process is out of file descriptors', { skip: !hasLimit }, ()
   };
   for (const [name, call] of Object.entries(calls)) {
     test(`${name} is retried until it succeeds`, async (t) => {
+      // A node loads the package `lmdb` when it starts. Like any import, that is not retried.
+      await (await StateEnvironment.create(temporaryDirectory(t))).close();
       const directory = temporaryDirectory(t);
       writeFileSync(join(directory, 'file'), '1');
       await assert.doesNotReject(duringShortage(() => call(directory)));
