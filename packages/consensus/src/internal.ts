@@ -13,6 +13,7 @@ export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { describeValue } from './base/errors.ts';
 export { Histogram } from './base/histogram.ts';
+export { isError } from './base/realm.ts';
 export type { RetryPolicy } from './base/retry.ts';
 export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
 export type { OptionRules } from './base/validation.ts';

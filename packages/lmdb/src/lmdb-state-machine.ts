@@ -1,4 +1,6 @@
 /** A state machine whose state is on disk and may be larger than memory. */
+
+import { types } from 'node:util';
 import { type ConsensusError, FailedRequest, StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import {
@@ -158,7 +160,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       throw new TypeError('cannot read inside an apply: use the transaction that apply receives');
     }
     const result = runRead(store, read);
-    if (result instanceof Promise) {
+    if (types.isPromise(result)) {
       // The promise rejects if the query uses the transaction later. That must not end the process.
       result.catch(() => undefined);
       throw new TypeError('the read function returned a promise: it must be synchronous');

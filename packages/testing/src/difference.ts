@@ -1,4 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict';
+import { isError } from 'zlayer-consensus/internal';
 
 /** Returns a readable diff of two values, or `null` if they are deeply equal. */
 export function differenceOf(actual: unknown, expected: unknown): string | null {
@@ -6,6 +7,6 @@ export function differenceOf(actual: unknown, expected: unknown): string | null 
     deepStrictEqual(actual, expected);
     return null;
   } catch (error) {
-    return error instanceof Error ? error.message : String(error);
+    return isError(error) ? error.message : String(error);
   }
 }

@@ -128,9 +128,9 @@ export function findDeterminismViolations(source: ts.SourceFile): readonly Viola
 }
 
 function describeViolation(node: ts.Node, zone: Zone): string | null {
-  const using = describeUsing(node);
-  if (using !== null || zone === 'other' || zone === 'system') {
-    return using;
+  const portability = describeUsing(node) ?? describeInstanceOf(node, zone);
+  if (portability !== null || zone === 'other' || zone === 'system') {
+    return portability;
   }
   return (
     describeImport(node, zone) ??
@@ -144,6 +144,20 @@ function describeViolation(node: ts.Node, zone: Zone): string | null {
 function describeUsing(node: ts.Node): string | null {
   const isUsing = ts.isVariableDeclarationList(node) && (node.flags & ts.NodeFlags.BlockScoped) >= ts.NodeFlags.Using;
   return isUsing ? '`using` is not supported by Node.js 22; dispose in a finally block' : null;
+}
+
+const BUILT_IN_CLASS = /^((Range|Type|Syntax|Aggregate)?Error|Promise|Map|Set|Date|RegExp|Object|\w*Array(Buffer)?)$/;
+
+/** See packages/consensus/src/base/realm.ts. The core sees only values that the library has created. */
+function describeInstanceOf(node: ts.Node, zone: Zone): string | null {
+  if (!ts.isBinaryExpression(node) || node.operatorToken.kind !== ts.SyntaxKind.InstanceOfKeyword) {
+    return null;
+  }
+  const name = node.right.getText();
+  const isLibrary = /^packages\/(?!cli|dashboard)[^/]+\/src\//.test(node.getSourceFile().fileName);
+  return isLibrary && zone !== 'core' && BUILT_IN_CLASS.test(name)
+    ? `instanceof ${name} fails for values of another realm, as in Jest; use isError or util.types`
+    : null;
 }
 
 function describeImport(node: ts.Node, zone: Zone): string | null {

@@ -75,6 +75,15 @@ describe('findDeterminismViolations', () => {
     });
   }
 
+  test('bans instanceof with a built-in class in the libraries', () => {
+    assert.equal(
+      countViolations('packages/sqlite/src/system/a.ts', 'a instanceof Error || b instanceof Uint8Array;'),
+      2,
+    );
+    assert.equal(countViolations('packages/sqlite/src/a.ts', 'a instanceof ReplicaFileError;'), 0);
+    assert.equal(countViolations('packages/sqlite/test/a.ts', 'a instanceof Error;'), 0);
+  });
+
   for (const text of allowedInSource) {
     test(`allows outside core: ${text}`, () => assert.equal(countViolations('src/engine/a.ts', text), 0));
   }

@@ -1,5 +1,6 @@
 /** Applies committed entries in order, in time slices that keep the event loop responsive. */
 
+import { types } from 'node:util';
 import { CorruptionError } from '../base/errors.ts';
 import { Slices } from '../base/slices.ts';
 import { type Entry, lastIndexOf } from '../core/entry.ts';
@@ -248,7 +249,7 @@ export class Applier {
     this.#nowMs = this.#deps.clock.nowMs();
     // Only the synchronous part is measured, because the event loop is free while a promise is pending.
     this.#size.record(requests, this.#nowMs - startedMs);
-    if (results instanceof Promise) {
+    if (types.isPromise(results)) {
       return this.#finishLater(parts, results);
     }
     this.#finish(parts, results, this.#nowMs);

@@ -6,7 +6,7 @@
  * Decoding twice costs 1.2 times the CPU per write (three nodes in one process, 256 writes of 256 B in flight).
  */
 
-import { isDeepStrictEqual, types } from 'node:util';
+import { isDeepStrictEqual } from 'node:util';
 import {
   ConsensusError,
   describeValue,
@@ -14,6 +14,7 @@ import {
   PayloadTooLargeError,
   SerializationError,
 } from '../base/errors.ts';
+import { isError, prototypeOf } from '../base/realm.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
 import {
   encodeForSession,
@@ -211,11 +212,7 @@ function isCopyOf(result: unknown, request: unknown): boolean {
 }
 
 function isPlainObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value));
-}
-
-function isError(value: unknown): boolean {
-  return value instanceof Error || types.isNativeError(value);
+  return typeof value === 'object' && value !== null && [Object.prototype, null].includes(prototypeOf(value));
 }
 
 function describeReason(reason: unknown): string {

@@ -2,6 +2,7 @@
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { MembershipRejection } from '../core/rejection.ts';
+import { isError } from './realm.ts';
 
 /**
  * Maps each error code to its retry class. Codes are never reused.
@@ -49,6 +50,11 @@ export type Retry = 'safe' | 'unsafe' | 'never';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
 
+/** `NOT_LEADER` gives `NotLeaderError`. The name of the class itself would not survive a minifier. */
+function nameOf(code: ErrorCode): string {
+  return `${code.toLowerCase().replaceAll(/(?:^|_)(.)/g, (_match, first: string) => first.toUpperCase())}Error`;
+}
+
 /** The base class of the library's errors. `code` identifies the failure, and `retry` says whether a retry is safe. */
 export class ConsensusError extends Error {
   readonly code: ErrorCode;
@@ -56,7 +62,7 @@ export class ConsensusError extends Error {
 
   constructor(code: ErrorCode, message: string, cause?: unknown) {
     super(message, cause === undefined ? undefined : { cause });
-    this.name = new.target.name;
+    this.name = nameOf(code);
     this.code = code;
     this.retry = ERROR_CODES[code];
     Object.defineProperty(this, BRAND, { value: true });
@@ -491,5 +497,5 @@ export class StoppedError extends ConsensusError {
 
 /** Wraps the thrown value that stopped a node in a `FatalError`. */
 export function fatalError(nodeId: NodeId, cause: unknown): FatalError {
-  return new FatalError(nodeId, cause instanceof Error ? cause.message : String(cause), cause);
+  return new FatalError(nodeId, isError(cause) ? cause.message : String(cause), cause);
 }

@@ -3,6 +3,7 @@
 import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { isLeaderChange, retry, sleep } from '../base/retry.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
 import {
@@ -87,7 +88,7 @@ export class Failover {
 
   get freshness(): Freshness {
     const error = this.#isClosed ? closedError() : this.#lastError;
-    return { staleMs: this.#deps.clock.nowMs() - this.#servedAtMs, error: error instanceof Error ? error : null };
+    return { staleMs: this.#deps.clock.nowMs() - this.#servedAtMs, error: isError(error) ? error : null };
   }
 
   /**

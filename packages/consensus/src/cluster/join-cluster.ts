@@ -1,6 +1,7 @@
 /** Lets a node add itself to an existing cluster as a learner. */
 
 import { ConsensusError, type PeerRefusedError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import { waitUntil } from '../rpc/leadership.ts';
@@ -83,7 +84,7 @@ async function removeOldMembership(
   error: unknown,
   timeoutMs: number,
 ): Promise<string> {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = isError(error) ? error.message : String(error);
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;
   }
@@ -99,6 +100,6 @@ async function removeOldMembership(
     await client.removeMember(nodeId);
     return 'its old membership was removed; it joins as a new node next';
   } catch (failure) {
-    return failure instanceof Error ? failure.message : message;
+    return isError(failure) ? failure.message : message;
   }
 }

@@ -1,5 +1,6 @@
 /** Validates the descriptions of members and membership changes that an application passes in. */
 
+import { types } from 'node:util';
 import { describeValue } from '../base/errors.ts';
 import { checkNodeId, checkNodeIds, checkObject, checkOptions, type OptionRules } from '../base/validation.ts';
 import { frozen } from '../core/frozen.ts';
@@ -93,7 +94,7 @@ const INFO_NAMES: OptionRules<NodeInfo & Pick<BasicNode, 'instanceId'>> = {
 
 /** @throws TypeError or RangeError if the value is malformed. Addresses are checked later. */
 export function checkNodeInfos(nodes: ReadonlyMap<NodeId, NodeInfo>): void {
-  if (!(nodes instanceof Map)) {
+  if (!types.isMap(nodes)) {
     throw new TypeError(`nodes must be a Map from IDs to { addr, metadata }, not ${describeValue(nodes)}`);
   }
   for (const [id, info] of nodes) {

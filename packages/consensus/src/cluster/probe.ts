@@ -2,6 +2,7 @@
 
 import { withTimeout } from '../base/deadline.ts';
 import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Timers } from '../ports/clock.ts';
@@ -59,7 +60,7 @@ export async function callBack(
   const problem = await probe(deps, caller.addr, { signal, timeoutMs: deps.config.rpcTimeoutMs / 2 }).then(
     ({ nodeId, instanceId, clusterName }) =>
       instanceId === caller.instanceId ? null : `node ${nodeId} with cluster name '${clusterName}' responds there`,
-    (error: unknown) => (error instanceof Error ? error.message : String(error)),
+    (error: unknown) => (isError(error) ? error.message : String(error)),
   );
   if (problem !== null) {
     throw new PeerRefusedError(

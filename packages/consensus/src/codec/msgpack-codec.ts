@@ -1,5 +1,6 @@
 /** The default codec, for requests and responses that are plain data. */
 import { SerializationError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { Codec } from '../ports/codec.ts';
 import { REQUEST_RULES, VALUE_RULES, type ValueRules } from './value-format.ts';
 import { ValueReader } from './value-reader.ts';
@@ -45,7 +46,7 @@ export function msgpackCodec<Request, Response>(): Codec<Request, Response> {
     // The types of decoded values cannot be checked at run time; they are assumed to match what was encoded.
     decodeRequest: (bytes) => requests.decode(bytes) as Request,
     encodeResponse(response) {
-      if (!(response instanceof Error)) {
+      if (!isError(response)) {
         return responses.encode(response);
       }
       return Buffer.concat([ERROR_MARK, responses.encode(fieldsOfError(response))]);

@@ -26,6 +26,7 @@ import {
   UnauthenticatedError,
   UnreachableError,
 } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { RemoteFailure } from '../ports/network.ts';
 import * as is from './schema.ts';
@@ -124,7 +125,7 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
 /** Converts anything that was thrown into the form that is sent to the caller. */
 export function toRemoteFailure(error: unknown): RemoteFailure {
   if (!ConsensusError.is(error)) {
-    const message = error instanceof Error ? `${error.name}: ${error.message}` : String(error);
+    const message = isError(error) ? `${error.name}: ${error.message}` : String(error);
     return { code: UNEXPECTED, message: sanitize(message), details: {} };
   }
   const details: Record<string, JsonValue> = {};

@@ -12,7 +12,8 @@
  *
  * Objects are numbered in the order in which they begin. A repeated object is encoded as a reference to its number.
  */
-import { isDeepStrictEqual } from 'node:util';
+import { isDeepStrictEqual, types } from 'node:util';
+import { prototypeOf } from '../base/realm.ts';
 
 /** The extension types, with the content of each. */
 export const EXT = {
@@ -102,7 +103,7 @@ export class Holes {
 
 /** Returns the container type of `value`, or `null` if it is not a plain-data container. */
 export function containerTypeOf(value: object): ContainerType | null {
-  const prototype: unknown = Object.getPrototypeOf(value);
+  const prototype = prototypeOf(value);
   switch (prototype) {
     case Object.prototype:
       return 'object';
@@ -178,7 +179,7 @@ export function nameOfClass(value: object): string {
 }
 
 export function bytesOf(memory: ArrayBuffer | ArrayBufferView): Uint8Array {
-  if (memory instanceof Uint8Array) {
+  if (types.isUint8Array(memory)) {
     // Reading the `buffer` of a small typed array would make V8 move its contents off the heap.
     return memory;
   }

@@ -1,4 +1,6 @@
 /** Encodes plain data in the format of `value-format.ts`. */
+
+import { prototypeOf } from '../base/realm.ts';
 import {
   bytesOf,
   type ContainerType,
@@ -112,7 +114,7 @@ export class ValueWriter {
 
   /** Writes a date or binary data. Throws for any other object. */
   protected writeLeaf(value: object, depth: number): void {
-    if (Object.getPrototypeOf(value) === Date.prototype) {
+    if (prototypeOf(value) === Date.prototype) {
       this.#rejectExtraField(value, null, depth);
       this.reserve(10);
       this.byte(0xd7);
@@ -340,7 +342,7 @@ export class ValueWriter {
 
   /** Writes binary data. Returns false if `value` is not binary data. */
   #memory(value: object): boolean {
-    const prototype: unknown = Object.getPrototypeOf(value);
+    const prototype = prototypeOf(value);
     if (prototype === Uint8Array.prototype) {
       const bytes = value as Uint8Array;
       this.reserve(5);

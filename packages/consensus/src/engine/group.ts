@@ -2,6 +2,7 @@
 
 import { ApplyQueue, type ApplyQueueDeps } from '../apply/apply-queue.ts';
 import { CorruptionError, NoClusterError, type NotLeaderError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
@@ -245,7 +246,7 @@ function startCore(options: CoreOptions, initial: InitialState, time: StepTime):
   try {
     return new RaftCore(options, initial, time);
   } catch (error) {
-    const problem = error instanceof Error ? error.message : String(error);
+    const problem = isError(error) ? error.message : String(error);
     throw new CorruptionError(
       `the log, the state and the snapshot are inconsistent: ${problem}; ${CORRUPTION_HINT}`,
       error,

@@ -1,6 +1,7 @@
 /** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
 
 import { ConsensusError, CorruptionError, fatalError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { Slices } from '../base/slices.ts';
 import { bumpIndexIn } from '../codec/session-bytes.ts';
 import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../core/entry.ts';
@@ -163,7 +164,7 @@ async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: S
 
 /** Follows `cause`, because a state machine may wrap the store's error in its own. */
 function isCorruption(error: unknown): boolean {
-  if (!(error instanceof Error)) {
+  if (!isError(error)) {
     return false;
   }
   return (ConsensusError.is(error) && error.code === 'CORRUPTION') || isCorruption(error.cause);

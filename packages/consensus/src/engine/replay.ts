@@ -6,6 +6,7 @@
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
+import { isError } from '../base/realm.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { entryBytes } from '../core/entry.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../core/ids.ts';
@@ -134,7 +135,7 @@ class Checkpoints {
       },
       (error: unknown) => {
         this.building = null;
-        const cause = error instanceof Error ? error.message : String(error);
+        const cause = isError(error) ? error.message : String(error);
         logger.warn({ nodeId, error }, `cannot build a snapshot during startup: ${cause}`);
       },
     );

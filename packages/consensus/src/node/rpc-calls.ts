@@ -1,5 +1,6 @@
 /** Handles Raft messages as request-response calls, for custom transports and tests. */
 
+import { types } from 'node:util';
 import { ConsensusError, describeValue, ProtocolError } from '../base/errors.ts';
 import { checkFunction, checkNodeId, checkObject } from '../base/validation.ts';
 import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
@@ -104,7 +105,7 @@ function validatedMessage(type: Message['type'], message: Message): Message {
 
 async function* checkedChunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks) {
-    if (!(chunk instanceof Uint8Array)) {
+    if (!types.isUint8Array(chunk)) {
       throw new ProtocolError('a snapshot chunk is not a Uint8Array');
     }
     yield chunk;

@@ -3,6 +3,7 @@
 import { rmdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { IdentityError, StorageError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, required, STRING } from '../base/validation.ts';
 import { blankEntry, type Entry } from '../core/entry.ts';
 import type { HardState } from '../core/hard-state.ts';
@@ -316,7 +317,7 @@ export async function fillDirectory(
     });
   } catch (error) {
     // Only file system errors are wrapped. An abort reason must reach the caller unchanged.
-    throw error instanceof Error && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
+    throw isError(error) && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
   } finally {
     await lock.release();
     if (isNew) {

@@ -1,6 +1,7 @@
 /** Reads the log, the snapshots and the on-disk state of a data directory. Corruption is reported, and reading continues. */
 import { join } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { decodeRecord } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
@@ -243,7 +244,7 @@ export async function listDirectory(path: string): Promise<readonly string[] | n
   try {
     return await systemFileSystem.list(path);
   } catch (error) {
-    if (error instanceof Error && 'code' in error && (error.code === 'ENOENT' || error.code === 'ENOTDIR')) {
+    if (isError(error) && 'code' in error && (error.code === 'ENOENT' || error.code === 'ENOTDIR')) {
       return null;
     }
     throw storageFailure('list the directory', path, error);
@@ -279,5 +280,5 @@ export async function catchCorruption<T>(file: string, onIssue: OnIssue, read: (
 }
 
 function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return isError(error) ? error.message : String(error);
 }

@@ -2,6 +2,7 @@
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { ConsensusError, CorruptionError, StorageError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import {
   COUNT,
   checkOptions,
@@ -298,10 +299,7 @@ async function runSchedule(node: BackedUpNode, options: StartBackupsOptions, sig
       pauseMs = Math.min(pauseMs, RETRY_MS * 2 ** failures);
       failures += 1;
       if (!signal.aborted) {
-        logger.error(
-          { nodeId, error },
-          `backup of node ${nodeId} failed: ${error instanceof Error ? error.message : error}`,
-        );
+        logger.error({ nodeId, error }, `backup of node ${nodeId} failed: ${isError(error) ? error.message : error}`);
       }
     }
     await pause(pauseMs, signal);

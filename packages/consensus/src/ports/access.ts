@@ -1,4 +1,6 @@
 /** Roles, and the one authorization check that every entry point of every package calls. */
+
+import { types } from 'node:util';
 import { ConsensusError } from '../base/errors.ts';
 
 /** From the least privileged role to the most. */
@@ -83,7 +85,7 @@ export function checkAccess(caller: Caller, call: AccessCall): void {
   } catch (cause) {
     throw permissionDenied(identity, call.method, 'the authorize hook threw', cause);
   }
-  if (result instanceof Promise) {
+  if (types.isPromise(result)) {
     // The promise is discarded, so a later rejection would end the process.
     result.catch(() => undefined);
     throw permissionDenied(identity, call.method, 'the authorize hook must be synchronous');

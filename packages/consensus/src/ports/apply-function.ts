@@ -1,6 +1,8 @@
 /** The contract of an application's `apply` and query functions, which all state machines share. */
 
+import { types } from 'node:util';
 import { ConsensusError, StorageError, type ThrownError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { LogId } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 
@@ -26,7 +28,7 @@ export type Synchronous<Response> =
 
 /** Throws a `TypeError` if `apply` returned a promise despite its type. `outcome` says what happened to the request. */
 export function assertSynchronous(response: unknown, outcome: string): void {
-  if (!(response instanceof Promise)) {
+  if (!types.isPromise(response)) {
     return;
   }
   // The promise is never awaited, and an unhandled rejection would terminate the process.
@@ -105,7 +107,7 @@ const CAUSES_MAX = 16;
 function isLocalFailure(error: unknown): boolean {
   try {
     let cause = error;
-    for (let depth = 0; depth < CAUSES_MAX && cause instanceof Error; depth += 1) {
+    for (let depth = 0; depth < CAUSES_MAX && isError(cause); depth += 1) {
       if (isLocalLibraryError(cause) || isSystemFailure(cause)) {
         return true;
       }
@@ -129,7 +131,7 @@ function isSystemFailure(error: Error & { readonly syscall?: unknown; readonly c
   if (typeof error.syscall === 'string' || error.code === 'ERR_MEMORY_ALLOCATION_FAILED') {
     return true;
   }
-  return error instanceof RangeError && OUT_OF_MEMORY.test(error.message);
+  return isError(error, RangeError) && OUT_OF_MEMORY.test(error.message);
 }
 
 const TEXT_LENGTH_MAX = 2000;
@@ -137,7 +139,7 @@ const TEXT_LENGTH_MAX = 2000;
 /** Converts any thrown value to plain data. Never throws. */
 export function thrownOf(error: unknown): ThrownError {
   try {
-    if (!(error instanceof Error)) {
+    if (!isError(error)) {
       return { name: 'Error', message: textOf(error), fields: {} };
     }
     return { name: textOf(error.name), message: textOf(error.message), fields: fieldsOf(error) };

@@ -1,5 +1,8 @@
 /** Copies query results, so that a caller never holds a reference into the state. */
 
+import { types } from 'node:util';
+import { prototypeOf } from '../base/realm.ts';
+
 /**
  * Deep-copies plain objects, arrays, `Map`s, `Set`s, dates and binary data, and preserves shared references and cycles.
  * Instances of other classes are returned as they are.
@@ -20,7 +23,7 @@ function copyOf(value: unknown, copies: Map<object, object>): unknown {
   if (known !== undefined) {
     return known;
   }
-  const prototype: unknown = Object.getPrototypeOf(value);
+  const prototype = prototypeOf(value);
   if (prototype === Object.prototype || prototype === null) {
     const copy: Record<string, unknown> = prototype === null ? Object.assign(Object.create(null), value) : { ...value };
     copies.set(value, copy);
@@ -66,6 +69,6 @@ function copyOfContainer(value: object, prototype: unknown, copies: Map<object, 
     // Ten times faster than `structuredClone`.
     return (value as Uint8Array).slice();
   }
-  const isLeaf = ArrayBuffer.isView(value) || value instanceof ArrayBuffer || prototype === Date.prototype;
+  const isLeaf = ArrayBuffer.isView(value) || types.isArrayBuffer(value) || prototype === Date.prototype;
   return isLeaf ? structuredClone(value) : value;
 }

@@ -8,6 +8,7 @@
 
 import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import {
   type NodeReport,
@@ -413,7 +414,7 @@ export function callError(method: MethodName, error: unknown, peerAddr: string):
   if (!(METHODS[method].idempotent && ConsensusError.is(error) && error.code === 'INDETERMINATE')) {
     return error;
   }
-  const detail = error.cause instanceof Error ? ` (${error.cause.message})` : '';
+  const detail = isError(error.cause) ? ` (${error.cause.message})` : '';
   return new UnreachableError(peerAddr, `the ${method} call did not complete${detail}`, error);
 }
 

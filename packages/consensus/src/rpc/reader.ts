@@ -1,5 +1,6 @@
 /** Reads the state machine at the consistency level that the caller requests (thesis §6.4). */
 
+import { types } from 'node:util';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
 import { isLeaderChange } from '../base/retry.ts';
@@ -178,7 +179,7 @@ export class Reader {
     const { stateMachine } = this.#runtime.context;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
-    if (result instanceof Promise) {
+    if (types.isPromise(result)) {
       // The promise is discarded, so a later rejection would end the process.
       result.catch(() => undefined);
       throw new TypeError(

@@ -9,6 +9,7 @@ import {
   PeerRefusedError,
   ProtocolError,
 } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { unwrapRequests, withOwner } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
@@ -211,9 +212,7 @@ export class RpcServer {
         return await this.#route(action, args, context, identity);
       } catch (error) {
         // Invalid arguments must not look like a failure of this node, which would leave the outcome unknown.
-        throw error instanceof TypeError || error instanceof RangeError
-          ? new ProtocolError(error.message, error)
-          : error;
+        throw isError(error, TypeError) || isError(error, RangeError) ? new ProtocolError(error.message, error) : error;
       }
     });
   }

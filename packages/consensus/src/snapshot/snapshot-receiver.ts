@@ -6,6 +6,7 @@
 import type { Applier } from '../apply/applier.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
@@ -249,7 +250,7 @@ export class SnapshotReceiver {
     try {
       await this.#deps.stateMachine.verify?.(meta, header.snapshot.codecId, writer.chunks());
     } catch (cause) {
-      const message = cause instanceof Error ? cause.message : String(cause);
+      const message = isError(cause) ? cause.message : String(cause);
       const error = this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
       await discard(transfer);
       throw error;

@@ -3,6 +3,7 @@
 import type { Applier } from '../apply/applier.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { SnapshotError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { StateCheck } from '../cluster/state-check.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
@@ -246,7 +247,7 @@ export class Snapshots {
     this.#emitFailure(null, error);
     this.#failures += 1;
     if (this.#failures >= 2) {
-      const cause = error instanceof Error ? error.message : String(error);
+      const cause = isError(error) ? error.message : String(error);
       const advice = 'fix the cause before the disk is full; peers that need a snapshot cannot catch up until then';
       health.state('SNAPSHOTS_FAIL', `node ${nodeId} cannot build snapshots (${cause}); ${advice}`);
     }
@@ -258,7 +259,7 @@ export class Snapshots {
   }
 
   #emitFailure(peer: NodeId | null, cause: unknown): void {
-    const error = cause instanceof Error ? cause : new Error(String(cause));
+    const error = isError(cause) ? cause : new Error(String(cause));
     this.#deps.events.emit({ type: 'snapshot-failed', peer, error });
   }
 }

@@ -3,6 +3,7 @@
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { BOOLEAN, COUNT, checkOptions, required, SIGNAL, STRING } from '../base/validation.ts';
 import { isNodeId, type NodeId } from '../core/ids.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../ports/log-store.ts';
@@ -203,7 +204,7 @@ export async function readJsonFile(directory: string, name: string): Promise<unk
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') {
       return null;
     }
-    if (error instanceof SyntaxError) {
+    if (isError(error, SyntaxError)) {
       return undefined;
     }
     throw error;

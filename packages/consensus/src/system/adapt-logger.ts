@@ -1,5 +1,6 @@
 /** Adapts the common logging libraries, which disagree about their arguments, to the `Logger` port. */
 
+import { isError } from '../base/realm.ts';
 import type { Logger, TextLogger } from '../ports/telemetry.ts';
 
 type Level = keyof Logger;
@@ -59,7 +60,7 @@ export function withPlainErrors(fields: object): object {
 
 /** Omits an error's other properties: the application's errors may hold anything, including cycles and secrets. */
 function plainError(value: unknown, causesLeft: number): unknown {
-  if (!(value instanceof Error)) {
+  if (!isError(value)) {
     return value;
   }
   const { name, message, stack, cause } = value;
@@ -68,6 +69,6 @@ function plainError(value: unknown, causesLeft: number): unknown {
     message,
     ...('code' in value && { code: String(value.code) }),
     stack,
-    ...(cause instanceof Error && causesLeft > 0 && { cause: plainError(cause, causesLeft - 1) }),
+    ...(isError(cause) && causesLeft > 0 && { cause: plainError(cause, causesLeft - 1) }),
   };
 }

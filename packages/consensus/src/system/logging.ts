@@ -1,6 +1,8 @@
 /** Logging and diagnostics: guards that isolate a node from failing user callbacks, and the built-in outputs. */
 
 import { channel } from 'node:diagnostics_channel';
+import { types } from 'node:util';
+import { isError } from '../base/realm.ts';
 import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
 import { adaptLogger } from './adapt-logger.ts';
 
@@ -51,7 +53,7 @@ function guard(what: string): (call: () => unknown) => void {
       return;
     }
     isBroken = true;
-    const reason = error instanceof Error ? error.stack : String(error);
+    const reason = isError(error) ? error.stack : String(error);
     process.emitWarning(`the ${what} passed to a node failed and has been disabled: ${reason}`, {
       code: 'CONSENSUS_WATCHER_FAILED',
     });
@@ -64,7 +66,7 @@ function guard(what: string): (call: () => unknown) => void {
       const result = call();
       // TypeScript accepts an async function as a void callback, and its unhandled rejection would terminate the
       // process.
-      if (result instanceof Promise) {
+      if (types.isPromise(result)) {
         result.catch(onError);
       }
     } catch (error) {
@@ -75,7 +77,7 @@ function guard(what: string): (call: () => unknown) => void {
 
 /** Writes one line to stderr. The only field that is printed is the cause, unless the message already includes it. */
 function write({ error, reason }: { readonly error?: unknown; readonly reason?: unknown }, message: string): void {
-  const cause = error instanceof Error ? error.message : reason;
+  const cause = isError(error) ? error.message : reason;
   const isMissing = typeof cause === 'string' && !message.includes(cause);
   // The cause may contain untrusted input. Replacing control characters keeps it from forging log lines.
   process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);

@@ -3,6 +3,7 @@
 import { fdatasync, write } from 'node:fs';
 import { constants, type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { isError } from '../base/realm.ts';
 import type { FileSystem, OpenFile } from '../ports/file-system.ts';
 import { isMissing } from './file-io.ts';
 import { modesFor } from './file-modes.ts';
@@ -122,7 +123,7 @@ export function isUnsyncableDirectory(error: unknown, platform: NodeJS.Platform)
 }
 
 function codeOf(error: unknown): string {
-  return error instanceof Error && 'code' in error ? String(error.code) : '';
+  return isError(error) && 'code' in error ? String(error.code) : '';
 }
 
 /** An open file. `FileHandle.close` waits for pending calls, so the descriptor is not reused while a call uses it. */

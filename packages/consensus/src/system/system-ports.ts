@@ -2,6 +2,8 @@
 import { randomUUID } from 'node:crypto';
 // Imported because the global `performance` is a getter, and each write reads the clock a dozen times.
 import { performance } from 'node:perf_hooks';
+// Imported because fake timers replace the globals. A node on real sockets and files must keep running in real time.
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 
 export const systemClock: Clock = Object.freeze({

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ConsensusError, ProtocolError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
 import * as is from '../codec/schema.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
@@ -84,7 +85,7 @@ async function serveAction(
     if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
       throw error;
     }
-    const isWrong = error instanceof ProtocolError || error instanceof TypeError || error instanceof RangeError;
+    const isWrong = error instanceof ProtocolError || isError(error, TypeError) || isError(error, RangeError);
     const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
     respond(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
   }

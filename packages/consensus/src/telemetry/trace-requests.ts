@@ -1,4 +1,6 @@
 /** Traces requests as OpenTelemetry spans, including those that are forwarded to the leader. */
+
+import { isError } from '../base/realm.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
 
@@ -81,7 +83,7 @@ function tracingOf<Context>(api: OpenTelemetryApi<Context>, attributes: SpanOpti
         // Safe: the span was created by the same API.
         return await api.context.with(api.trace.setSpan(parent, span as never), work);
       } catch (error) {
-        span.recordException(error instanceof Error ? error : new Error(String(error)));
+        span.recordException(isError(error) ? error : new Error(String(error)));
         span.setStatus({ code: ERROR, message: String(error) });
         throw error;
       } finally {

@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import timers from 'node:timers';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { startNode } from '../../src/index.ts';
@@ -77,9 +79,10 @@ async function schedulerDelays(
 ): Promise<readonly number[]> {
   const pauses: number[] = [];
   const done = Promise.withResolvers<void>();
-  const { mock } = t.mock.method(globalThis, 'setTimeout', (end: () => void, ms: number) => {
+  const { mock } = t.mock.method(timers, 'setTimeout', (end: () => void, ms: number) => {
     queueMicrotask(pauses.push(ms) < count ? end : done.resolve);
   });
+  syncBuiltinESMExports();
   const ignore = (): void => undefined;
   // The cast leaves the cluster ID undefined, so that the directory may belong to any cluster.
   const identity = { local: {} as { clusterId: null } };
@@ -94,6 +97,7 @@ async function schedulerDelays(
   await done.promise;
   stop();
   mock.restore();
+  syncBuiltinESMExports();
   return pauses;
 }
 

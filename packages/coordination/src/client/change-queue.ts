@@ -1,4 +1,6 @@
 /** Combines concurrent writes into one log entry, because replicating an entry costs more than applying most writes. */
+
+import { types } from 'node:util';
 import type { Timers } from 'zlayer-consensus/ports';
 import type { Request, Response, SingleRequest, SingleResponse } from '../core/requests.ts';
 import { SYSTEM_PORTS } from '../system/system-ports.ts';
@@ -103,5 +105,5 @@ function sizeOf(request: SingleRequest): number {
 }
 
 function bytesIn(...fields: readonly unknown[]): number {
-  return fields.reduce<number>((sum, field) => sum + (field instanceof Uint8Array ? field.byteLength : 0), 0);
+  return fields.reduce<number>((sum, field) => sum + (types.isUint8Array(field) ? field.byteLength : 0), 0);
 }

@@ -1,5 +1,7 @@
 /** Runtime checks of arguments, for callers that TypeScript does not protect. They throw before anything is sent. */
 
+import { types } from 'node:util';
+
 /** Lists every option name of a type. A missing name is a compile error. */
 export type Names<Options> = { readonly [Name in keyof Options]-?: true };
 
@@ -21,7 +23,7 @@ export function checkFunction(name: string, value: unknown): void {
 
 /** @throws TypeError unless `given` is a string or bytes; `Buffer.from` alone would silently accept an array */
 export function bytesOf(name: 'key' | 'value', given: string | Uint8Array): Buffer {
-  if (typeof given === 'string' || given instanceof Uint8Array) {
+  if (typeof given === 'string' || types.isUint8Array(given)) {
     return Buffer.from(given);
   }
   throw new TypeError(

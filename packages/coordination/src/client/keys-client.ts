@@ -2,7 +2,7 @@
 
 import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
+import { Deadline, fixedPause, isError, retry } from 'zlayer-consensus/internal';
 import type { Timers } from 'zlayer-consensus/ports';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
@@ -92,7 +92,7 @@ export class KeysClient extends Keys {
           }
         } catch (error) {
           const currentAtMs: number = clock.nowMs() - config.staleMs;
-          failure = { error: error instanceof Error ? error : new Error(String(error)), currentAtMs };
+          failure = { error: isError(error) ? error : new Error(String(error)), currentAtMs };
           if (!(error instanceof RevisionCompactedError)) {
             throw error;
           }

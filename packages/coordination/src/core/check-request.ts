@@ -285,7 +285,8 @@ function isObject(value: unknown): boolean {
 }
 
 function isBytes(value: unknown): boolean {
-  return value instanceof Uint8Array;
+  // Unlike `instanceof`, this accepts the bytes of another realm.
+  return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === 'Uint8Array';
 }
 
 function isCount(value: unknown): boolean {

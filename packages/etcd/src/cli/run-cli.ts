@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
+import { isError } from 'zlayer-consensus/internal';
 import { withAutoTls } from '../auto-tls.ts';
 import { isRemoved } from '../member/is-removed.ts';
 import { formatForOperator } from '../member/operator-messages.ts';
@@ -77,7 +78,7 @@ export async function runCli(
       await serve(options);
     }
   } catch (error) {
-    const message = withFlags(error instanceof Error ? error.message : String(error));
+    const message = withFlags(isError(error) ? error.message : String(error));
     process.stderr.write(`zlayer-etcd: ${formatForOperator(message, { error }, options)}\n`);
     process.exitCode = 1;
   }

@@ -1,5 +1,6 @@
 /** The JSON gateway: serves each gRPC method over plain HTTP, at the same path as etcd's gRPC gateway. */
 import type { Writable } from 'node:stream';
+import { isError } from 'zlayer-consensus/internal';
 import { type Call, checkRequestSize } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';
@@ -91,7 +92,7 @@ export async function handleJson(
     }
     listener.onEnd();
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
+    const message = isError(error) ? error.message : String(error);
     call.fail(error instanceof StatusError ? error : new StatusError(status.INVALID_ARGUMENT, message));
   }
 }

@@ -1,4 +1,6 @@
 /** etcd's health probes: `/health`, and `/livez` and `/readyz` with their named checks (`etcdhttp/health.go`). */
+
+import { isError } from 'zlayer-consensus/internal';
 import type { Member } from '../member/member.ts';
 
 /** Resolves with the reason for a failure, or with `null`. */
@@ -63,6 +65,6 @@ async function failureOfRead(member: Member, consistency: 'linearizable' | 'stal
   try {
     return await member.read(consistency, () => null);
   } catch (error) {
-    return `RANGE ERROR:${error instanceof Error ? error.message : String(error)}`;
+    return `RANGE ERROR:${isError(error) ? error.message : String(error)}`;
   }
 }

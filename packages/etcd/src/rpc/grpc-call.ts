@@ -1,6 +1,7 @@
 /** One gRPC call: message framing in both directions, and the final status. */
 import type { IncomingHttpHeaders } from 'node:http2';
 import { gunzipSync } from 'node:zlib';
+import { isError } from 'zlayer-consensus/internal';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { CallMetrics } from './call-metrics.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
@@ -187,7 +188,7 @@ export class MessageReader implements StreamListener {
     try {
       encoded = gunzipSync(body, { maxOutputLength });
     } catch (error) {
-      throw error instanceof RangeError
+      throw isError(error, RangeError)
         ? new StatusError(status.RESOURCE_EXHAUSTED, `grpc: decompressed message larger than max (${maxOutputLength})`)
         : new StatusError(status.INTERNAL, `grpc: failed to decompress the received message: ${String(error)}`);
     }

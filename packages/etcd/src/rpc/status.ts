@@ -1,5 +1,6 @@
 /** Maps errors to gRPC statuses. etcd clients recognize errors by code and text, so both must match etcd's. */
 import { ConsensusError } from 'zlayer-consensus';
+import { isError } from 'zlayer-consensus/internal';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
 
 /** The gRPC status codes that this server uses, named as in Go. */
@@ -79,7 +80,7 @@ export function statusOf(error: unknown): StatusError {
     return rejection(error.code, error.message);
   }
   if (!ConsensusError.is(error)) {
-    return new StatusError(status.UNKNOWN, error instanceof Error ? error.message : String(error));
+    return new StatusError(status.UNKNOWN, isError(error) ? error.message : String(error));
   }
   switch (error.code) {
     case 'INDETERMINATE':

@@ -21,6 +21,7 @@
  * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
  */
 import { crc32 } from 'node:zlib';
+import { isError } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import { readUsedPages } from '../file/database-file.ts';
@@ -81,7 +82,7 @@ export function decodeBatch(
   try {
     return readBatch(new VarintReader(bytes), database, arena);
   } catch (error) {
-    if (!(error instanceof RangeError)) {
+    if (!isError(error, RangeError)) {
       throw error;
     }
     throw new ReplicaFileError('MALFORMED', `cannot decode the batch in a log entry: ${error.message}`, error);

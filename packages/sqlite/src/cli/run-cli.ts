@@ -3,6 +3,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { Command, CommanderError } from 'commander';
+import { isError } from 'zlayer-consensus/internal';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 
@@ -27,7 +28,7 @@ export async function runCli(args: readonly string[], print: Print): Promise<Exi
     if (error instanceof CommanderError) {
       return error.exitCode === 0 ? 0 : 2;
     }
-    print(`error: ${error instanceof Error ? error.message : error}`);
+    print(`error: ${isError(error) ? error.message : error}`);
     return 2;
   }
 }

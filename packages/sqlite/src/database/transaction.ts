@@ -1,5 +1,6 @@
 /** The transaction object that callers receive, and idempotency keys. */
 import type { StatementResultingChanges } from 'node:sqlite';
+import { types } from 'node:util';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
 import { type Sql, sql } from '../sql/sql.ts';
@@ -89,7 +90,7 @@ export function checkForeignKeys(transaction: Transaction, before: View, what: s
 /** @throws TypeError when `run` returns a promise */
 function callSynchronously<T>(run: (transaction: Transaction) => T, transaction: Transaction): T {
   const result = run(transaction);
-  if (!(result instanceof Promise)) {
+  if (!types.isPromise(result)) {
     return result;
   }
   // The caller gets the TypeError below, so suppress the unhandled rejection.

@@ -1,5 +1,6 @@
 /** The two SQLite connections of a node: one that writes and one that reads. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { isError } from 'zlayer-consensus/internal';
 import { Connection } from '../sql/connection.ts';
 import { withSqliteCode } from '../sql/sqlite-error.ts';
 import { connect, type UserCode } from '../sql/user-code.ts';
@@ -84,7 +85,7 @@ export class WriteLock {
 
 /** True for SQLITE_BUSY and its extended codes: SQLite timed out waiting for a lock. */
 export function isBusy(error: unknown): boolean {
-  return error instanceof Error && 'errcode' in error && (Number(error.errcode) & 0xff) === 5;
+  return isError(error) && 'errcode' in error && (Number(error.errcode) & 0xff) === 5;
 }
 
 /** The read connection. It stays in a read transaction, so it sees the same state until `renew` is called. */

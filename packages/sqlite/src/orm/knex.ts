@@ -6,6 +6,7 @@
  * ```
  */
 import { createRequire } from 'node:module';
+import { types } from 'node:util';
 import type { Knex } from 'knex';
 import type { Database } from '../database/database.ts';
 import { toSql } from '../sql/sql.ts';
@@ -202,7 +203,7 @@ async function controlNested(client: object, session: ExclusiveSession, text: st
 
 /** Converts dates and booleans as Knex's better-sqlite3 dialect does. */
 function toValue(binding: unknown): unknown {
-  if (binding instanceof Date) {
+  if (types.isDate(binding)) {
     return binding.valueOf();
   }
   return typeof binding === 'boolean' ? Number(binding) : binding;

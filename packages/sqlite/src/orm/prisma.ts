@@ -6,6 +6,8 @@
  * const prisma = new PrismaClient({ adapter: new PrismaReplicated(database) });
  * ```
  */
+
+import { types } from 'node:util';
 import {
   type ArgType,
   type ColumnType,
@@ -20,6 +22,7 @@ import {
   type SqlResultSet,
   type Transaction,
 } from '@prisma/driver-adapter-utils';
+import { isError } from 'zlayer-consensus/internal';
 import type { Database } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';
@@ -141,7 +144,7 @@ function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
   if (typeof value === 'boolean') {
     return value ? 1 : 0;
   }
-  if (value instanceof Date) {
+  if (types.isDate(value)) {
     return toText(value);
   }
   if (typeof value !== 'string') {
@@ -185,7 +188,7 @@ function typeOfValues(rows: readonly (readonly SqlValue[])[], column: number): C
   if (typeof value === 'number') {
     return ColumnTypeEnum.UnknownNumber;
   }
-  return value instanceof Uint8Array ? ColumnTypeEnum.Bytes : ColumnTypeEnum.Int32;
+  return types.isUint8Array(value) ? ColumnTypeEnum.Bytes : ColumnTypeEnum.Int32;
 }
 
 function fromSqlValue(value: SqlValue, type: ColumnType | undefined): unknown {
@@ -208,7 +211,7 @@ function toText(date: Date): string {
  * Converts a SQLite error to the form from which Prisma derives codes such as `P2002`. Returns other errors unchanged.
  */
 function toPrismaError(error: unknown): unknown {
-  if (!(error instanceof Error && 'errcode' in error)) {
+  if (!(isError(error) && 'errcode' in error)) {
     return error;
   }
   const { message } = error;

@@ -9,7 +9,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, IndeterminateError, NoSpaceError } from 'zlayer-consensus';
-import { releaseBuffer } from 'zlayer-consensus/internal';
+import { isError, releaseBuffer } from 'zlayer-consensus/internal';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { after, nowMs } from '../system/pause.ts';
@@ -301,7 +301,8 @@ export class TransactionQueue {
       return;
     }
     this.#isScheduled = true;
-    queueMicrotask(() => {
+    // Not `queueMicrotask`, which fake timers replace.
+    void Promise.resolve().then(() => {
       this.#isScheduled = false;
       if (this.#replica !== null && this.#entry === null && this.#open === null) {
         this.#runNext(this.#replica);
@@ -466,5 +467,5 @@ function isSystemFault(error: unknown): boolean {
   if (error instanceof ReplicaFileError || error instanceof NoSpaceError) {
     return true;
   }
-  return error instanceof Error && 'errcode' in error && CODES.has(Number(error.errcode) % 256);
+  return isError(error) && 'errcode' in error && CODES.has(Number(error.errcode) % 256);
 }

@@ -5,6 +5,7 @@
  * versions the same actions are recognized in the statement's text. Both feed the same rules, `reasonToReject`.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { isError } from 'zlayer-consensus/internal';
 import { COUNTERS_TABLE } from './change-counters.ts';
 import { findIgnored } from './ignored-statements.ts';
 import { prepareFirst } from './prepare.ts';
@@ -124,7 +125,7 @@ export class StatementChecker {
       return { statement, length: statement.sourceSQL.length, needsTransaction: preparing.needsTransaction };
     } catch (error) {
       // SQLite reports a denied function as a generic SQLITE_ERROR, so only its message identifies a denial.
-      const isDenied = error instanceof Error && error.message.startsWith('not authorized');
+      const isDenied = isError(error) && error.message.startsWith('not authorized');
       throw isDenied && preparing.reason !== null ? new TypeError(preparing.reason) : error;
     } finally {
       this.#preparing = null;

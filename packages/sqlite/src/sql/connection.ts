@@ -5,6 +5,7 @@
  * other: see `acquire`, check-statement.ts and change-counters.ts.
  */
 import { DatabaseSync, type StatementResultingChanges, type StatementSync } from 'node:sqlite';
+import { isError } from 'zlayer-consensus/internal';
 import { ChangeCounters, COUNTERS_TABLE } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
 import { findPlaceholders, type Placeholders, toArguments } from './parameters.ts';
@@ -294,7 +295,7 @@ function withStatement<T>(text: string, action: () => T): T {
   try {
     return action();
   } catch (error) {
-    if (!(error instanceof Error)) {
+    if (!isError(error)) {
       throw error;
     }
     if ('errcode' in error && Number(error.errcode) % 256 === SQLITE_READONLY) {

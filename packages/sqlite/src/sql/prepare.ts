@@ -1,5 +1,6 @@
 /** Prepares statements from long scripts efficiently, and caches prepared statements. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { isError } from 'zlayer-consensus/internal';
 
 /** Length of the first prefix that is tried. */
 export const PREFIX_LENGTH_MIN = 256;
@@ -34,11 +35,7 @@ function tryPrefix(database: DatabaseSync, prefix: string): StatementSync | null
     const statement = database.prepare(prefix);
     return statement.sourceSQL.length < prefix.length ? statement : null;
   } catch (error) {
-    if (
-      error instanceof Error &&
-      'errcode' in error &&
-      (error.errcode === SQLITE_ERROR || error.errcode === SQLITE_AUTH)
-    ) {
+    if (isError(error) && 'errcode' in error && (error.errcode === SQLITE_ERROR || error.errcode === SQLITE_AUTH)) {
       return null;
     }
     throw error;

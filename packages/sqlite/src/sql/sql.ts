@@ -1,5 +1,7 @@
 /** SQL statements whose values are kept separate from their text, which prevents SQL injection. */
 
+import { types } from 'node:util';
+
 /** A value that SQLite can store. A blob is read as a `Buffer`. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
@@ -83,7 +85,7 @@ export function checkValue(value: unknown, parameter: number | string, text: str
  */
 export function copySql(query: Sql): Sql {
   checkSql(query);
-  const copy = (value: SqlValue): SqlValue => (value instanceof Uint8Array ? new Uint8Array(value) : value);
+  const copy = (value: SqlValue): SqlValue => (types.isUint8Array(value) ? new Uint8Array(value) : value);
   const named =
     query.named && Object.fromEntries(Object.entries(query.named).map(([name, value]) => [name, copy(value)]));
   return { text: query.text, values: query.values.map(copy), named, readsBigInts: query.readsBigInts };
@@ -96,5 +98,5 @@ const ADVICE: ReadonlyMap<string, string> = new Map([
 
 function isSqlValue(value: unknown): boolean {
   const isPlain = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint';
-  return isPlain || value === null || value instanceof Uint8Array;
+  return isPlain || value === null || types.isUint8Array(value);
 }

@@ -1,5 +1,7 @@
 /** Gives SQLite's errors the `code` that better-sqlite3 gives them. Node.js sets ERR_SQLITE_ERROR on all of them. */
 
+import { isError } from 'zlayer-consensus/internal';
+
 /** Primary result codes from 1, see https://sqlite.org/rescode.html. */
 const PRIMARY: readonly string[] = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
   NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT RANGE
@@ -17,7 +19,7 @@ const EXTENDED: ReadonlyMap<string, readonly string[]> = new Map([
 
 /** If `error` comes from SQLite, sets its `code` to a name such as SQLITE_CONSTRAINT_UNIQUE. Returns `error`. */
 export function withSqliteCode(error: unknown): unknown {
-  if (!(error instanceof Error && 'errcode' in error)) {
+  if (!(isError(error) && 'errcode' in error)) {
     return error;
   }
   const number = Number(error.errcode);

@@ -1,6 +1,7 @@
 /** Helpers for log entries and applied state, shared by the consensus thread and the application thread. */
-import type { AppliedState, Commands } from 'zlayer-consensus/ports';
 
+import { types } from 'node:util';
+import type { AppliedState, Commands } from 'zlayer-consensus/ports';
 import type { ApplyOutcome } from '../replica/replica.ts';
 
 /** Identifies snapshots that consist of a database file. */
@@ -8,7 +9,7 @@ export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
 
 /** Rejects a proposal that is not a byte array, before it reaches the log. */
 export function checkBatch(entry: unknown): asserts entry is Uint8Array {
-  if (entry instanceof Uint8Array) {
+  if (types.isUint8Array(entry)) {
     return;
   }
   throw new TypeError('the proposal is not a transaction batch: use `Database.transaction` instead of `propose`');
@@ -28,7 +29,7 @@ export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonl
   const steps: Step[] = [];
   for (let command = commands.next(); command !== null; command = commands.next()) {
     // A request that is not binary data becomes an empty batch, which the replica rejects.
-    const batch = command.request instanceof Uint8Array ? command.request : new Uint8Array(0);
+    const batch = types.isUint8Array(command.request) ? command.request : new Uint8Array(0);
     steps.push({ batch, applied: commands.applied });
   }
   const { applied } = commands;

@@ -1,4 +1,6 @@
-/** The package's only access to the real clock and timers. */
+/** The package's only access to the real clock and timers. It avoids the globals, which fake timers replace. */
+import { performance } from 'node:perf_hooks';
+import timers from 'node:timers';
 import { setTimeout as resolveLater } from 'node:timers/promises';
 
 /** Resolves after a delay. Even a delay of 0 yields to the event loop. */
@@ -8,8 +10,8 @@ export async function pause(milliseconds: number, signal?: AbortSignal): Promise
 
 /** Calls `action` after a delay. Returns a function that cancels the timer. */
 export function after(milliseconds: number, action: () => void): () => void {
-  const timer = setTimeout(action, milliseconds);
-  return () => clearTimeout(timer);
+  const timer = timers.setTimeout(action, milliseconds);
+  return () => timers.clearTimeout(timer);
 }
 
 /** Returns monotonic time in milliseconds. */

@@ -1,4 +1,6 @@
 /** The application's handle to the Raft node of a database. */
+
+import { types } from 'node:util';
 import type {
   AddLearnerOptions,
   AddMemberOptions,
@@ -72,7 +74,7 @@ export class DatabaseNode {
       await this.#change('waitUntilFresh', [], this.#withLogIndex(options));
     }
     const result = isStale ? query(this.#state.view) : this.#state.read(query);
-    if (!(result instanceof Promise)) {
+    if (!types.isPromise(result)) {
       return result;
     }
     // The promise is discarded, so a later rejection would end the process.

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
+import { isError } from 'zlayer-consensus/internal';
 import type { Entry } from 'zlayer-consensus/ports';
 
 /** Asserts that the call rejects, rather than throws, with one of the given error codes. */
@@ -25,7 +26,7 @@ export function expectCode(error: unknown, code: ErrorCode | readonly ErrorCode[
 /** Joins the messages of an error and its causes. */
 export function messagesOf(error: unknown): string {
   const messages: string[] = [];
-  for (let next = error; next instanceof Error; next = next.cause) {
+  for (let next = error; isError(next); next = next.cause) {
     messages.push(next.message);
   }
   return messages.length === 0 ? String(error) : messages.join(': ');

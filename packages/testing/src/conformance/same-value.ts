@@ -3,6 +3,7 @@
  * array holes, the sign of zero, frozenness and shared references.
  */
 import assert from 'node:assert/strict';
+import { types } from 'node:util';
 
 export function expectSameValue(actual: unknown, expected: unknown, what = 'value'): void {
   const difference = differenceOf(actual, expected, what);
@@ -59,22 +60,22 @@ function partsOf(value: object): (readonly [name: string, part: unknown])[] {
     [' extensible', Object.isExtensible(value)],
     [' frozen', Object.isFrozen(value)],
   ];
-  if (value instanceof Date) {
+  if (types.isDate(value)) {
     parts.push([' time', value.getTime()]);
   }
   if (ArrayBuffer.isView(value)) {
     parts.push([' bytes', Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString('hex')]);
     return parts;
   }
-  if (value instanceof ArrayBuffer) {
+  if (types.isArrayBuffer(value)) {
     parts.push([' bytes', Buffer.from(value).toString('hex')]);
   }
-  if (value instanceof Map) {
+  if (types.isMap(value)) {
     for (const [key, item] of value) {
       parts.push([' key', key], [' item', item]);
     }
   }
-  if (value instanceof Set) {
+  if (types.isSet(value)) {
     for (const member of value) {
       parts.push([' member', member]);
     }

@@ -6,6 +6,7 @@ import type { LookupFunction } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { abortable } from '../../base/abort.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
 import { fromRemoteFailure, remoteFailure } from '../../codec/remote-error.ts';
 import { validate } from '../../codec/schema.ts';
 import type { RemoteFailure } from '../../ports/network.ts';
@@ -205,7 +206,7 @@ function reasonOf(error: unknown): string {
   if (known !== undefined) {
     return `${known} (${code})`;
   }
-  const message = error instanceof Error ? error.message : String(error);
+  const message = isError(error) ? error.message : String(error);
   if (TLS_CODE.test(code)) {
     return `TLS verification failed: ${message}; check certificate, ca and servername (${code})`;
   }

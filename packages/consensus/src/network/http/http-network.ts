@@ -319,7 +319,8 @@ class HttpConnection implements PeerConnection {
       return;
     }
     this.#isReportScheduled = true;
-    queueMicrotask(() => {
+    // Not `queueMicrotask`, which fake timers replace.
+    void Promise.resolve().then(() => {
       this.#isReportScheduled = false;
       if (!this.#isClosed) {
         this.#deps.events.onUnreachable(this.#lastError);

@@ -4,6 +4,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { ConfigError, ConsensusError, ProtocolError } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
 import { checkRole, limitRole } from '../../ports/access.ts';
 import { isClientId } from '../../ports/network.ts';
@@ -260,7 +261,7 @@ export async function listenAt(
     const rule =
       codeOf(error) === 'EADDRNOTAVAIL'
         ? 'is not an address of this machine; behind NAT or a load balancer, use a host name or set `listen`'
-        : `must be available to listen on: ${error instanceof Error ? error.message : String(error)}`;
+        : `must be available to listen on: ${isError(error) ? error.message : String(error)}`;
     throw new ConfigError([{ field: 'address', value: address, rule }]);
   }
 }

@@ -8,6 +8,7 @@ import {
   type PeerRefusedReason,
   UnauthenticatedError,
 } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
 
 export type HttpHeaders = Readonly<Record<string, string>>;
 
@@ -78,7 +79,7 @@ export function toRejection(error: unknown): HttpRejection {
     return error;
   }
   if (!ConsensusError.is(error)) {
-    return new HttpRejection('failed', error instanceof Error ? error : new Error(String(error)));
+    return new HttpRejection('failed', isError(error) ? error : new Error(String(error)));
   }
   // Check the code and not the class, because the error may come from another copy of this package.
   const kind = error.code === 'PEER_REFUSED' ? (error as PeerRefusedError).reason : KINDS[error.code];

@@ -3,8 +3,9 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import type { DetailedPeerCertificate, PeerCertificate, SecureContextOptions, Server, TLSSocket } from 'node:tls';
-import { isDeepStrictEqual } from 'node:util';
+import { isDeepStrictEqual, types } from 'node:util';
 import { ConfigError } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/telemetry.ts';
 import { backgroundTimers, systemClock } from '../../system/system-ports.ts';
@@ -29,7 +30,7 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
 /** Returns the source's current options, with the content of its files. */
 export function readTls<Options extends SecureContextOptions>(source: TlsSource<Options>): Options {
   const given: unknown = typeof source === 'function' ? source() : source;
-  if (typeof given !== 'object' || given === null || given instanceof Promise) {
+  if (typeof given !== 'object' || given === null || types.isPromise(given)) {
     throw new TypeError('it is not an object');
   }
   const { caFile, certFile, keyFile, ...options }: TlsFiles = given;
@@ -63,7 +64,7 @@ export function checkedTls(source: TlsSource, required: readonly ('ca' | 'cert' 
     process.getBuiltinModule('node:tls').createSecureContext(options);
     return options;
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = isError(error) ? error.message : String(error);
     const rule = `must have ca, cert and key in PEM, or caFile, certFile and keyFile, or return them (${reason})`;
     throw new ConfigError([{ field: 'tls', rule }]);
   }

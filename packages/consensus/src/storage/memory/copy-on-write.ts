@@ -10,6 +10,8 @@
  * Only some nodes may be building a snapshot when an entry is applied, so a guard must behave like the method that it
  * shadows, and must never throw. That is also why the prototype is not replaced: `isDeepStrictEqual` compares it.
  */
+
+import { types } from 'node:util';
 import { SnapshotError } from '../../base/errors.ts';
 import { ObjectMap } from '../../codec/value-writer.ts';
 import { copyContent, type Inspected, inspect, objectsIn } from './state-containers.ts';
@@ -162,7 +164,7 @@ export class StateCopy {
           return false;
         }
       }
-      if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) {
+      if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
         this.#objectsLeft -= Math.floor(value.byteLength / BYTES_PER_OBJECT);
       }
       if (reached.size > this.#objectsLeft) {

@@ -162,7 +162,7 @@ class QueryGuard {
       return iterate;
     }
     // The methods of arrays and of `Object` are native, but work on any object.
-    const isGeneric = value === Reflect.get(Array.isArray(original) ? Array.prototype : Object.prototype, key);
+    const isGeneric = Array.isArray(original) ? isNative(value) : value === Reflect.get(rootOf(original), key);
     if (isGeneric || !(needsOriginal(value) || ArrayBuffer.isView(original))) {
       return value;
     }
@@ -220,6 +220,12 @@ function needsOriginal(method: Method): boolean {
 
 function isNative(method: Method): boolean {
   return Function.prototype.toString.call(method).includes('[native code]');
+}
+
+/** Returns the end of the prototype chain: the `Object.prototype` of the object's realm. */
+function rootOf(object: object): object {
+  const prototype: object | null = Object.getPrototypeOf(object);
+  return prototype === null ? object : rootOf(prototype);
 }
 
 function findProperty(object: object | null, key: string | symbol): PropertyDescriptor | undefined {

@@ -1,4 +1,7 @@
 /** Inspects and copies the objects that make up plain data: their members, integrity level, and shared memory. */
+
+import { types } from 'node:util';
+import { prototypeOf } from '../../base/realm.ts';
 import {
   bytesOf,
   type ContainerType,
@@ -26,7 +29,7 @@ export interface Inspected {
 export function inspect(value: object): Inspected {
   const type = containerTypeOf(value);
   const integrity = integrityOf(value);
-  const extra = type !== null || value instanceof Date ? extraFieldOf(value, type) : null;
+  const extra = type !== null || types.isDate(value) ? extraFieldOf(value, type) : null;
   const fault =
     extra === null ? fieldFaultOf(value, type, integrity) : `${nameOfClass(value)} with an extra property '${extra}'`;
   return { type, integrity, fault, content: value };
@@ -79,7 +82,7 @@ export function copyContent({ type, content }: Inspected): object {
 
 /** Copies a date or binary data. Any other object is returned as it is, because the encoder rejects it. */
 function copyLeaf(value: object): object {
-  const prototype: unknown = Object.getPrototypeOf(value);
+  const prototype = prototypeOf(value);
   // The casts are safe: the prototype identifies the class.
   if (prototype === Date.prototype) {
     return new Date(value as Date);

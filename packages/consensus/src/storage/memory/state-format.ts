@@ -17,6 +17,7 @@
  * ```
  */
 
+import { types } from 'node:util';
 import { SnapshotError } from '../../base/errors.ts';
 import type { Slices } from '../../base/slices.ts';
 import { crcOf } from '../../codec/crc.ts';
@@ -153,7 +154,7 @@ export class StateWriter extends ValueWriter {
       throw this.fault(fault, depth);
     }
     if (type === null) {
-      if ((ArrayBuffer.isView(value) || value instanceof ArrayBuffer) && !this.#memory.tryAdd(value)) {
+      if ((ArrayBuffer.isView(value) || types.isArrayBuffer(value)) && !this.#memory.tryAdd(value)) {
         throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
       }
       this.#writeWith(integrity, () => this.writeLeaf(content, depth));

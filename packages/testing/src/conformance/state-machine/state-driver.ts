@@ -1,5 +1,6 @@
 /** Drives a state machine through the same library code as a node does, but without a log or a network. */
 
+import { types } from 'node:util';
 import type { FailedRequest } from 'zlayer-consensus';
 import {
   type AppliedSnapshot,
@@ -45,7 +46,7 @@ export class StateDriver<
   apply(entries: readonly Entry[]): Results<Response> | Promise<Results<Response>> {
     const run = (): Results<Response> | Promise<Results<Response>> => this.#apply(entries);
     const results = this.#applying === null ? run() : this.#applying.then(run);
-    if (results instanceof Promise) {
+    if (types.isPromise(results)) {
       const applying = Promise.allSettled([results]).then(() => {
         this.#applying = this.#applying === applying ? null : this.#applying;
       });
@@ -73,7 +74,7 @@ export class StateDriver<
     const select = (results: readonly unknown[]): Results<Response> =>
       entries.map(({ logId }) => results[logId.index - firstIndex]) as Results<Response>;
     const results = this.replicated.apply(parts, (response) => response);
-    return results instanceof Promise ? results.then(select) : select(results);
+    return types.isPromise(results) ? results.then(select) : select(results);
   }
 }
 

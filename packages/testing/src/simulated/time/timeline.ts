@@ -3,6 +3,8 @@
  * is drained between steps, as it is between callbacks of a real event loop.
  */
 
+import { runInThisContext } from 'node:vm';
+
 /** A scheduled event. */
 export interface TimelineEvent {
   readonly atMs: number;
@@ -34,6 +36,13 @@ const STEPS_PER_MS = 1024;
 const STEPS_AT_ONE_TIME_MAX = 100_000;
 const STEPS_PER_SECOND_MAX = 40_000;
 const STEPS_FOR_A_START = 500_000;
+
+/**
+ * Fake timers replace `queueMicrotask` and `process.nextTick`, possibly before this module is loaded. Jest does that on
+ * a copy of `process`; the original is in the main context.
+ */
+const { nextTick }: NodeJS.Process = runInThisContext('process');
+const RESOLVED = Promise.resolve();
 
 export class Timeline {
   #nowMs = 0;
@@ -85,7 +94,7 @@ export class Timeline {
   run(untilMs: number): Promise<void> {
     this.#isHalted = false;
     return new Promise((resolve, reject) => {
-      const again = (): void => process.nextTick(pump);
+      const again = (): void => nextTick(pump);
       const pump = (): void => {
         try {
           if (!this.#step(untilMs)) {
@@ -97,9 +106,9 @@ export class Timeline {
           return;
         }
         // A nextTick scheduled from a microtask runs after all microtasks, without the cost of a real loop iteration.
-        queueMicrotask(again);
+        void RESOLVED.then(again);
       };
-      process.nextTick(pump);
+      nextTick(pump);
     });
   }
 
