@@ -164,6 +164,11 @@ const RULES: OptionRules<ConsensusConfig> = {
   enableElect: BOOLEAN,
 };
 
+/** How long starting peers and an election may take. A node reports a missing peer or leader only after this time. */
+export function gracePeriodMs({ electionTimeoutMaxMs }: ConsensusConfig): number {
+  return 2 * electionTimeoutMaxMs;
+}
+
 /**
  * Fills in the defaults and validates the result.
  * @param partial - The fields that differ from `DEFAULT_CONFIG`.

@@ -6,6 +6,7 @@
 import { CALL_OPTIONS, Deadline } from '../base/deadline.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../base/errors.ts';
 import type { OptionRules } from '../base/validation.ts';
+import { gracePeriodMs } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { NodeContext } from '../engine/context.ts';
@@ -19,7 +20,7 @@ import { type HandshakeRequest, handshake, ownPeer } from './verify-candidate.ts
 /** The response of the node at one address, or the reason why there is none. */
 export type ProbeResult =
   | { readonly addr: string; readonly response: HandshakeResponse }
-  | { readonly addr: string; readonly failure: string };
+  | { readonly addr: string; readonly failure: string; readonly isUnreachable: boolean };
 
 /** The node that is deciding whether to create the cluster. */
 export interface LocalNode extends HandshakeResponse {
@@ -43,7 +44,7 @@ export type BootstrapDecision =
  * reach each other, and belong to no cluster. All of them are voters of the first membership, and a store joins only
  * one cluster, so two clusters cannot both get a majority, even if messages are lost or duplicated.
  */
-function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision {
+function decideBootstrap(own: LocalNode, results: readonly ProbeResult[], isStarting: boolean): BootstrapDecision {
   const lost = findLostStore(own, results);
   if (lost !== null) {
     return lost;
@@ -51,7 +52,7 @@ function decideBootstrap(own: LocalNode, results: readonly ProbeResult[]): Boots
   const reasons: string[] = [];
   const members = new Map<NodeId, BasicNode>([[own.nodeId, nodeOf(own, own.addr)]]);
   for (const result of results) {
-    const problem = 'failure' in result ? result.failure : problemOf(own, result.response, result.addr);
+    const problem = 'failure' in result ? failureOf(result, isStarting) : problemOf(own, result.response, result.addr);
     if (problem !== null) {
       reasons.push(problem);
     }
@@ -92,6 +93,14 @@ function findLostStore(own: LocalNode, results: readonly ProbeResult[]): Bootstr
   }
   const isLost = withMembership.every(({ members }) => (members.get(own.nodeId) ?? own.instanceId) !== own.instanceId);
   return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
+}
+
+/** While the nodes are starting, a refused connection is expected, and its error would look like a fault. */
+function failureOf(
+  { addr, failure, isUnreachable }: Extract<ProbeResult, { failure: string }>,
+  isStarting: boolean,
+): string {
+  return isStarting && isUnreachable ? `the node at ${addr} has not responded yet` : failure;
 }
 
 function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): string | null {
@@ -160,9 +169,14 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
   let hasFormedCluster = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
+  // The second half of a short timeout collects the errors for the `TimeoutError`.
+  const graceEndsMs = clock.nowMs() + Math.min(gracePeriodMs(config), deadline.remainingMs / 2);
   try {
     while (!isServing(runtime)) {
-      const reasons = knowsMembers(runtime) ? WAITING_FOR_LEADER : await tryToForm(runtime, others, deadline);
+      const isStarting = clock.nowMs() < graceEndsMs;
+      const reasons = knowsMembers(runtime)
+        ? WAITING_FOR_LEADER
+        : await tryToForm(runtime, others, deadline, isStarting);
       hasFormedCluster ||= reasons === null;
       const isSame = (reasons ?? WAITING_FOR_LEADER).join() === waitsFor.join();
       waitsFor = reasons ?? WAITING_FOR_LEADER;
@@ -190,6 +204,7 @@ async function tryToForm(
   runtime: Runtime,
   others: readonly string[],
   deadline: Deadline,
+  isStarting: boolean,
 ): Promise<readonly string[] | null> {
   const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
   const { bootstrapInfo } = runtime.context.identity;
@@ -200,7 +215,7 @@ async function tryToForm(
   const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
   runtime.context.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
   const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, bootstrapInfo };
-  const decision = decideBootstrap(own, results);
+  const decision = decideBootstrap(own, results, isStarting);
   if (decision.type === 'lost-store') {
     runtime.context.identity.noteEarlierStore(decision);
     throw lostStoreError(runtime, decision);
@@ -253,7 +268,7 @@ async function probePeer(runtime: Runtime, addr: string, request: HandshakeReque
     if (!ConsensusError.is(error)) {
       throw error;
     }
-    return { addr, failure: error.message };
+    return { addr, failure: error.message, isUnreachable: error.code === 'UNREACHABLE' };
   }
 }
 

@@ -1,6 +1,6 @@
 /** The connections to all peers, kept in sync with the membership. */
 
-import { PayloadTooLargeError, PeerRefusedError } from '../base/errors.ts';
+import { PayloadTooLargeError, PeerRefusedError, UnreachableError } from '../base/errors.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES } from '../codec/batch.ts';
 import type { ReplicateEffect } from '../core/effect.ts';
 import type { NodeId } from '../core/ids.ts';
@@ -19,6 +19,7 @@ export interface PeersDeps extends ReplicatorDeps, RoundTripDeps {
   readonly health: Pick<Health, 'state' | 'withdraw'>;
   /** Returns the voter sets of the effective membership. */
   readonly configs: () => Membership['configs'];
+  readonly leaderId: () => NodeId | null;
   /** Returns the member with its current address, which may differ from the one in the membership. */
   readonly locate: (peer: NodeId, node: BasicNode) => BasicNode;
   readonly onMessage: (from: NodeId, message: Message) => void;
@@ -45,8 +46,15 @@ export class Peers {
   /** Members that now belong to a cluster that was recovered from this one's data, with their error messages. */
   readonly #superseded = new Map<NodeId, string>();
 
+  #graceEndsMs = Number.NEGATIVE_INFINITY;
+
   constructor(deps: PeersDeps) {
     this.#deps = deps;
+  }
+
+  /** Nodes start at slightly different times. For `graceMs`, a peer that has not been seen yet causes no event. */
+  beginGracePeriod(graceMs: number): void {
+    this.#graceEndsMs = this.#deps.clock.nowMs() + graceMs;
   }
 
   /**
@@ -158,18 +166,21 @@ export class Peers {
   }
 
   #open(peer: NodeId, node: BasicNode): Replicator {
-    const { events, onMessage, onLost } = this.#deps;
+    const { clock, events, leaderId, onMessage, onLost } = this.#deps;
     const roundTrip = new RoundTrip(this.#deps, peer);
     this.#roundTrips.set(peer, roundTrip);
     // A connection that was replaced may still report errors, which say nothing about the new one.
     const isClosed = (): boolean => opened !== null && this.#replicators.get(peer) !== opened;
     let opened: Replicator | null = null;
+    let hasResponded = false;
     const replicator = new Replicator(this.#deps, peer, node, {
       onMessage: (message) => {
         if (isClosed()) {
           return;
         }
-        if (this.#unreachable.delete(peer)) {
+        hasResponded = true;
+        const reported = this.#unreachable.get(peer);
+        if (this.#unreachable.delete(peer) && reported?.size !== 0) {
           this.#setSuperseded(peer, null);
           events.emit({ type: 'peer-reachable', peer });
         }
@@ -187,7 +198,12 @@ export class Peers {
         }
         const reported = this.#unreachable.get(peer) ?? new Set();
         this.#unreachable.set(peer, reported);
-        if (reported.has(error.message) || reported.size === REASONS_MAX) {
+        const mayBeStarting =
+          error instanceof UnreachableError &&
+          !hasResponded &&
+          peer !== leaderId() &&
+          clock.nowMs() < this.#graceEndsMs;
+        if (mayBeStarting || reported.has(error.message) || reported.size === REASONS_MAX) {
           return;
         }
         reported.add(error.message);

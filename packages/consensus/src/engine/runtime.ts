@@ -10,6 +10,7 @@ import type { Coordinator } from '../cluster/coordinator.ts';
 import { Identity } from '../cluster/identity.ts';
 import type { MovedMembers } from '../cluster/moved-members.ts';
 import type { Reporter } from '../cluster/reporter.ts';
+import { gracePeriodMs } from '../config.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
@@ -17,6 +18,7 @@ import type { InboundHandler } from '../ports/network.ts';
 import type { Forwarder } from '../rpc/forwarder.ts';
 import type { RpcServer } from '../rpc/server.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
+import { eventSource } from '../telemetry/event-messages.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
 import { Health } from '../telemetry/health.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
@@ -166,7 +168,7 @@ export class Runtime {
     const fail = (error: unknown): void => this.fail(error);
     const metrics = (): RaftMetrics => this.metrics();
     const post = (input: Input): void => group.post(input);
-    observer.follow(events, { nodeId, clock });
+    observer.follow(events, { ...eventSource(group), clock });
     return {
       ...ports,
       group,
@@ -187,12 +189,13 @@ export class Runtime {
 
   /** Applies the entries that are known to be committed, then starts the timers. */
   async #run(): Promise<void> {
-    const { router, applier, ticker, watchdog } = this.#components;
+    const { router, applier, peers, ticker, watchdog } = this.#components;
     const { index } = this.status.committed;
     router.syncPeers();
     applier.commit(index);
     await this.group.reads.whenApplied(index, { timeoutMs: Number.MAX_SAFE_INTEGER });
     this.assertRunning();
+    peers.beginGracePeriod(gracePeriodMs(this.context.config));
     ticker.arm(this.group.core.deadlineMs);
     watchdog.start();
   }

@@ -23,6 +23,7 @@ import { HealthChecks } from '../cluster/health-checks.ts';
 import { MovedMembers } from '../cluster/moved-members.ts';
 import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
+import { gracePeriodMs } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
 import { BatchSender } from '../rpc/forward-batch.ts';
@@ -32,6 +33,7 @@ import { leaderHandlers } from '../rpc/leader-handlers.ts';
 import { RpcServer } from '../rpc/server.ts';
 import { type FoundSnapshot, Snapshots, type SnapshotsDeps } from '../snapshot/snapshots.ts';
 import { EventLog } from '../telemetry/event-log.ts';
+import { eventSource } from '../telemetry/event-messages.ts';
 import type { NodeContext } from './context.ts';
 import { EffectRouter } from './effect-router.ts';
 import { Peers } from './peers.ts';
@@ -183,6 +185,7 @@ function createPeers(context: NodeContext, movedMembers: MovedMembers, snapshots
     events,
     health,
     configs: () => group.status.membership.membership.configs,
+    leaderId: () => group.core.leaderId,
     isCurrent: ({ term }) => group.core.isLeader && group.status.term === term,
     locate: (id, node) => movedMembers.locate(id, node),
     onMessage: (from, message) => post({ type: 'message', from, message, replyId: 0 }),
@@ -444,8 +447,9 @@ function createReporting(
 
 /** Returns the checks that the watchdog runs once per heartbeat interval, in order. */
 function createChecks(context: NodeContext, ticked: readonly { tick(): void }[]): readonly (() => void)[] {
-  const { nodeId, config, clock, logger, events, health } = context;
-  const eventLog = new EventLog({ nodeId, clock, logger, events, health, electionMs: 2 * config.electionTimeoutMaxMs });
+  const { config, clock, logger, events, health, group } = context;
+  const electionMs = gracePeriodMs(config);
+  const eventLog = new EventLog({ ...eventSource(group), clock, logger, events, health, electionMs });
   return [() => eventLog.look(), createFilesCheck(context), ...ticked.map((each) => () => each.tick())];
 }
 

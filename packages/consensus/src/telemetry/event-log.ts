@@ -1,7 +1,7 @@
 /** Writes events to the logger, rate-limited by subject. */
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/telemetry.ts';
-import { type EventLine, lineOf } from './event-messages.ts';
+import { type EventLine, type EventSource, lineOf } from './event-messages.ts';
 import type { Events } from './events.ts';
 import type { Health } from './health.ts';
 
@@ -15,8 +15,7 @@ interface Subject {
 /** The first line on a subject is logged at once. After that, the newest line is logged once per interval. */
 const INTERVAL_MS = 10_000;
 
-export interface EventLogDeps {
-  readonly nodeId: number;
+export interface EventLogDeps extends EventSource {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly events: Events;
@@ -33,7 +32,7 @@ export class EventLog {
   constructor(deps: EventLogDeps) {
     this.#deps = deps;
     deps.events.listen((event) => {
-      const line = lineOf(event, deps.nodeId);
+      const line = lineOf(event, deps);
       if (line !== null) {
         this.#add(line);
       }

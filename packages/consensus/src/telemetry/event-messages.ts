@@ -1,4 +1,7 @@
 /** Turns events into log messages for operators. */
+import type { NodeId } from '../core/ids.ts';
+import { isVoter } from '../core/membership/membership.ts';
+import type { Status } from '../core/status.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import type { NodeEvent } from './events.ts';
 
@@ -13,11 +16,27 @@ export interface EventLine {
   readonly fields?: object;
 }
 
+/** The node that emits the events. */
+export interface EventSource {
+  readonly nodeId: NodeId;
+  /** True if the node's membership lists it without a vote. */
+  readonly isLearner: () => boolean;
+}
+
+export function eventSource(group: { readonly status: Status }): EventSource {
+  const { nodeId } = group.status;
+  const isLearner = (): boolean => {
+    const { membership } = group.status.membership;
+    return membership.nodes.has(nodeId) && !isVoter(membership, nodeId);
+  };
+  return { nodeId, isLearner };
+}
+
 /** Returns `null` for events that are not logged. */
-export function lineOf(event: NodeEvent, nodeId: number): EventLine | null {
+export function lineOf(event: NodeEvent, source: EventSource): EventLine | null {
   // Safe: the function under each key handles events of that type.
-  const describe = LINES[event.type] as (event: NodeEvent, nodeId: number) => EventLine | null;
-  return describe(event, nodeId);
+  const describe = LINES[event.type] as (event: NodeEvent, source: EventSource) => EventLine | null;
+  return describe(event, source);
 }
 
 const SLOW = {
@@ -29,11 +48,15 @@ const SLOW = {
 } as const;
 
 const LINES: {
-  readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, nodeId: number) => EventLine | null;
+  readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, source: EventSource) => EventLine | null;
 } = {
-  'role-changed': ({ role, term, leaderId }, nodeId) => {
+  'role-changed': ({ role, term, leaderId }, { nodeId, isLearner }) => {
     // Candidates are not logged. `EventLog` reports a missing leader once it has lasted longer than an election.
     if (leaderId === null) {
+      return null;
+    }
+    // A new node has the role of a learner until it receives its membership, even if that makes it a voter.
+    if (role === 'learner' && !isLearner()) {
       return null;
     }
     const message = role === 'leader' ? `node ${nodeId} leads` : `node ${nodeId} is a ${role} of node ${leaderId}`;
@@ -59,7 +82,7 @@ const LINES: {
     level: 'info',
     // Shares its subject with membership changes, so that a delayed line is dropped once the cluster has formed.
     subject: 'membership',
-    message: `the cluster can't form yet: ${reasons.join('; ')}`,
+    message: `waiting to form the cluster: ${reasons.join('; ')}`,
     fields: { waitingFor: reasons },
   }),
   'snapshot-built': () => null,

@@ -6,7 +6,7 @@ import { Histogram } from '../base/histogram.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger, Observer } from '../ports/telemetry.ts';
-import { lineOf } from './event-messages.ts';
+import { type EventSource, lineOf } from './event-messages.ts';
 import type { Events, NodeEvent } from './events.ts';
 
 /** Receives each duration as it is measured, in ms. */
@@ -92,13 +92,13 @@ export class MetricsRegistry implements Observer {
   }
 
   /** Counts the node's events, and retains the most recent ones. */
-  follow(events: Events, node: { readonly nodeId: NodeId; readonly clock: Pick<Clock, 'wallMs'> }): void {
+  follow(events: Events, node: EventSource & { readonly clock: Pick<Clock, 'wallMs'> }): void {
     events.listen((event) => {
       const atMs = node.clock.wallMs();
       this.count(`event.${event.type}`, 1);
       this.#noteLeader(event, atMs);
       // Failed requests can be numerous, and say nothing about the health of the cluster.
-      const line = event.type === 'request-failed' ? null : lineOf(event, node.nodeId);
+      const line = event.type === 'request-failed' ? null : lineOf(event, node);
       if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
         this.#lines += 1;
         this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });

@@ -44,6 +44,7 @@ function makeKit() {
     cache: new LogCache(0, 1e9),
     config: { maxPayloadBytes: 1e6 },
     configs: () => [[1, 2, 3]],
+    leaderId: () => 4,
     isCurrent: () => true,
     onSent: () => undefined,
     onReadFailure: (error) => {
@@ -107,6 +108,35 @@ test('reports every connection failure to the core but emits only one event', ()
   assert.deepEqual([messages, peers.isUnreachable(2)], [[2, 2], false]);
   events.onUnreachable(GONE);
   assert.equal(seen.length, 3);
+});
+
+test('emits no event for a peer that starts a little later, but one for a peer that stays away', async () => {
+  const { network, peers, seen, lost, time } = makeKit();
+  peers.sync(members(1, 2, 3), keepNone);
+  peers.beginGracePeriod(1000);
+  for (const peer of [2, 3]) {
+    network.to(peer).events.onUnreachable(GONE);
+  }
+  assert.deepEqual([lost, peers.isUnreachable(2)], [[2, 3], true]);
+  network.to(2).events.onMessage(ANSWER);
+  assert.deepEqual(seen, []);
+  await time.advance(1000);
+  network.to(3).events.onUnreachable(GONE);
+  assert.deepEqual(seen, [{ type: 'peer-unreachable', peer: 3, error: GONE }]);
+});
+
+test('reports a rejection, and the loss of the leader or of a peer that has responded, even during startup', () => {
+  const { network, peers, seen } = makeKit();
+  peers.sync(members(1, 2, 3, 4), keepNone);
+  peers.beginGracePeriod(1000);
+  network.to(2).events.onUnreachable(new PeerRefusedError('instance', 'another store'));
+  network.to(3).events.onMessage(ANSWER);
+  network.to(3).events.onUnreachable(GONE);
+  network.to(4).events.onUnreachable(GONE);
+  assert.deepEqual(
+    seen.map(({ type }) => type),
+    ['peer-refused', 'peer-unreachable', 'peer-unreachable'],
+  );
 });
 
 test('emits different events for a rejection and for an unreachable peer', () => {

@@ -15,6 +15,7 @@ class Kit {
   reasons: HealthReason[] = [];
   readonly #log = new EventLog({
     nodeId: 1,
+    isLearner: () => false,
     clock: this.time,
     logger: this.logger,
     events: this.events,
@@ -88,7 +89,7 @@ test('drops a delayed line whose condition has ended', async () => {
   const stored = { logId: { term: 0, index: 1 }, membership: { ...membership, retainRemoved: false } };
   kit.events.emit({ type: 'membership-changed', isCommitted: true, membership: stored });
   assert.deepEqual(await kit.after(20), [
-    "info the cluster can't form yet: node 2",
+    'info waiting to form the cluster: node 2',
     'info the members are 1, 2, 3; the voters are 1, 2, 3',
   ]);
   kit.reasons = [{ code: 'NO_LEADER', message: 'no leader' }];

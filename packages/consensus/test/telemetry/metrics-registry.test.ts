@@ -8,7 +8,7 @@ import { FakeTime } from '../support/fake-time.ts';
 function makeKit() {
   const [time, events, observer] = [new FakeTime(), new Events(), new RecordingObserver()];
   const registry = new MetricsRegistry(observer);
-  registry.follow(events, { nodeId: 1, clock: time });
+  registry.follow(events, { nodeId: 1, isLearner: () => false, clock: time });
   return { time, events, observer, registry };
 }
 
