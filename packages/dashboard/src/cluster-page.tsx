@@ -1,59 +1,96 @@
-/** The main view: a summary, the members, recent events and latencies. */
-import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
-import { LatencyChart } from './latency-chart.tsx';
-import { Members } from './members.tsx';
-import { summarize } from './summary.ts';
+/** The main view. It shows the leader's status, and falls back to this node's own while it has none. */
+import { useEffect } from 'preact/hooks';
+import type { ClusterStatus } from 'zlayer-consensus/operations';
+import { Charts } from './charts.tsx';
+import { formatCount, formatDuration } from './format.ts';
+import { Members, Reason } from './members.tsx';
+import { spareVoters, summarize } from './summary.ts';
 import { Timeline } from './timeline.tsx';
+import type { Watched } from './watched.ts';
 
-export interface ClusterPageProps {
-  readonly latest: StatusUpdate;
-  readonly updates: readonly StatusUpdate[];
-  readonly history: StatusUpdate['history'];
-  readonly isAnswering: boolean;
+interface ClusterPageProps {
+  readonly watched: Watched;
+  /** The time since the node's last update, if it has stopped responding. */
+  readonly silentMs: number | null;
   readonly token: string | null;
+  readonly onSignOut: () => void;
 }
 
-export function ClusterPage({ latest, updates, history, isAnswering, token }: ClusterPageProps) {
-  const { mayAct } = latest;
-  // If the node stops responding, only its member list stays valid. Nothing may still be shown as healthy.
-  const status: ClusterStatus = isAnswering ? latest.status : { ...latest.status, state: 'shutdown', leader: null };
-  const summary = summarize(latest.status, isAnswering);
-  // The summary already reports this.
-  const reasons = status.health.reasons.filter(({ code }) => code !== 'NO_LEADER' && code !== 'STOPPED');
+export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPageProps) {
+  const { status: own, leader, leaderError, mayAct } = watched.latest;
+  const status = leader?.status ?? own;
+  // Nothing may be shown as healthy on the basis of an old status.
+  const isCurrent = silentMs === null && leaderError === null;
+  const summary = summarize(watched.latest, silentMs === null);
+  // The summary reports these two. While the leader's status is current, the table of members has all reasons.
+  const reasons = own.health.reasons.filter(({ code }) => !isCurrent && code !== 'NO_LEADER' && code !== 'STOPPED');
+  useEffect(() => {
+    document.title = `${summary.title} · ${own.clusterName}`;
+  }, [summary.title, own.clusterName]);
   return (
-    <main>
+    <main class={isCurrent ? '' : 'outdated'}>
       <header>
-        <h1>{status.clusterName}</h1>
+        <h1>{own.clusterName}</h1>
         <p class="quiet">
-          as node {status.nodeId} sees it · {status.address}
+          Served by node {own.nodeId} at {own.address}
         </p>
+        {token !== null && (
+          <button type="button" onClick={onSignOut}>
+            Sign out
+          </button>
+        )}
       </header>
-      <section class={`summary ${summary.level}`} aria-live="polite">
-        <h2>{summary.title}</h2>
-        <p>{summary.advice}</p>
-        <Leader status={status} />
+      <section class={`summary ${summary.level}`}>
+        <div class="verdict">
+          <div aria-live="polite">
+            <h2>{summary.title}</h2>
+            <p>{summary.advice}</p>
+          </div>
+          <p class="source">
+            {leader === null
+              ? `View of node ${own.nodeId}`
+              : sourceOf(leader.status, leader.ageMs + (silentMs ?? 0), isCurrent)}
+          </p>
+        </div>
+        {reasons.map((reason) => (
+          <Reason key={reason.code} {...reason} />
+        ))}
+        <Figures status={status} isCurrent={isCurrent} />
       </section>
-      {reasons.map(({ code, message }) => (
-        <p key={code} class="reason">
-          <strong>{code}</strong> {message}
-        </p>
-      ))}
-      <Members status={status} mayAct={mayAct} token={token} />
-      {status.state === 'leader' && <LatencyChart updates={updates} />}
-      <Timeline history={history} />
+      <Members status={status} servedBy={own.nodeId} isCurrent={isCurrent} mayAct={mayAct} token={token} />
+      <Charts
+        samples={(leader === null ? watched.own : watched.leader).samples}
+        nowMs={status.atMs}
+        isCurrent={isCurrent}
+      />
+      <Timeline watched={watched} />
     </main>
   );
 }
 
-function Leader({ status: { leader, leaderSinceMs, term, nodeId } }: { readonly status: ClusterStatus }) {
-  if (leader === null) {
-    return null;
-  }
-  const since = leaderSinceMs === null ? '' : ` since ${new Date(leaderSinceMs).toLocaleTimeString()}`;
+function sourceOf({ nodeId }: ClusterStatus, ageMs: number, isCurrent: boolean): string {
+  const age = ageMs < 1000 ? 'under 1 s' : formatDuration(ageMs);
+  return `${isCurrent ? 'View' : 'Last view'} of the leader, node ${nodeId} · ${age} old`;
+}
+
+function Figures({ status, isCurrent }: { readonly status: ClusterStatus; readonly isCurrent: boolean }) {
+  const { leader, leaderSinceMs, atMs, term, committedIndex, faultTolerance, requestVersion } = status;
+  const figures = [
+    [isCurrent || leader === null ? 'Leader' : 'Last leader', leader === null ? 'None' : `Node ${leader.id}`],
+    ['Elected', leaderSinceMs === null ? '–' : `${formatDuration(atMs - leaderSinceMs)} ago`],
+    ['Term', formatCount(term)],
+    ['Commit index', formatCount(committedIndex)],
+    ['Spare voters', faultTolerance === null ? '–' : formatCount(spareVoters(status))],
+    ['Request version', formatCount(requestVersion)],
+  ];
   return (
-    <p class="leader">
-      Node {leader.id} leads{since}, in term {term}.{' '}
-      {leader.id !== nodeId && <a href={`//${leader.address}${location.pathname}`}>Open the leader's dashboard</a>}
-    </p>
+    <dl class="figures">
+      {figures.map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
   );
 }

@@ -4,72 +4,68 @@ import { useEffect, useState } from 'preact/hooks';
 import type { StatusUpdate } from 'zlayer-consensus/operations';
 import { ClusterPage } from './cluster-page.tsx';
 import './style.css';
-import { readUpdates, Unauthorized } from './updates.ts';
+import { loadToken, storeToken, TokenForm } from './token.tsx';
+import { Rejected, readUpdates } from './updates.ts';
+import { accumulate, type Watched } from './watched.ts';
 
 /** The delay before reconnecting to a node that did not respond. */
 const RETRY_MS = 1000;
 
-interface Watched {
-  readonly updates: readonly StatusUpdate[];
-  readonly history: StatusUpdate['history'];
-  readonly isAnswering: boolean;
-  readonly needsToken: boolean;
-}
-
-/** Two minutes of updates are retained for the chart. */
-const UPDATES_MAX = 121;
-const HISTORY_MAX = 200;
-
-const NOTHING_YET: Watched = { updates: [], history: [], isAnswering: true, needsToken: false };
+type Connection =
+  | { readonly type: 'connecting' }
+  | { readonly type: 'rejected'; readonly problem: string | null }
+  | { readonly type: 'answering'; readonly watched: Watched }
+  /** `silentMs` is the time since the last line. */
+  | { readonly type: 'silent'; readonly watched: Watched | null; readonly silentMs: number };
 
 function App() {
-  const [token, setToken] = useState<string | null>(null);
-  const [watched, setWatched] = useState(NOTHING_YET);
+  // An object, so that submitting the same token again reconnects.
+  const [session, setSession] = useState(() => ({ token: loadToken() }));
+  const [connection, setConnection] = useState<Connection>({ type: 'connecting' });
+  const { token } = session;
   useEffect(() => {
     const leaving = new AbortController();
-    void follow(token, leaving.signal, setWatched);
+    storeToken(token);
+    void follow(token, leaving.signal, setConnection);
     return () => leaving.abort();
-  }, [token]);
-  const { updates, history, isAnswering, needsToken } = watched;
-  if (needsToken) {
-    return <TokenForm isWrong={token !== null} onToken={setToken} />;
+  }, [session]);
+  if (connection.type === 'rejected') {
+    return <TokenForm problem={connection.problem} onToken={(next) => setSession({ token: next })} />;
   }
-  const latest = updates.at(-1);
-  if (latest === undefined) {
-    return <p class="wait">{isAnswering ? 'Connecting to the node …' : 'This node is not responding.'}</p>;
+  if (connection.type === 'connecting' || connection.watched === null) {
+    return <p class="wait">{connection.type === 'connecting' ? 'Connecting …' : 'This node is not responding.'}</p>;
   }
-  return <ClusterPage latest={latest} updates={updates} history={history} isAnswering={isAnswering} token={token} />;
+  const signOut = (): void => {
+    setConnection({ type: 'connecting' });
+    setSession({ token: null });
+  };
+  const silentMs = connection.type === 'silent' ? connection.silentMs : null;
+  return <ClusterPage watched={connection.watched} silentMs={silentMs} token={token} onSignOut={signOut} />;
 }
 
-async function follow(
-  token: string | null,
-  signal: AbortSignal,
-  set: (change: (before: Watched) => Watched) => void,
-): Promise<void> {
+async function follow(token: string | null, signal: AbortSignal, set: (connection: Connection) => void): Promise<void> {
+  let watched: Watched | null = null;
+  let receivedMs = 0;
   while (!signal.aborted) {
     try {
       let isFirst = true;
       for await (const update of liveUpdates(token, signal)) {
-        const isAgain = isFirst;
+        watched = accumulate(isFirst ? null : watched, update);
+        receivedMs = performance.now();
         isFirst = false;
-        set(({ updates, history }) => ({
-          updates: [...updates, update].slice(-UPDATES_MAX),
-          // A new stream begins with the node's whole history.
-          history: [...(isAgain ? [] : history), ...update.history].slice(-HISTORY_MAX),
-          isAnswering: true,
-          needsToken: false,
-        }));
+        set({ type: 'answering', watched });
       }
     } catch (error) {
       if (signal.aborted) {
         return;
       }
-      if (error instanceof Unauthorized) {
-        set(() => ({ ...NOTHING_YET, needsToken: true }));
+      if (error instanceof Rejected) {
+        storeToken(null);
+        set({ type: 'rejected', problem: token === null ? null : error.message });
         return;
       }
     }
-    set((before) => ({ ...before, isAnswering: false }));
+    set({ type: 'silent', watched, silentMs: performance.now() - receivedMs });
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
 }
@@ -91,25 +87,6 @@ async function* liveUpdates(token: string | null, signal: AbortSignal): AsyncGen
   } finally {
     clearTimeout(timer);
   }
-}
-
-function TokenForm({ isWrong, onToken }: { readonly isWrong: boolean; readonly onToken: (token: string) => void }) {
-  const onSubmit = (event: SubmitEvent): void => {
-    event.preventDefault();
-    const { value } = (event.currentTarget as HTMLFormElement).elements.namedItem('token') as HTMLInputElement;
-    onToken(value.trim());
-  };
-  return (
-    <form class="token" onSubmit={onSubmit}>
-      <h1>Cluster</h1>
-      <input name="cluster" autocomplete="username" value={location.host} hidden />
-      <label for="token">Cluster token or read-only token</label>
-      <input id="token" name="token" type="password" autocomplete="current-password" required autofocus />
-      {isWrong && <p role="alert">The node rejected this token.</p>}
-      <button type="submit">Show</button>
-      <p class="quiet">It stays in this page until you close or reload it.</p>
-    </form>
-  );
 }
 
 const root = document.getElementById('app');

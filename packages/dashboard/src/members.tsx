@@ -1,177 +1,151 @@
-/** The table of members, with their replication status and the available actions. */
-import { useRef, useState } from 'preact/hooks';
+/** The table of members, with their status and the available actions. */
+import { useState } from 'preact/hooks';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
-import { isSilent } from './summary.ts';
+import { type Action, actionsOf, Confirmation, snapshotAction } from './actions.tsx';
+import { formatBytes, formatCount, formatDuration, plural } from './format.ts';
+import { stateOf } from './summary.ts';
 import { act } from './updates.ts';
 
 interface MembersProps {
   readonly status: ClusterStatus;
+  /** The node that serves this page. */
+  readonly servedBy: number;
+  readonly isCurrent: boolean;
   readonly mayAct: boolean;
   readonly token: string | null;
 }
 
-/** A confirmation dialog that states the consequence of an action. */
-interface Question {
-  readonly title: string;
-  readonly consequence: string;
-  readonly button: string;
-  readonly action: string;
-  readonly request: object;
-}
+const COLUMNS = ['Node', 'State', 'Lag', 'Snapshot', 'Disk', 'Version'];
 
-export function Members({ status, mayAct, token }: MembersProps) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const [question, setQuestion] = useState<Question | null>(null);
-  const [outcome, setOutcome] = useState<string | null>(null);
-  const ask = (next: Question): void => {
-    setQuestion(next);
-    dialog.current?.showModal();
+export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersProps) {
+  const [asked, setAsked] = useState<Action | null>(null);
+  const [outcome, setOutcome] = useState<{ readonly text: string; readonly hasFailed: boolean } | null>(null);
+  const run = async ({ title, method, request }: Action): Promise<void> => {
+    setOutcome({ text: `${title} …`, hasFailed: false });
+    const problem = await act(token, method, request);
+    const text = problem === null ? `Done: ${title.toLowerCase()}` : `${title}: ${problem}`;
+    setOutcome({ text, hasFailed: problem !== null });
   };
-  const onClose = async (): Promise<void> => {
-    if (dialog.current?.returnValue !== 'yes' || question === null) {
-      return;
+  const onClose = (isConfirmed: boolean): void => {
+    setAsked(null);
+    if (isConfirmed && asked !== null) {
+      void run(asked);
     }
-    // Some browsers keep the old value when the next dialog is closed with Escape.
-    dialog.current.returnValue = '';
-    setOutcome(`${question.title} …`);
-    const problem = await act(token, question.action, question.request);
-    setOutcome(problem === null ? `Done: ${question.title.toLowerCase()}` : `Not done: ${problem}`);
   };
-  // Actions are offered only on the leader.
-  const canAct = mayAct && status.state === 'leader';
+  const onAsk = mayAct && isCurrent ? setAsked : null;
   return (
     <section aria-labelledby="members">
       <div class="bar">
         <h2 id="members">Members</h2>
-        {canAct && (
-          <button type="button" onClick={() => ask(snapshotQuestion(status))}>
-            Snapshot now
+        {onAsk && (
+          <button type="button" onClick={() => onAsk(snapshotAction(servedBy))}>
+            Snapshot node {servedBy}
           </button>
         )}
       </div>
+      <p role="status" class={outcome?.hasFailed ? 'bad' : 'quiet'}>
+        {outcome?.text}
+      </p>
       <div class="scroll">
-        <table>
+        <table class="members">
           <thead>
             <tr>
-              <th scope="col">Node</th>
-              <th scope="col">Role</th>
-              <th scope="col">Address</th>
-              <th scope="col">State</th>
-              {canAct && (
-                <th scope="col">
-                  <span class="hidden">Actions</span>
+              {COLUMNS.map((name) => (
+                <th key={name} scope="col">
+                  {name}
                 </th>
-              )}
+              ))}
+              <th scope="col">
+                <span class="hidden">Actions</span>
+              </th>
             </tr>
           </thead>
-          <tbody>
-            {status.members.map((member) => (
-              <tr key={member.id}>
-                <th scope="row">{member.id}</th>
-                <td>{member.id === status.leader?.id ? <strong>leader</strong> : member.role}</td>
-                <td class="address">
-                  <a href={`//${member.address}${location.pathname}`}>{member.address}</a>
-                </td>
-                <td>
-                  <State member={member} state={status.state} />
-                </td>
-                {canAct && (
-                  <td class="actions">
-                    {questionsOf(member, status).map((each) => (
-                      <button key={each.action} type="button" onClick={() => ask(each)}>
-                        {each.button}
-                        <span class="hidden"> node {member.id}</span>
-                      </button>
-                    ))}
-                  </td>
-                )}
-              </tr>
-            ))}
-          </tbody>
+          {status.members.map((member) => (
+            <Member key={member.id} member={member} status={status} isCurrent={isCurrent} onAsk={onAsk} />
+          ))}
         </table>
       </div>
-      <p role="status">{outcome}</p>
-      <dialog ref={dialog} onClose={() => void onClose()} aria-labelledby="question">
-        <form method="dialog">
-          <h2 id="question">{question?.title}?</h2>
-          <p>{question?.consequence}</p>
-          <div class="actions">
-            <button type="submit" value="no">
-              Cancel
-            </button>
-            <button type="submit" value="yes" class={question?.action === 'remove' ? 'strong danger' : 'strong'}>
-              {question?.button}
-            </button>
-          </div>
-        </form>
-      </dialog>
+      {asked !== null && <Confirmation action={asked} onClose={onClose} />}
     </section>
   );
 }
 
-function State({ member, state }: { readonly member: MemberStatus; readonly state: ClusterStatus['state'] }) {
-  const { lag, contactAgeMs } = member;
-  if (state !== 'leader' || lag === null || contactAgeMs === null) {
-    return <span class="quiet">known only to the leader</span>;
-  }
-  if (isSilent(member)) {
-    return <span class="bad">unreachable for {Math.round(contactAgeMs / 1000)} s</span>;
-  }
-  // A few entries are always in flight.
-  if (lag < LEVEL_ENTRIES) {
-    return <span class="good">up to date</span>;
-  }
-  return <span class="risk">{lag.toLocaleString()} entries behind</span>;
+interface MemberProps extends Pick<MembersProps, 'status' | 'isCurrent'> {
+  readonly member: MemberStatus;
+  /** `null` if no actions are offered. */
+  readonly onAsk: ((action: Action) => void) | null;
 }
 
-const LEVEL_ENTRIES = 1000;
+function Member({ member, status, isCurrent, onAsk }: MemberProps) {
+  const { id, address, role, contactAgeMs, details } = member;
+  const { name, level, label } = stateOf(member);
+  const isLeader = id === status.leader?.id;
+  return (
+    <tbody>
+      <tr>
+        <th scope="row">
+          Node {id} <span class={isLeader ? 'role leader' : 'role'}>{isLeader ? 'leader' : role}</span>
+          <a href={`//${address}${location.pathname}`}>{address}</a>
+        </th>
+        <td class="state">
+          <span class={`pill ${isCurrent ? level : 'unknown'}`}>
+            {isCurrent || name === 'unknown' ? label : `Was: ${label.toLowerCase()}`}
+          </span>
+          {name === 'unreachable' && <small>for {formatDuration(contactAgeMs ?? 0)}</small>}
+        </td>
+        <Facts member={member} />
+        <td class="buttons">
+          {onAsk &&
+            actionsOf(member, status).map((action) => (
+              <button
+                key={action.method}
+                type="button"
+                class={action.isDestructive ? 'danger' : ''}
+                onClick={() => onAsk(action)}
+              >
+                {action.button}
+                <span class="hidden"> node {id}</span>
+              </button>
+            ))}
+        </td>
+      </tr>
+      {details?.reasons.map((reason) => (
+        <tr key={reason.code} class={`reasons ${level}`}>
+          <td colSpan={COLUMNS.length + 1}>
+            <Reason {...reason} />
+          </td>
+        </tr>
+      ))}
+    </tbody>
+  );
+}
 
-function questionsOf(member: MemberStatus, status: ClusterStatus): readonly Question[] {
-  const { id, address, role } = member;
-  const voters = status.members.filter((each) => each.role !== 'learner' && each.id !== id).length;
-  const mayFail = Math.ceil(voters / 2) - 1;
-  const remove: Question = {
-    title: `Remove node ${id}`,
-    consequence:
-      `The node stops receiving data. ${voters} voters are left, of which ${mayFail === 0 ? 'none' : mayFail} may fail. ` +
-      'Stop its process afterwards. To rejoin, it needs an empty directory.',
-    button: 'Remove',
-    action: 'removeMember',
-    request: { id },
-  };
-  if (id === status.leader?.id) {
-    return [];
-  }
-  if (role === 'learner') {
-    const consequence = 'The node then counts towards the quorum, so writes may wait for it.';
-    const request = { id, address };
-    return [
-      { title: `Promote node ${id} to voter`, consequence, button: 'Promote', action: 'addVoter', request },
-      remove,
-    ];
-  }
-  if (isSilent(member)) {
-    return [remove];
-  }
-  const consequence = 'Writes wait for a moment, and none fails.';
-  return [
-    {
-      title: `Transfer leadership to node ${id}`,
-      consequence,
-      button: 'Make leader',
-      action: 'transferLeadership',
-      request: { id },
-    },
-    remove,
+/** The cells from Lag to Version. Each has a value and a note; `data-label` replaces the table's head on a phone. */
+function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
+  const bytes = (count: number | null | undefined, word: string): string | null =>
+    typeof count === 'number' ? `${formatBytes(count)} ${word}` : null;
+  const facts = [
+    [
+      'Lag',
+      lag === null ? null : plural(lag, 'entry', 'entries'),
+      details && `applied ${formatCount(details.appliedIndex)}`,
+    ],
+    ['Snapshot', details && (details.snapshotIndex === 0 ? 'None' : `at ${formatCount(details.snapshotIndex)}`), null],
+    ['Disk', bytes(details?.freeDiskBytes, 'free'), bytes(details?.usedDiskBytes, 'used')],
+    ['Version', details?.libraryVersion, details && `requests up to v${details.maxRequestVersion}`],
   ];
+  return facts.map(([label, value, note]) => (
+    <td key={label} data-label={label}>
+      {value ?? <span class="quiet">–</span>}
+      {note && <small>{note}</small>}
+    </td>
+  ));
 }
 
-function snapshotQuestion({ nodeId }: ClusterStatus): Question {
-  return {
-    title: `Build a snapshot on node ${nodeId}`,
-    consequence: 'It costs disk and processor time, and shortens the log. Nothing waits for it.',
-    button: 'Build',
-    action: 'buildSnapshot',
-    request: {},
-  };
+export function Reason({ code, message }: { readonly code: string; readonly message: string }) {
+  return (
+    <p class="reason">
+      <code>{code}</code> {message}
+    </p>
+  );
 }

@@ -1,14 +1,67 @@
-/** Summarizes the cluster's health in one sentence. */
-import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
+/** Judges the health of each member and of the cluster. */
+import type { ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import { plural } from './format.ts';
+
+export type Level = 'good' | 'risk' | 'bad' | 'unknown';
 
 export interface Summary {
-  readonly level: 'good' | 'risk' | 'bad' | 'unknown';
+  readonly level: Level;
   readonly title: string;
   readonly advice: string;
 }
 
-export function summarize(status: ClusterStatus, isAnswering: boolean): Summary {
-  const { state, leader, faultTolerance, members, health, nodeId } = status;
+const STATES = {
+  unknown: { level: 'unknown', label: 'Unknown', phrase: null },
+  unreachable: { level: 'bad', label: 'Unreachable', phrase: 'is not responding' },
+  diverged: { level: 'bad', label: 'Diverged', phrase: 'has diverged from the majority' },
+  drained: { level: 'risk', label: 'Drained', phrase: 'is drained and may stop' },
+  draining: { level: 'risk', label: 'Draining', phrase: 'is waiting for permission to stop' },
+  recovering: { level: 'risk', label: 'Recovering', phrase: 'is recovering lost entries' },
+  installing: { level: 'risk', label: 'Receiving snapshot', phrase: 'is receiving a snapshot' },
+  lagging: { level: 'risk', label: 'Catching up', phrase: 'is catching up' },
+  warning: { level: 'risk', label: 'Needs attention', phrase: 'needs attention' },
+  healthy: { level: 'good', label: 'Healthy', phrase: null },
+} as const;
+
+export interface MemberState {
+  readonly name: keyof typeof STATES;
+  readonly level: Level;
+  readonly label: string;
+  /** Completes a sentence that starts with the node; `null` if there is nothing to report. */
+  readonly phrase: string | null;
+}
+
+/** Returns the most serious state that applies to a member. */
+export function stateOf({ health, isReachable, details, ...member }: MemberStatus): MemberState {
+  const codes = details?.reasons.map(({ code }) => code) ?? [];
+  const conditions: readonly (readonly [MemberState['name'], boolean])[] = [
+    ['unknown', health === null],
+    ['unreachable', health === 'unreachable' || isReachable === false],
+    ['diverged', codes.includes('STATE_DIVERGED') || codes.includes('LOG_DIVERGED')],
+    ['drained', member.isDrained],
+    ['draining', codes.includes('DRAINING')],
+    ['recovering', member.isRecovering],
+    ['installing', member.isReceivingSnapshot],
+    ['lagging', health === 'lagging' || codes.includes('CATCHING_UP')],
+    ['warning', codes.length > 0],
+  ];
+  const name = conditions.find(([, applies]) => applies)?.[0] ?? 'healthy';
+  return { name, ...STATES[name] };
+}
+
+/** Returns how many more voters may fail. Unlike `faultTolerance`, it does not count on voters that may stop. */
+export function spareVoters({ faultTolerance, members }: ClusterStatus): number {
+  const drained = members.filter(
+    ({ role, health, isDrained }) => role !== 'learner' && health === 'healthy' && isDrained,
+  );
+  return Math.max(0, (faultTolerance ?? 0) - drained.length);
+}
+
+type Latest = Pick<StatusUpdate, 'status' | 'leader' | 'leaderError'>;
+
+/** The verdict comes from the leader's status alone, unless that is not current. */
+export function summarize({ status, leader, leaderError }: Latest, isAnswering: boolean): Summary {
+  const { state, nodeId, health } = status;
   if (state === 'shutdown' || !isAnswering) {
     return {
       level: 'bad',
@@ -16,38 +69,53 @@ export function summarize(status: ClusterStatus, isAnswering: boolean): Summary 
       advice: 'For the status of the cluster, open another node from the list below.',
     };
   }
-  if (leader === null) {
+  if (leader !== null && leaderError === null) {
+    return summarizeCluster(leader.status);
+  }
+  if (health.reasons.some(({ code }) => code === 'NO_CLUSTER' || code === 'NOT_MEMBER')) {
+    return { level: 'unknown', title: 'Not a member', advice: `Node ${nodeId} does not belong to a cluster.` };
+  }
+  if (status.leader === null || health.reasons.some(({ code }) => code === 'NO_LEADER')) {
     const advice =
-      'Writes wait. An election takes a few seconds; if this persists, check that a majority of the voters is running.';
+      `Writes through node ${nodeId} wait. An election takes a few seconds; if this persists, ` +
+      'check that a majority of the voters is running and reachable.';
     return { level: 'bad', title: 'No leader', advice };
   }
-  if (faultTolerance === null) {
-    const advice = health.ready
-      ? 'Only the leader knows the status of the other nodes.'
-      : 'This node is not ready; see below.';
-    return { level: health.ready ? 'unknown' : 'risk', title: `Node ${leader.id} leads`, advice };
-  }
-  const silent = members.filter(isSilent).map(({ id }) => id);
-  const who =
-    silent.length === 1 ? `Node ${silent[0]} is not responding.` : `Nodes ${silent.join(', ')} are not responding.`;
-  const why = silent.length === 0 ? '' : `${who} `;
-  if (faultTolerance < 0) {
-    return { level: 'bad', title: 'No quorum', advice: `${why}Writes wait until a majority of the voters responds.` };
-  }
-  const voters = members.filter(({ role }) => role !== 'learner').length;
-  if (faultTolerance === 0 && voters > 2) {
-    return { level: 'risk', title: 'At risk', advice: `${why}Writes continue, but one more voter failure stops them.` };
-  }
-  const spare =
-    faultTolerance === 0 ? 'None' : faultTolerance === 1 ? 'One more voter' : `${faultTolerance} more voters`;
-  const isWell = silent.length === 0 && health.reasons.length === 0;
-  const advice = `${why}${spare} may fail before writes stop.`;
-  return { level: isWell ? 'good' : 'risk', title: isWell ? 'Healthy' : 'Degraded', advice };
+  const advice = `Node ${nodeId} cannot get the status from node ${status.leader.id}: ${leaderError}`;
+  return { level: 'risk', title: 'The leader is not responding', advice };
 }
 
-/** Longer than any normal gap between heartbeats, in ms. */
-const SILENT_MS = 3000;
+/** The verdict names this many members; the table shows all. */
+const NAMED_MAX = 4;
 
-export function isSilent({ isReachable, contactAgeMs }: MemberStatus): boolean {
-  return isReachable === false || (contactAgeMs ?? 0) > SILENT_MS;
+function summarizeCluster(status: ClusterStatus): Summary {
+  const { faultTolerance, members, health } = status;
+  const troubled = members.map((each) => ({ id: each.id, ...stateOf(each) })).filter(({ phrase }) => phrase !== null);
+  const findings = troubled.slice(0, NAMED_MAX).map(({ id, phrase }) => `Node ${id} ${phrase}.`);
+  if (troubled.length > NAMED_MAX) {
+    findings.push(`See below for ${troubled.length - NAMED_MAX} more.`);
+  }
+  const verdict = (level: Level, title: string, outlook: string): Summary => ({
+    level,
+    title,
+    advice: [...findings, outlook].join(' '),
+  });
+  if ((faultTolerance ?? 0) < 0) {
+    return verdict('bad', 'No quorum', 'Writes wait until a majority of the voters responds and has caught up.');
+  }
+  if (health.reasons.some(({ code }) => code === 'LOG_STALLED')) {
+    return verdict('bad', 'Writes are stalled', 'A majority responds, but nothing commits.');
+  }
+  const spare = spareVoters(status);
+  const outlook =
+    spare === 0
+      ? 'One more voter failure can stop writes.'
+      : `Writes survive the failure of ${plural(spare, 'voter')}.`;
+  if (troubled.some(({ name }) => name === 'diverged')) {
+    return verdict('bad', 'Replicas differ', outlook);
+  }
+  if (spare === 0 && members.filter(({ role }) => role !== 'learner').length > 2) {
+    return verdict('risk', 'At risk', outlook);
+  }
+  return troubled.length === 0 ? verdict('good', 'Healthy', outlook) : verdict('risk', 'Degraded', outlook);
 }

@@ -1,20 +1,39 @@
-/** Recent events, newest first. */
-import type { StatusUpdate } from 'zlayer-consensus/operations';
+/** Recent events of the leader or of this node, newest first. */
+import { useState } from 'preact/hooks';
+import { formatTime } from './format.ts';
+import type { Watched } from './watched.ts';
 
-const WORDS = { debug: '', info: '', warn: 'Warning: ', error: 'Error: ' } as const;
+const WORDS = { debug: '', info: '', warn: 'Warning', error: 'Error' } as const;
 
-export function Timeline({ history }: Pick<StatusUpdate, 'history'>) {
-  const lines = [...history].reverse();
+export function Timeline({ watched }: { readonly watched: Watched }) {
+  const [wantsOwn, setWantsOwn] = useState(false);
+  const { status, leader } = watched.latest;
+  const hasChoice = leader !== null && leader.status.nodeId !== status.nodeId;
+  const lines = (hasChoice && !wantsOwn ? watched.leader : watched.own).history.toReversed();
   return (
     <section aria-labelledby="happened">
-      <h2 id="happened">Recent events</h2>
+      <div class="bar">
+        <h2 id="happened">Recent events</h2>
+        {hasChoice && (
+          <div class="choice">
+            <button type="button" aria-pressed={!wantsOwn} onClick={() => setWantsOwn(false)}>
+              Leader
+            </button>
+            <button type="button" aria-pressed={wantsOwn} onClick={() => setWantsOwn(true)}>
+              This node
+            </button>
+          </div>
+        )}
+      </div>
       {lines.length === 0 && <p class="quiet">Nothing since the node started.</p>}
       <ol class="timeline">
         {lines.map(({ number, atMs, level, message }) => (
           <li key={number} class={level}>
-            <time dateTime={new Date(atMs).toISOString()}>{new Date(atMs).toLocaleTimeString()}</time>
+            <time dateTime={new Date(atMs).toISOString()} title={new Date(atMs).toString()}>
+              {formatTime(atMs)}
+            </time>
             <span>
-              <span class="hidden">{WORDS[level]}</span>
+              {WORDS[level] !== '' && <strong>{WORDS[level]} </strong>}
               {message}
             </span>
           </li>

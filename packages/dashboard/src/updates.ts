@@ -1,8 +1,8 @@
 /** The HTTP client for the node that served this page. The token is sent in a header, never in a URL. */
 import type { StatusUpdate } from 'zlayer-consensus/operations';
 
-/** The token is missing or wrong. */
-export class Unauthorized extends Error {}
+/** The token is missing, wrong, or not allowed to watch. */
+export class Rejected extends Error {}
 
 /** The directory of this page's URL, because the node may use another prefix. */
 const BASE = location.pathname.replace(/[^/]*$/, '');
@@ -13,8 +13,8 @@ function headersOf(token: string | null): Record<string, string> {
 
 export async function* readUpdates(token: string | null, signal: AbortSignal): AsyncGenerator<StatusUpdate> {
   const { status, ok, body } = await fetch(`${BASE}watch`, { headers: headersOf(token), signal });
-  if (status === 401) {
-    throw new Unauthorized();
+  if (status === 401 || status === 403) {
+    throw new Rejected(status === 401 ? 'The node rejected this token.' : 'This token may not read the status.');
   }
   if (!ok || body === null) {
     throw new Error(`status ${status}`);

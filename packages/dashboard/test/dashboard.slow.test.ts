@@ -62,19 +62,47 @@ async function logIn(page: Page, node: Node): Promise<void> {
   await page.getByRole('button', { name: 'Show' }).click();
 }
 
-/** Streams two minutes of updates from a leader of 9 voters and 100 learners whose addresses contain markup. */
+/** Streams updates from a leader of 9 voters and 100 learners whose addresses and health reasons contain markup. */
 function manyMembers(node: Node): string {
-  const status = clusterStatus(node.raft);
-  const [member] = status.members;
+  const own = clusterStatus(node.raft);
+  const member = own.members.find(({ id }) => id === node.nodeId);
   const members = Array.from({ length: 109 }, (_, index) => ({
     ...member,
     id: index + 1,
     address: `${MARKUP}:${index}`,
     role: index < 9 ? 'voter' : 'learner',
+    health: 'healthy',
+    details: { ...member?.details, reasons: index === 50 ? [{ code: 'STATE_DIVERGED', message: MARKUP }] : [] },
   }));
-  const line = (update: object): string => `${JSON.stringify({ status, history: [], mayAct: true, ...update })}\n`;
-  const first = line({ history: [{ number: 1, atMs: 0, level: 'info', message: 'long ago' }] });
-  return first + line({}).repeat(130) + line({ status: { ...status, members } });
+  const status = { ...own, members, faultTolerance: 4 };
+  const line = (history: readonly object[]): string => {
+    const update = { status, history, samples: [] };
+    return `${JSON.stringify({ ...update, leader: { ...update, ageMs: 0 }, leaderError: null, mayAct: true })}\n`;
+  };
+  return line([{ number: 1, atMs: 0, level: 'info', message: 'long ago' }]) + line([]);
+}
+
+/** The token outlasts a reload, but no other tab has it. */
+async function checkTokenIsKeptForTab(page: Page): Promise<void> {
+  await page.reload();
+  await page.getByRole('heading', { name: 'Members' }).waitFor();
+  const other = await page.context().newPage();
+  await other.goto(page.url());
+  await other.getByLabel('Token').waitFor();
+  await other.close();
+}
+
+async function removeMember(page: Page, leader: Node, id: number): Promise<void> {
+  const remove = page.getByRole('button', { name: `Remove node ${id}` });
+  await remove.click();
+  await page.getByText('That leaves 2 voters, of which none may fail').waitFor();
+  await page.keyboard.press('Enter');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  assert.equal(leader.voterCount(), 3, 'nothing happens before it is confirmed');
+  await remove.and(page.locator('.danger')).click();
+  await page.getByRole('dialog').locator('button.danger').click();
+  await page.getByText(`Done: remove node ${id}`).waitFor();
+  assert.equal(leader.voterCount(), 2);
 }
 
 async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Node): Promise<void> {
@@ -94,11 +122,13 @@ async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Nod
   await page.clock.runFor(200);
   await page.getByRole('button', { name: 'Promote node 109' }).waitFor();
   await page.getByText('long ago').waitFor();
+  await page.getByText('Node 51 has diverged').waitFor();
   const heightPx = await page.evaluate<number>('document.documentElement.scrollHeight');
   assert.ok(heightPx < 2500, 'the list scrolls by itself');
   assert.notEqual(await page.title(), '1');
   await page.clock.runFor(5000);
   await page.getByRole('heading', { name: `Node ${node.nodeId} is not responding` }).waitFor();
+  await page.getByText(/^Last view of the leader, node \d · \d+ s old$/).waitFor();
   assert.equal(await page.locator('.good, td button').count(), 0);
 }
 
@@ -108,7 +138,7 @@ describe('the dashboard', () => {
     assert.ok(readFileSync(TARGET, 'utf8') === built, 'run: npm run page -w zlayer-consensus-dashboard');
   });
 
-  test('guides an operator through a failover', async (t) => {
+  test('guides an operator through a failover, on a follower', async (t) => {
     const browser = await openBrowser(t);
     if (browser === null) {
       return;
@@ -117,7 +147,7 @@ describe('the dashboard', () => {
     const leader = nodes.find((node) => node.isLeader());
     const follower = nodes.find((node) => node !== leader);
     assert.ok(leader !== undefined && follower !== undefined);
-    const page = await browser.newPage();
+    const page = await (await browser.newContext()).newPage();
     const errors: string[] = [];
     page.on('pageerror', ({ message }) => errors.push(message));
     const asked = new Set<string>();
@@ -128,7 +158,9 @@ describe('the dashboard', () => {
     await page.getByRole('button', { name: 'Show' }).click();
     await page.getByText('The node rejected this token').waitFor();
     await logIn(page, follower);
-    await page.getByRole('heading', { name: `Node ${leader.nodeId} leads` }).waitFor();
+    await page.getByRole('heading', { name: 'Healthy' }).waitFor();
+    await page.getByText(/^View of the leader, node \d · .* old$/).waitFor();
+    await checkTokenIsKeptForTab(page);
     assert.equal(await page.locator('h1').textContent(), MARKUP);
     assert.deepEqual([...asked], [follower.address], 'nothing comes from elsewhere');
 
@@ -141,24 +173,17 @@ describe('the dashboard', () => {
           return node;
         }),
     );
-    await page.getByText(`Node ${next.nodeId} leads since`).waitFor();
-    await logIn(page, next);
+    const other = nodes.find((node) => node !== leader && node !== next);
+    assert.ok(other !== undefined);
+    await page.getByRole('button', { name: 'Sign out' }).click();
+    await page.getByLabel('Token').waitFor();
+    await logIn(page, other);
     await page.getByRole('heading', { name: 'At risk' }).waitFor();
     await page.getByText(`Node ${leader.nodeId} is not responding.`).waitFor();
 
-    const remove = page.getByRole('button', { name: `Remove node ${leader.nodeId}` });
-    await remove.click();
-    await page.getByText('2 voters are left, of which none may fail').waitFor();
-    await page.keyboard.press('Escape');
-    assert.equal(next.voterCount(), 3, 'nothing happens before it is confirmed');
-    await remove.click();
-    await page.getByRole('dialog').getByRole('button', { name: 'Remove' }).click();
-    await page.getByText(`Done: remove node ${leader.nodeId}`).waitFor();
-    assert.equal(next.voterCount(), 2);
-
+    await removeMember(page, next, leader.nodeId);
+    await page.getByRole('button', { name: 'This node' }).click();
     await page.getByText(`127.0.0.1 requested removeMember {"id":${leader.nodeId}}`).waitFor();
-    const told = await page.getByRole('listitem').allTextContents();
-    assert.doesNotMatch(told.join(), /can't form yet.*the members are/, 'not once it has formed');
 
     await showLargeClusterThatFreezes(t, page, next);
     assert.deepEqual(errors, []);

@@ -1,8 +1,12 @@
 /** The report that a member sends to its leader, and the leader's response. */
 
+import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import * as is from '../codec/schema.ts';
 import type { LogIndex, Term } from '../core/ids.ts';
 import type { StateChecksum } from '../ports/state-machine.ts';
+
+/** The version of this library. A test compares it with package.json, which a bundled program does not have. */
+export const LIBRARY_VERSION = '0.1.0';
 
 /** `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes. */
 export type DrainState = 'none' | 'requested' | 'granted';
@@ -34,6 +38,20 @@ export interface NodeReport {
   readonly checksum: StateChecksum | null;
   /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
   readonly divergedFrom: StateChecksum | null;
+  /** Added when the report is sent. A change of these does not cause a report. */
+  readonly details?: NodeDetails | undefined;
+}
+
+/** The facts about a member that only the status and the dashboard use. No policy depends on them. */
+export interface NodeDetails {
+  readonly libraryVersion: string;
+  /** The reasons of `health()`. A newer release may send codes that this one does not know. */
+  readonly reasons: readonly { readonly code: string; readonly message: string }[];
+  readonly freeDiskBytes: number | null;
+  readonly usedDiskBytes: number | null;
+  readonly snapshotIndex: LogIndex;
+  /** The bucket counts of the node's write latency since it started; empty before its first write. */
+  readonly latencyCounts: readonly number[];
 }
 
 /** The leader's decisions for the sender of a report. */
@@ -44,6 +62,15 @@ export interface ReportResponse {
 }
 
 const checksum = is.nullable(is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string }));
+
+const details = is.object<NodeDetails>({
+  libraryVersion: is.string,
+  reasons: is.array(is.object({ code: is.string, message: is.string })),
+  freeDiskBytes: is.nullable(is.number),
+  usedDiskBytes: is.nullable(is.number),
+  snapshotIndex: is.counter,
+  latencyCounts: is.array(is.counter, BUCKET_ENDS_MS.length + 1),
+});
 
 export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   term: is.counter,
@@ -58,6 +85,7 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   drain: is.oneOf('none', 'requested', 'granted'),
   checksum,
   divergedFrom: checksum,
+  details: is.optional(details),
 });
 
 export const reportResponseSchema: is.Schema<ReportResponse> = is.object({

@@ -12,7 +12,13 @@ import type { PeerConnection } from '../ports/network.ts';
 import { callPeer } from '../rpc/methods.ts';
 import { catchingUpMessage, type Health } from '../telemetry/health.ts';
 import type { DiskSpace } from './disk-space.ts';
-import type { DrainState, NodeReport, ReportResponse } from './node-report.ts';
+import {
+  type DrainState,
+  LIBRARY_VERSION,
+  type NodeDetails,
+  type NodeReport,
+  type ReportResponse,
+} from './node-report.ts';
 import { electionPriority } from './policies.ts';
 import type { StateCheck } from './state-check.ts';
 
@@ -33,6 +39,8 @@ export interface ReporterDeps {
   readonly maxVersion: number;
   /** The total time that this process has spent applying entries. */
   readonly applyTimeMs: () => number;
+  /** See `NodeDetails.latencyCounts`. */
+  readonly latencyCounts: () => readonly number[];
   readonly connection: (peer: NodeId) => PeerConnection | null;
 }
 
@@ -75,6 +83,18 @@ export class Reporter {
       drain: this.#drain,
       checksum: stateCheck.checksum,
       divergedFrom: stateCheck.divergedFrom,
+    };
+  }
+
+  details(): NodeDetails {
+    const { group, health, diskSpace, latencyCounts } = this.#deps;
+    return {
+      libraryVersion: LIBRARY_VERSION,
+      reasons: health.read().reasons,
+      freeDiskBytes: diskSpace.freeBytes,
+      usedDiskBytes: diskSpace.usedBytes,
+      snapshotIndex: group.status.snapshot.index,
+      latencyCounts: latencyCounts(),
     };
   }
 
@@ -143,7 +163,7 @@ export class Reporter {
     const timeoutMs = config.rpcTimeoutMs;
     const sentMs = clock.nowMs();
     const response = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
-      callPeer(connection, 'report', report, { signal, timeoutMs }),
+      callPeer(connection, 'report', { ...report, details: this.details() }, { signal, timeoutMs }),
     );
     this.#onResponse(report, response, clock.nowMs() - sentMs);
   }

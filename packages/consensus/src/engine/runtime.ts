@@ -18,6 +18,7 @@ import type { InboundHandler } from '../ports/network.ts';
 import type { Forwarder } from '../rpc/forwarder.ts';
 import type { RpcServer } from '../rpc/server.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
+import type { Activity } from '../telemetry/activity.ts';
 import { eventSource } from '../telemetry/event-messages.ts';
 import { Events, type NodeEvent } from '../telemetry/events.ts';
 import { Health } from '../telemetry/health.ts';
@@ -46,6 +47,7 @@ export class Runtime {
   readonly movedMembers: MovedMembers;
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
+  readonly activity: Activity;
   readonly #components: Components;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
@@ -86,6 +88,7 @@ export class Runtime {
     this.movedMembers = components.movedMembers;
     this.reporter = components.reporter;
     this.coordinator = components.coordinator;
+    this.activity = components.activity;
   }
 
   /** The error that stopped this node, or `null` while it is running. */

@@ -32,6 +32,7 @@ import { Inbound } from '../rpc/inbound.ts';
 import { leaderHandlers } from '../rpc/leader-handlers.ts';
 import { RpcServer } from '../rpc/server.ts';
 import { type FoundSnapshot, Snapshots, type SnapshotsDeps } from '../snapshot/snapshots.ts';
+import { Activity } from '../telemetry/activity.ts';
 import { EventLog } from '../telemetry/event-log.ts';
 import { eventSource } from '../telemetry/event-messages.ts';
 import type { NodeContext } from './context.ts';
@@ -62,6 +63,7 @@ export interface Components {
   readonly server: RpcServer;
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
+  readonly activity: Activity;
 }
 
 /** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
@@ -81,8 +83,8 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   const healthChecks = createHealthChecks(context, { peers, persister });
   const router: EffectRouter = createRouter(context, healthChecks, { peers, persister, applier, snapshots, forwarder });
   const copiedStore = createCopiedStore(context);
-  const { diskSpace, reporter, coordinator } = createReporting(context, snapshots, connection);
-  const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder });
+  const { diskSpace, reporter, coordinator, activity } = createReporting(context, snapshots, connection);
+  const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder, activity });
   const inbound = createInbound(context, { movedMembers, copiedStore, server });
   const checks = createChecks(context, [
     healthChecks,
@@ -92,6 +94,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     diskSpace,
     reporter,
     coordinator,
+    activity,
   ]);
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
   const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
@@ -114,6 +117,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     server,
     reporter,
     coordinator,
+    activity,
   };
 }
 
@@ -302,9 +306,9 @@ function createBatchSender(
 
 function createServer(
   { config, clock, codec, events, group, responses, stateMachine }: NodeContext,
-  components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder'>,
+  components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder' | 'activity'>,
 ): RpcServer {
-  const { movedMembers, snapshots, coordinator, forwarder } = components;
+  const { movedMembers, snapshots, coordinator, forwarder, activity } = components;
   return new RpcServer({
     group,
     codec,
@@ -321,7 +325,10 @@ function createServer(
         tracing: () => forwarder.tracing,
       }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
-      report: (report, { from }) => coordinator.handleReport(from, report),
+      report: (report, { from }) => {
+        activity.addLatencies(from, report.details?.latencyCounts ?? []);
+        return coordinator.handleReport(from, report);
+      },
     },
   });
 }
@@ -409,10 +416,11 @@ function createReporting(
   context: NodeContext,
   { stateCheck }: Snapshots,
   connection: ConnectionLookup,
-): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator'> {
+): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator' | 'activity'> {
   const { nodeId, config, clock, timers, logger, observer, logStore, events, health, stopSignal } = context;
   const { group, stateMachine, snapshotStore, switches, waiters } = context;
   const diskSpace = new DiskSpace({ nodeId, config, clock, logger, logStore, snapshotStore });
+  const latencyCounts = (): readonly number[] => [...(observer.durations.get('propose.ms')?.counts ?? [])];
   const reporter = new Reporter({
     nodeId,
     config,
@@ -426,6 +434,7 @@ function createReporting(
     stateCheck,
     maxVersion: stateMachine.versions.max,
     applyTimeMs: () => observer.durations.get('apply.ms')?.sumMs ?? 0,
+    latencyCounts,
     connection,
   });
   const coordinator = new Coordinator({
@@ -442,7 +451,7 @@ function createReporting(
     stateCheck,
     activeVersion: () => stateMachine.version,
   });
-  return { diskSpace, reporter, coordinator };
+  return { diskSpace, reporter, coordinator, activity: new Activity({ nodeId, clock, group, latencyCounts }) };
 }
 
 /** Returns the checks that the watchdog runs once per heartbeat interval, in order. */

@@ -121,6 +121,8 @@ interface Signatures {
   monitor: {
     /** Returns a `ClusterStatus`. */
     status: [Empty, JsonValue];
+    /** Returns the leader's `NodeUpdate`, without the events and samples up to these numbers if it leads `term`. */
+    watch: [{ readonly term: Term; readonly eventNumber: number; readonly sampleNumber: number }, JsonValue];
   };
   /** See the methods of `ConsensusNode` with the same names. */
   admin: {
@@ -282,6 +284,14 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     response: is.object({ payload, nextIndex: is.counter }),
   },
   status: { access: 'monitor', idempotent: true, leaderOnly: false, request: empty, response: is.json },
+  watch: {
+    access: 'monitor',
+    idempotent: true,
+    leaderOnly: true,
+    urgent: true,
+    request: is.object({ term: is.counter, eventNumber: is.counter, sampleNumber: is.counter }),
+    response: is.json,
+  },
   addLearner: { ...CLUSTER_ADMIN, request: is.object({ ...newMember, blocking: flag }), response: membership },
   addVoter: { ...CLUSTER_ADMIN, request: is.object(newMember), response: membership },
   changeMembership: {

@@ -22,6 +22,7 @@ import type { Raft } from '../node/raft.ts';
 import type { Identity, Role } from '../ports/access.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import { clusterStatus } from '../telemetry/cluster-status.ts';
+import { leaderUpdate } from '../telemetry/status-stream.ts';
 import { isCoreLeader, retryOnLeader, waitUntil } from './leadership.ts';
 import {
   ADMIN_OPTIONS,
@@ -107,6 +108,8 @@ export class NodeService implements Service {
       changes: ({ from }, context) => this.#handleChanges(from, context),
       // Safe: a status is plain data.
       status: () => clusterStatus(raft) as unknown as JsonValue,
+      // Safe: so is an update.
+      watch: (cursor) => leaderUpdate(raft, cursor) as unknown as JsonValue,
     };
   }
 

@@ -1,7 +1,8 @@
 /** One node's view of the cluster, as JSON-serializable data. */
 
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
-import type { ClusterView } from '../cluster/cluster-view.ts';
+import type { ClusterView, MemberHealth } from '../cluster/cluster-view.ts';
+import type { NodeReport } from '../cluster/node-report.ts';
 import { canStop, faultTolerance } from '../cluster/policies.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
@@ -15,6 +16,23 @@ import type { RaftMetrics } from './metrics.ts';
  * config.
  */
 export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
+
+/** What a member has reported about itself. */
+export interface MemberDetails {
+  /** The version of zlayer-consensus that it runs. */
+  readonly libraryVersion: string;
+  /** The highest request version that its state machine supports. */
+  readonly maxRequestVersion: number;
+  /** The reasons of its `health()`, such as `DRAINING` or `STATE_DIVERGED`. A newer release may have further codes. */
+  readonly reasons: readonly { readonly code: string; readonly message: string }[];
+  readonly appliedIndex: number;
+  /** The last index in its newest snapshot; 0 if it has none. */
+  readonly snapshotIndex: number;
+  /** See `RaftMetrics.freeDiskBytes`. */
+  readonly freeDiskBytes: number | null;
+  /** See `RaftMetrics.usedDiskBytes`. */
+  readonly usedDiskBytes: number | null;
+}
 
 /**
  * The status of one member. Only a leader knows the lag and reachability of other members; elsewhere they are `null`.
@@ -34,6 +52,12 @@ export interface MemberStatus {
   readonly isDrained: boolean;
   /** True if writes would continue without delay if the member stopped now. */
   readonly canStop: boolean | null;
+  /** The leader's assessment, on which `faultTolerance` is based; `null` on other nodes. */
+  readonly health: MemberHealth | null;
+  /** The leader is sending the member a snapshot. */
+  readonly isReceivingSnapshot: boolean;
+  /** `null` if this node has no recent report of the member. Only a leader receives the reports of others. */
+  readonly details: MemberDetails | null;
 }
 
 /** Latency histograms since the node started. `bucketEndsMs` are upper bounds; the last bucket is unbounded. */
@@ -60,6 +84,8 @@ export interface ClusterStatus {
   readonly committedIndex: number;
   readonly appliedIndex: number;
   readonly snapshotIndex: number;
+  /** The request version that this node currently applies. */
+  readonly requestVersion: number;
   readonly health: NodeHealth;
   /** The number of further voter failures that the cluster tolerates; `null` unless this node is the leader. */
   readonly faultTolerance: number | null;
@@ -73,7 +99,7 @@ const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.lat
 export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const { runtime } = raft;
   const metrics = raft.metrics();
-  const { clock, observer, config, address } = runtime.context;
+  const { clock, observer, config, address, stateMachine } = runtime.context;
   const { durations, leaderSinceMs } = observer;
   const view = runtime.coordinator.view();
   return {
@@ -90,9 +116,10 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
     committedIndex: metrics.committed.index,
     appliedIndex: metrics.lastApplied.index,
     snapshotIndex: metrics.snapshot.index,
+    requestVersion: stateMachine.version,
     health: raft.health(),
     faultTolerance: view && faultTolerance(view),
-    members: membersOf(metrics, view),
+    members: membersOf(metrics, view, { ...runtime.reporter.report(), details: runtime.reporter.details() }),
     durations: {
       bucketEndsMs: BUCKET_ENDS_MS,
       counts: Object.fromEntries(SHOWN_DURATIONS.map((name) => [name, durations.get(name)?.counts ?? []])),
@@ -100,7 +127,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   };
 }
 
-function membersOf(metrics: RaftMetrics, view: ClusterView | null): MemberStatus[] {
+function membersOf(metrics: RaftMetrics, view: ClusterView | null, ownReport: NodeReport): MemberStatus[] {
   const { id: ownId, replication, lastLogIndex } = metrics;
   const { membership } = metrics.membership;
   return [...membership.nodes].map(([id, { addr }]) => {
@@ -113,9 +140,28 @@ function membersOf(metrics: RaftMetrics, view: ClusterView | null): MemberStatus
     };
     const unknown = { lag: null, contactAgeMs: null, isReachable: null };
     const role = roleOf(membership, id);
-    const marks = { isRecovering: known?.isRecovering === true, isDrained: metrics.draining.includes(id) };
-    return { id, address: addr, role, ...(own ?? peer ?? unknown), ...marks, canStop: view && canStop(view, id) };
+    const viewed = view?.members.find((member) => member.id === id);
+    return {
+      id,
+      address: addr,
+      role,
+      ...(own ?? peer ?? unknown),
+      isRecovering: known?.isRecovering === true,
+      isDrained: metrics.draining.includes(id),
+      canStop: view && canStop(view, id),
+      health: viewed?.health ?? null,
+      isReceivingSnapshot: known?.state === 'snapshot',
+      details: detailsOf(id === ownId ? ownReport : (viewed?.report ?? null)),
+    };
   });
+}
+
+function detailsOf(report: NodeReport | null): MemberDetails | null {
+  if (report?.details === undefined) {
+    return null;
+  }
+  const { latencyCounts: _latencyCounts, ...details } = report.details;
+  return { ...details, maxRequestVersion: report.maxVersion, appliedIndex: report.appliedIndex };
 }
 
 function roleOf({ configs }: Membership, id: NodeId): MemberRole {

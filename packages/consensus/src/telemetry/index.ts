@@ -4,8 +4,10 @@
  * @module zlayer-consensus/operations
  */
 
+export type { MemberHealth } from '../cluster/cluster-view.ts';
 export type { ProgressState } from '../core/leader/progress.ts';
-export type { ClusterStatus, Durations, MemberRole, MemberStatus } from './cluster-status.ts';
+export type { ActivitySample } from './activity.ts';
+export type { ClusterStatus, Durations, MemberDetails, MemberRole, MemberStatus } from './cluster-status.ts';
 export type { HealthCode, HealthReason } from './health-reason.ts';
 export { HEALTH_CODES, HEALTH_WARNINGS } from './health-reason.ts';
 export type { ReplicationStatus } from './metrics.ts';
@@ -16,6 +18,6 @@ export type { OperationsOptions, OperationsService, OperationsTarget } from './o
 export { operationsService } from './operations-service.ts';
 export type { PromClientRegistry } from './prom-client.ts';
 export { registerMetrics } from './prom-client.ts';
-export type { StatusUpdate } from './status-stream.ts';
+export type { LeaderUpdate, NodeUpdate, StatusUpdate } from './status-stream.ts';
 export type { OpenTelemetryApi, TracedClient } from './trace-requests.ts';
 export { traceRequests } from './trace-requests.ts';

@@ -50,7 +50,7 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
     '/watch',
     readRoute(({ node, caller, isWithdrawn, allowActions, response }) =>
       streamStatus(
-        node,
+        node.raft,
         { mayAct: allowActions && includesRole(caller.identity.role, 'admin'), isWithdrawn },
         response,
       ),

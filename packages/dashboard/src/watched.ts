@@ -1,0 +1,34 @@
+/** Accumulates the lines of the status stream into what the page shows. */
+import type { NodeUpdate, StatusUpdate } from 'zlayer-consensus/operations';
+
+/** The events and samples of one node. */
+export type Recorded = Pick<NodeUpdate, 'history' | 'samples'>;
+
+export interface Watched {
+  readonly latest: StatusUpdate;
+  readonly own: Recorded;
+  readonly leader: Recorded;
+}
+
+/** As many as a node retains. */
+const HISTORY_MAX = 200;
+const SAMPLES_MAX = 300;
+
+const NOTHING: Recorded = { history: [], samples: [] };
+
+/** @param before `null` for the first line of a stream, which has everything that the nodes have retained */
+export function accumulate(before: Watched | null, latest: StatusUpdate): Watched {
+  const isSameLeader = before !== null && before.latest.leader?.status.term === latest.leader?.status.term;
+  return {
+    latest,
+    own: append(before?.own ?? NOTHING, latest),
+    leader: append(isSameLeader ? before.leader : NOTHING, latest.leader ?? NOTHING),
+  };
+}
+
+function append(before: Recorded, { history, samples }: Recorded): Recorded {
+  return {
+    history: [...before.history, ...history].slice(-HISTORY_MAX),
+    samples: [...before.samples, ...samples].slice(-SAMPLES_MAX),
+  };
+}

@@ -1,0 +1,89 @@
+/** The verdict of the dashboard, and how it accumulates updates. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import { summarize } from '../src/summary.ts';
+import { accumulate, type Watched } from '../src/watched.ts';
+
+type Member = Partial<MemberStatus> & { readonly code?: string };
+
+function memberOf({ code, ...given }: Member, index: number): MemberStatus {
+  return {
+    id: index + 1,
+    address: `n${index + 1}:1`,
+    role: 'voter',
+    lag: 0,
+    contactAgeMs: 0,
+    isReachable: true,
+    isRecovering: false,
+    isDrained: false,
+    canStop: true,
+    health: 'healthy',
+    isReceivingSnapshot: false,
+    details: {
+      libraryVersion: '1.0.0',
+      maxRequestVersion: 1,
+      reasons: code === undefined ? [] : [{ code, message: '' }],
+      appliedIndex: 9,
+      snapshotIndex: 0,
+      freeDiskBytes: null,
+      usedDiskBytes: null,
+    },
+    ...given,
+  };
+}
+
+/** An update of node 2, whose leader is node 1. `given` overrides the leader's status. */
+function updateOf(members: readonly Member[], given: Partial<ClusterStatus> = {}): StatusUpdate {
+  const common = { leader: { id: 1, address: 'n1:1' }, term: 1, health: { ready: true, reasons: [] } };
+  const statusOf = (fields: object): ClusterStatus => ({ ...common, ...fields }) as unknown as ClusterStatus;
+  const status = statusOf({ nodeId: 1, state: 'leader', faultTolerance: 1, members: members.map(memberOf), ...given });
+  return {
+    status: statusOf({ nodeId: 2, state: 'follower', faultTolerance: null, members: [] }),
+    history: [],
+    samples: [],
+    leader: { status, history: [], samples: [], ageMs: 0 },
+    leaderError: null,
+    mayAct: false,
+  };
+}
+
+const HEALTHY = updateOf([{}, {}, {}]);
+const DEAD: Member = { health: 'unreachable', details: null };
+const STALLED = { ready: false, reasons: [{ code: 'LOG_STALLED', message: '' }] } as const;
+
+const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
+  ['a healthy cluster', HEALTHY, /^good Healthy: Writes survive the failure of 1 voter\.$/],
+  ['a single node', updateOf([{}], { faultTolerance: 0 }), /^good Healthy: One more voter failure can stop writes/],
+  ['a dead voter', updateOf([{}, {}, DEAD], { faultTolerance: 0 }), /^risk At risk: Node 3 is not responding\./],
+  ['a dead learner', updateOf([{}, {}, {}, { ...DEAD, role: 'learner' }]), /^risk Degraded: Node 4 .* of 1 voter/],
+  ['two dead voters', updateOf([{}, DEAD, DEAD], { faultTolerance: -1 }), /^bad No quorum/],
+  ['a drained voter', updateOf([{}, {}, { isDrained: true, code: 'DRAINING' }]), /^risk At risk: Node 3 is drained/],
+  ['a pending drain', updateOf([{}, {}, { code: 'DRAINING' }]), /^risk Degraded: Node 3 is waiting for permission/],
+  ['a diverged state', updateOf([{}, {}, { code: 'STATE_DIVERGED' }]), /^bad Replicas differ: Node 3 has diverged/],
+  ['a diverged log', updateOf([{}, {}, { code: 'LOG_DIVERGED', health: 'lagging' }]), /^bad Replicas differ/],
+  ["a follower's warning", updateOf([{}, {}, { code: 'DISK_SLOW' }]), /^risk Degraded: Node 3 needs attention/],
+  ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],
+  ['an outdated view', { ...HEALTHY, leaderError: 'timed out' }, /^risk The leader is not responding: .*timed out$/],
+  ['a lost leader', { ...HEALTHY, status: { ...HEALTHY.status, leader: null }, leaderError: '' }, /^bad No leader/],
+];
+
+for (const [name, update, expected] of VERDICTS) {
+  test(`a follower shows the verdict for ${name}`, () => {
+    const { level, title, advice } = summarize(update, true);
+    assert.match(`${level} ${title}: ${advice}`, expected);
+  });
+}
+
+test("keeps a limited number of the leader's events, and replaces them in a new term", () => {
+  const withEvent = (term: number, number: number): StatusUpdate => {
+    const { leader, ...update } = updateOf([{}], { term });
+    return { ...update, leader: leader && { ...leader, history: [{ number, atMs: 0, level: 'info', message: '' }] } };
+  };
+  let watched: Watched = accumulate(null, withEvent(1, 1));
+  for (let number = 2; number <= 250; number += 1) {
+    watched = accumulate(watched, withEvent(1, number));
+  }
+  assert.deepEqual([watched.leader.history.length, watched.leader.history[0]?.number], [200, 51]);
+  assert.equal(accumulate(watched, withEvent(2, 1)).leader.history.length, 1);
+});
