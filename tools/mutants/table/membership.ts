@@ -235,7 +235,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
-        search: "'failure' in result ? result.failure : problemOf",
+        search: "'failure' in result ? failureOf(result, isStarting) : problemOf",
         replace: "'failure' in result ? null : problemOf",
       },
       {
