@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../support/fake-time.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
@@ -60,14 +60,14 @@ describe('a client over HTTP', () => {
     const limit = { timeoutMs: BACKOFF_MS / 2 };
     // The deadline passes only once the node has been refused, and the client pauses before its next attempt.
     const callAsOutsider = async (call: (outsider: ConsensusClient) => Promise<unknown>): Promise<unknown> => {
-      const time = new ManualClock();
+      const time = new FakeTime({ immediates: 'real' });
       const network = new HttpNetwork({ tls: { ...own, ca }, connectTimeoutMs: 60_000 });
       const outsider = new ConsensusClient({ endpoints: [address], network, clock: time, timers: time });
       t.after(() => outsider.close());
       const isPaused = time.whenSet(BACKOFF_MS);
       const calling = call(outsider);
       await Promise.race([isPaused, calling]);
-      time.advance(limit.timeoutMs);
+      time.tick(limit.timeoutMs);
       return await calling;
     };
     const message = /nothing was changed \(the certificate was issued to node 1 of the cluster "shop"/;

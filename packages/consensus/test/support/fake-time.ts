@@ -1,16 +1,9 @@
 /**
- * An event loop with virtual time. Like that of Node.js, each iteration runs timers, then I/O, then immediates. Running
- * code takes no time unless it calls `spend`. Either the test advances the time, or it calls `runFreely` once.
+ * The simulator's virtual clock, driven by a test instead of a timeline. Running code takes no time unless it calls
+ * `spend`. Either the test advances the time, or it calls `runFreely` once.
  */
-import type { Clock, TimerHandle, Timers } from '../../src/ports/clock.ts';
-
-interface FakeTimer {
-  readonly dueMs: number;
-  readonly callback: () => void;
-}
-
-/** The wall clock when virtual time starts. */
-const WALL_START_MS = 1_700_000_000_000;
+import { VirtualClock, WALL_START_MS } from '../../../testing/src/simulated/time/virtual-clock.ts';
+import type { TimerHandle } from '../../src/ports/clock.ts';
 
 /** Reaching this many iterations means that a callback reschedules itself forever. */
 const TURNS_MAX = 100_000;
@@ -21,15 +14,24 @@ const FREE_TURN_MS = 1 / 64;
 /** Under `runFreely`, a test that is still running after this long waits for something that never happens. */
 const FREE_LIMIT_MS = 600_000;
 
-export class FakeTime implements Clock, Timers {
+export interface FakeTimeOptions {
+  /** With `real`, immediates run on Node.js's event loop. Use it, and `tick`, for code that also waits for real I/O. */
+  readonly immediates?: 'virtual' | 'real';
+}
+
+export class FakeTime extends VirtualClock {
+  readonly #hasRealImmediates: boolean;
   #nowMs = 0;
   #wallOffsetMs = WALL_START_MS;
-  /** Ordered by due time, then by creation. */
-  #timers: FakeTimer[] = [];
-  readonly #io: (() => void)[] = [];
-  readonly #turns: (() => void)[] = [];
   /** Resumes `runFreely` when it has nothing to run. */
   #wake: (() => void) | null = null;
+  /** Resolves `whenSet` and `timerSet`, by the delay that they wait for. */
+  readonly #onSet = new Map<number | 'any', () => void>();
+
+  constructor({ immediates = 'virtual' }: FakeTimeOptions = {}) {
+    super();
+    this.#hasRealImmediates = immediates === 'real';
+  }
 
   nowMs(): number {
     return this.#nowMs;
@@ -39,38 +41,30 @@ export class FakeTime implements Clock, Timers {
     return this.#wallOffsetMs + this.#nowMs;
   }
 
-  setTimer(delayMs: number, callback: () => void): TimerHandle {
-    // Like a real timer, it never fires in the iteration that set it.
-    const timer: FakeTimer = { dueMs: this.#nowMs + Math.max(1, delayMs), callback };
-    const index = this.#timers.findIndex(({ dueMs }) => dueMs > timer.dueMs);
-    this.#timers.splice(index === -1 ? this.#timers.length : index, 0, timer);
-    this.#wake?.();
-    return {
-      cancel: () => {
-        this.#timers = this.#timers.filter((other) => other !== timer);
-      },
-    };
+  override setTimer(delayMs: number, callback: () => void): TimerHandle {
+    this.#onSet.get(delayMs)?.();
+    this.#onSet.get('any')?.();
+    return super.setTimer(delayMs, callback);
   }
 
-  scheduleImmediate(callback: () => void): void {
-    this.#turns.push(callback);
-    this.#wake?.();
+  override scheduleImmediate(callback: () => void): void {
+    if (this.#hasRealImmediates) {
+      setImmediate(callback);
+    } else {
+      super.scheduleImmediate(callback);
+    }
   }
 
-  /** Simulates data that is waiting in a socket. The callback runs in the next I/O phase. */
-  io(callback: () => void): void {
-    this.#io.push(callback);
-    this.#wake?.();
+  /** Resolves when the next timer with this delay is set. */
+  async whenSet(delayMs: number): Promise<void> {
+    await new Promise<void>((resolve) => this.#onSet.set(delayMs, resolve));
   }
 
-  /** The number of pending timers. */
-  get timerCount(): number {
-    return this.#timers.length;
-  }
-
-  /** The due time of the next timer; `Infinity` if there is none. */
-  get nextTimerMs(): number {
-    return this.#timers[0]?.dueMs ?? Number.POSITIVE_INFINITY;
+  /** Resolves once at least one timer is pending. */
+  async timerSet(): Promise<void> {
+    if (this.timerCount === 0) {
+      await new Promise<void>((resolve) => this.#onSet.set('any', resolve));
+    }
   }
 
   /** Advances time without running any callback, as slow code or a stall does. */
@@ -82,24 +76,29 @@ export class FakeTime implements Clock, Timers {
     this.#wallOffsetMs += ms;
   }
 
+  /** Advances time synchronously, firing each timer when it is due. Nothing else runs, not even microtasks. */
+  tick(ms: number): void {
+    const untilMs = this.#nowMs + ms;
+    while (this.nextTimerMs <= untilMs) {
+      this.#nowMs = Math.max(this.#nowMs, this.nextTimerMs);
+      this.takeDueTimer()?.();
+    }
+    this.#nowMs = Math.max(this.#nowMs, untilMs);
+  }
+
   /** Runs one iteration: due timers, pending I/O, then immediates. */
   async runTurn(): Promise<void> {
     await settle();
-    while (this.nextTimerMs <= this.#nowMs) {
-      await this.#run(this.#timers.shift()?.callback);
-    }
-    for (const callback of this.#io.splice(0)) {
-      await this.#run(callback);
-    }
-    for (const callback of this.#turns.splice(0)) {
-      await this.#run(callback);
+    for (let callback = this.takeCallback(); callback !== null; callback = this.takeCallback()) {
+      callback();
+      await settle();
     }
   }
 
   /** Runs iterations until nothing is left to do at the current time. */
   async runTurns(): Promise<void> {
     await settle();
-    for (let turn = 0; this.#isBusy(); turn += 1) {
+    for (let turn = 0; this.isBusy; turn += 1) {
       if (turn > TURNS_MAX) {
         throw new Error(`the loop is still busy after ${TURNS_MAX} turns`);
       }
@@ -107,7 +106,7 @@ export class FakeTime implements Clock, Timers {
     }
   }
 
-  /** Advances time, firing each timer when it is due. */
+  /** Advances time, running the event loop whenever a timer is due. */
   async advance(ms: number): Promise<void> {
     const untilMs = this.#nowMs + ms;
     await this.runTurns();
@@ -131,6 +130,17 @@ export class FakeTime implements Clock, Timers {
     }
   }
 
+  /** Advances time until `work` settles, and settles like it. */
+  async run<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const onSettled = (): void => {
+      isSettled = true;
+    };
+    work.then(onSettled, onSettled);
+    await this.until(() => isSettled);
+    return await work;
+  }
+
   /**
    * From now on, runs callbacks in the background and jumps to the next timer whenever none is ready. A test then awaits
    * promises as it would in real time. Time does not wait for real I/O or real timers, so the test must use none.
@@ -143,12 +153,16 @@ export class FakeTime implements Clock, Timers {
     });
   }
 
+  protected onQueued(): void {
+    this.#wake?.();
+  }
+
   async #runFreelyUntil(limitMs: number): Promise<void> {
     while (this.#nowMs < limitMs) {
       await this.runTurn();
-      if (this.#isBusy()) {
+      if (this.isBusy) {
         this.#nowMs += FREE_TURN_MS;
-      } else if (this.#timers.length > 0) {
+      } else if (this.timerCount > 0) {
         this.#nowMs = this.nextTimerMs;
       } else {
         await new Promise<void>((resolve) => {
@@ -156,15 +170,6 @@ export class FakeTime implements Clock, Timers {
         });
       }
     }
-  }
-
-  #isBusy(): boolean {
-    return this.#io.length > 0 || this.#turns.length > 0 || this.nextTimerMs <= this.#nowMs;
-  }
-
-  async #run(callback: (() => void) | undefined): Promise<void> {
-    callback?.();
-    await settle();
   }
 }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
 import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Keys } from '../../src/client/keys.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import type { HeldLock } from '../../src/client/lock.ts';
@@ -13,7 +13,7 @@ import { Cluster } from '../support/cluster.ts';
 const LONG = { ttlMs: 3_600_000 };
 const SOON = { timeout: 30_000 };
 
-function clientOf(t: TestContext, { hub, members }: Cluster, time?: ManualClock): KeysClient {
+function clientOf(t: TestContext, { hub, members }: Cluster, time?: FakeTime): KeysClient {
   const endpoints = members.map(({ node }) => node.address);
   const client = new KeysClient({ endpoints, network: hub.network('client'), clock: time, timers: time });
   t.after(() => client.close());
@@ -81,9 +81,9 @@ test('reports the renewal error as the cause of a lost lease', SOON, async (t) =
   const cause = new Error('no quorum');
   t.mock.method(node, 'ensureLinearizable', () => Promise.reject(cause));
   const retrying = time.whenSet(150);
-  time.advance(1000);
+  time.tick(1000);
   await retrying;
-  time.stall(2000);
+  time.spend(2000);
   assert.equal(lease.signal.reason.cause, cause);
 });
 
@@ -91,7 +91,7 @@ describe('config', () => {
   test('reports a rejected credential on a client, and resumes watching afterwards', SOON, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
-    const time = new ManualClock();
+    const time = new FakeTime({ immediates: 'real' });
     const client = clientOf(t, cluster, time);
     await leader.keys.put('limit', '1');
     const rejected = new UnauthenticatedError('the tokens differ');
@@ -100,10 +100,10 @@ describe('config', () => {
     const config = await client.config('limit', Number);
     await pausing;
     await leader.keys.put('limit', '2');
-    time.stall(700);
+    time.spend(700);
     assert.deepEqual([config.value, config.error, config.staleMs], [1, rejected, 700]);
     mock.restore();
-    time.advance(300);
+    time.tick(300);
     await t.waitFor(() => assert.equal(config.value, 2), SOON);
     assert.deepEqual([config.error, config.staleMs], [null, 0]);
     await leader.keys.put('limit', '3');
@@ -124,10 +124,10 @@ describe('config', () => {
     const [leader, { keys, node, time }] = await (await Cluster.start(t)).roles();
     const config = await keys.config('limit', Number);
     await t.waitFor(() => assert.ok(node.health().ready), SOON);
-    time.advance(60_000);
+    time.tick(60_000);
     await leader.node.removeMember(node.nodeId);
     await t.waitFor(() => assert.equal(node.health().ready, false), SOON);
-    time.advance(5000);
+    time.tick(5000);
     assert.equal(config.staleMs, 5000);
     assert.match(String(config.error), /not among the members/);
     assert.deepEqual(leader.keys.freshness(), { staleMs: 0, error: null });
@@ -153,7 +153,7 @@ test('rejects a watch poll instead of returning an empty result when the node is
   // Only the poll's own check sees this mock. The periodic check uses the health of `node.raft`.
   t.mock.method(node, 'health', () => ({ ready: false, reasons }));
   const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
-  const ticking = setInterval(() => time.advance(1000), 5);
+  const ticking = setInterval(() => time.tick(1000), 5);
   t.after(() => clearInterval(ticking));
   await assert.rejects(client.call(call, { address: node.address, timeoutMs: 500 }), { code: 'NOT_LEADER' });
 });

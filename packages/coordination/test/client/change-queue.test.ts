@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PayloadTooLargeError } from 'zlayer-consensus';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { ChangeQueue } from '../../src/client/change-queue.ts';
 import type { Request, Response, SingleRequest, SingleResponse } from '../../src/core/requests.ts';
 
@@ -22,12 +22,12 @@ function queueWith(reject: (count: number) => void = () => undefined) {
     reject(requests.length);
     return request.type === 'batch' ? { type: 'batch', responses: requests.map(responseTo) } : responseTo(request);
   };
-  return { queue: new ChangeQueue(propose, new ManualClock()), counts };
+  return { queue: new ChangeQueue(propose, new FakeTime({ immediates: 'real' })), counts };
 }
 
 /** Creates a queue with two entries in flight, which the test settles, and three requests waiting behind them. */
 async function busyQueue() {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const counts: number[] = [];
   const pending: PromiseWithResolvers<Response>[] = [];
   const queue = new ChangeQueue((request) => {
@@ -111,7 +111,7 @@ describe('ChangeQueue', () => {
 
   test('sends held requests after 50 ms if no entry completes', async () => {
     const { time, counts } = await busyQueue();
-    time.advance(50);
+    time.tick(50);
     assert.deepEqual(counts, [1, 1, 3]);
   });
 
@@ -146,7 +146,7 @@ test('drops a request that is aborted before it is proposed, and aborts an entry
   const queue = new ChangeQueue((request, signal) => {
     proposed.push({ request, signal });
     return new Promise(() => undefined);
-  }, new ManualClock());
+  }, new FakeTime({ immediates: 'real' }));
   const callers = [new AbortController(), new AbortController(), new AbortController()] as const;
   const [early] = callers.map(({ signal }, index) => queue.propose(revoke(BigInt(index)), signal));
   callers[0].abort();

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { NoSpaceError, NotLeaderError } from 'zlayer-consensus';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request } from '../../src/core/requests.ts';
 import { put } from '../support/bytes.ts';
@@ -11,7 +11,7 @@ import { backends, Machine } from '../support/machines.ts';
 test('compacts on the leader when the history exceeds retainedRevisions by 10%', async (t) => {
   const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   let role: 'leader' | 'follower' = 'follower';
   const node = {
     metrics: () => ({ stopped: null, state: role, currentTerm: 1 }),
@@ -32,7 +32,7 @@ test('compacts on the leader when the history exceeds retainedRevisions by 10%',
     for (let written = 0; written < count; written += 1) {
       await machine.apply(put('a', ''));
     }
-    time.advance(500);
+    time.tick(500);
     return machine.state.revisions;
   };
   assert.deepEqual(await write(100), { newest: 101, oldest: 1 });
@@ -46,7 +46,7 @@ test('logs a failing compaction once, and a leader change not at all', async (t)
   const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
   await machine.apply(put('a', ''), put('a', ''), put('a', ''));
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const errors = [new NotLeaderError(1, null, null), new NoSpaceError([1], 100), new NoSpaceError([1], 100)];
   const node = {
     metrics: () => ({ stopped: null, state: 'leader', currentTerm: 1 }) as const,
@@ -55,7 +55,7 @@ test('logs a failing compaction once, and a leader change not at all', async (t)
   const warnings: string[] = [];
   const logger = { warn: (_: object, message: string) => void warnings.push(message) };
   startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 1, logger });
-  time.advance(1000);
+  time.tick(1000);
   await setImmediate();
   assert.deepEqual([errors.length, warnings.length], [0, 1]);
   assert.match(warnings.join(), /compaction failed.*NoSpaceError/);

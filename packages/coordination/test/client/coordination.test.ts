@@ -187,7 +187,7 @@ describe('a lock', () => {
     await whenWanted(third, 2);
     await leader.node.raft.shutdown();
     const { time } = await cluster.leader([second, third]);
-    time.advance(SHORT.ttlMs + 1000);
+    time.tick(SHORT.ttlMs + 1000);
     assert.ok((await next).token > first.token);
   });
 
@@ -198,12 +198,12 @@ describe('a lock', () => {
     const next = hold(second, LONG);
     await whenWanted(third, 2);
     cluster.hub.isolate(leader.node.address);
-    leader.time.advance(SHORT.ttlMs);
+    leader.time.tick(SHORT.ttlMs);
     assert.ok(first.signal.aborted);
     first.release();
     const other = await cluster.leader([second, third]);
     await whenWanted(third, 2);
-    other.time.advance(SHORT.ttlMs + 1000);
+    other.time.tick(SHORT.ttlMs + 1000);
     assert.ok((await next).token > first.token);
     // The task succeeded, but it ran partly without the lock, so the call must fail.
     await assert.rejects(first.ended, { code: 'LEASE_ENDED' });
@@ -280,10 +280,10 @@ describe('on a node without a quorum', () => {
     await whenWanted(second, 2);
     await second.keys.put('granted', '');
     cluster.hub.isolate(second.node.address);
-    void second.time.whenSet(RELEASE_WAIT_MS).then(() => second.time.advance(RELEASE_WAIT_MS));
+    void second.time.whenSet(RELEASE_WAIT_MS).then(() => second.time.tick(RELEASE_WAIT_MS));
     abort.abort();
     await assert.rejects(waiting, { name: 'AbortError' });
-    void second.time.whenSet(100).then(() => second.time.advance(100));
+    void second.time.whenSet(100).then(() => second.time.tick(100));
     cluster.hub.heal();
     await whenWanted(leader, 1);
   });
@@ -293,7 +293,7 @@ describe('on a node without a quorum', () => {
     const [, { keys, node, time }] = await cluster.roles();
     await keys.lease(HOUR);
     cluster.hub.isolate(node.address);
-    void time.whenSet(RELEASE_WAIT_MS).then(() => time.advance(RELEASE_WAIT_MS));
+    void time.whenSet(RELEASE_WAIT_MS).then(() => time.tick(RELEASE_WAIT_MS));
     await keys.shutdown();
     assert.notEqual(node.metrics().stopped, null);
   });
@@ -341,14 +341,14 @@ describe('leaderTask and register', () => {
     await whenWanted(leader, 3);
     cluster.hub.isolate(second.node.address);
     const paused = second.time.whenSet(1000);
-    second.time.advance(SHORT.ttlMs);
+    second.time.tick(SHORT.ttlMs);
     assert.ok(signal.aborted);
-    leader.time.advance(SHORT.ttlMs + 1000);
+    leader.time.tick(SHORT.ttlMs + 1000);
     assert.ok((await Promise.race(others.map(({ started }) => started))).token > token);
     await whenWanted(leader, 2);
     cluster.hub.heal();
     await paused;
-    second.time.advance(1000);
+    second.time.tick(1000);
     await whenWanted(leader, 3);
     abort.abort();
     await Promise.all([first, ...others].map(({ ended }) => ended));
@@ -372,12 +372,12 @@ describe('leaderTask and register', () => {
     await first;
     cluster.hub.isolate(second.node.address);
     const paused = second.time.whenSet(1000);
-    second.time.advance(6000);
+    second.time.tick(6000);
     assert.ok(signals[0]?.aborted);
     assert.equal((await leader.keys.list('services/')).length, 1);
     cluster.hub.heal();
     await paused;
-    second.time.advance(1000);
+    second.time.tick(1000);
     await again;
     await ended;
     assert.deepEqual(await leader.keys.list('services/'), []);
@@ -397,7 +397,7 @@ describe('leaderTask and register', () => {
     await leader.node.propose({ type: 'revoke', lease: item.lease });
     assert.equal((await next()).type, 'delete');
     await paused;
-    second.time.advance(1000);
+    second.time.tick(1000);
     assert.equal((await next()).type, 'put');
     abort.abort();
     await ended;
@@ -411,8 +411,8 @@ test('renews a lease held on a follower without a log entry', async (t) => {
   const { id, ttlMs } = await keys.lease(LONG);
   const { lastLogIndex } = leader.node.metrics();
   const renewed = time.whenSet(ttlMs / 3);
-  leader.time.advance(ttlMs / 3);
-  time.advance(ttlMs / 3);
+  leader.time.tick(ttlMs / 3);
+  time.tick(ttlMs / 3);
   await renewed;
   assert.deepEqual(await Promise.all([leader.keys.leaseLeftMs(id), keys.leaseLeftMs(id)]), [ttlMs, ttlMs]);
   assert.equal(leader.node.metrics().lastLogIndex, lastLogIndex);

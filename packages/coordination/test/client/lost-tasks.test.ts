@@ -20,10 +20,10 @@ test('restarts a task that throws on abort, as the APIs of Node.js do', async (t
       if (runs > 1) {
         return;
       }
-      time.stall(SHORT.ttlMs);
-      time.advance(1);
+      time.spend(SHORT.ttlMs);
+      time.tick(1);
       // Skip the pause before the next attempt.
-      void time.whenSet(1000).then(() => time.advance(1000));
+      void time.whenSet(1000).then(() => time.tick(1000));
       await once(new EventTarget(), 'never', { signal });
     });
     assert.equal(runs, 2);
@@ -45,7 +45,7 @@ test('restores a deleted registration, but does not overwrite one that another p
     await keys.put('other', '');
     assert.ok(signals.at(-1)?.aborted);
     await paused;
-    time.advance(1000);
+    time.tick(1000);
     assert.equal(await next(), 'first');
     await keys.put('other', '');
   };
@@ -78,7 +78,7 @@ test('restarts a task after a transient cluster error and rejects with any other
   ]) {
     const errors = [new IndeterminateError('the leader was lost'), new TimeoutError('a put', 1), own];
     const ended = run(() => {
-      void time.whenSet(1000).then(() => time.advance(1000));
+      void time.whenSet(1000).then(() => time.tick(1000));
       throw errors.shift();
     });
     await assert.rejects(ended, own);

@@ -62,10 +62,10 @@ describe('a lease', () => {
     await holder.keys.put('a', '', { lease });
     await leader.node.raft.shutdown();
     // The paused holder sends no renewals and is not aware of it.
-    holder.time.stall(3000);
+    holder.time.spend(3000);
     const { time } = await cluster.leader([holder, third]);
     const gone = third.keys.watch('a')[Symbol.asyncIterator]().next();
-    time.advance(3000 + 1000);
+    time.tick(3000 + 1000);
     assert.equal((await gone).value?.events[0]?.type, 'delete');
     await assert.rejects(holder.keys.put('a', '', { lease }), { code: 'LEASE_NOT_FOUND' });
     assert.equal(lease.signal.reason?.code, 'LEASE_ENDED');
@@ -79,7 +79,7 @@ describe('a lease', () => {
     for (const years of [10, -20]) {
       for (const { time } of cluster.members) {
         time.jumpWallClock(years * YEAR_MS);
-        time.advance(1000);
+        time.tick(1000);
       }
       await leader.keys.put('b', '');
     }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { Random } from '../../../../test/support/random.ts';
 import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request, SingleRequest } from '../../src/core/requests.ts';
@@ -128,7 +128,7 @@ test('the leader finishes a large revocation, and a watcher receives it as one r
   startCompactor({
     node: { metrics: () => ({ stopped: null, state: 'leader', currentTerm: 1 }), propose },
     state: machine.state,
-    timers: new ManualClock(),
+    timers: new FakeTime({ immediates: 'real' }),
     retainedRevisions: Number.POSITIVE_INFINITY,
     logger: { warn: () => assert.fail('unexpected warning') },
   });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { BusyError, IndeterminateError, NoSpaceError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import { type GrantDeps, grantLease, Lease } from '../../src/lease/lease.ts';
 import { LeaseClock, type LeaseNode } from '../../src/lease/lease-clock.ts';
@@ -13,7 +13,7 @@ const TTL_MS = 3000;
 
 /** A fake node whose role the test controls. */
 class FakeNode implements LeaseNode {
-  readonly time = new ManualClock();
+  readonly time = new FakeTime({ immediates: 'real' });
   readonly clock: LeaseClock;
   readonly renewals: Renewals;
   /** The states of all nodes, starting with this node's. */
@@ -93,7 +93,7 @@ class FakeNode implements LeaseNode {
   /** Advances time in small steps and lets all resulting work finish after each step. */
   async advance(ms: number): Promise<void> {
     for (let passedMs = 0; passedMs < ms; passedMs += 100) {
-      this.time.advance(100);
+      this.time.tick(100);
       await settle();
     }
   }
@@ -258,7 +258,7 @@ describe('a lease', () => {
     const { signal } = lease;
     await leader.advance(TTL_MS + 1000);
     assert.ok(!exists());
-    follower.time.stall(TTL_MS);
+    follower.time.spend(TTL_MS);
     assert.ok(!signal.aborted);
     assert.ok(lease.signal.aborted && signal.aborted);
   });
@@ -266,7 +266,7 @@ describe('a lease', () => {
   test('is not renewed by a holder that was paused past its deadline', async (t) => {
     const { follower } = await start(t);
     const lease = hold(follower);
-    follower.time.stall(TTL_MS);
+    follower.time.spend(TTL_MS);
     await follower.advance(TTL_MS);
     assert.ok(lease.signal.aborted);
     assert.equal(follower.entries, 0);

@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { type VirtualPorts, virtualPorts } from '../../../consensus/test/support/fake-ports.ts';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
@@ -17,7 +17,7 @@ export interface Member {
   readonly id: number;
   readonly node: ConsensusNode<Request, Response>;
   readonly state: CoordinationStateMachine;
-  readonly time: ManualClock;
+  readonly time: FakeTime;
   readonly keys: Coordination;
 }
 
@@ -81,6 +81,6 @@ async function startMember(hub: MemHub, id: number, ports: VirtualPorts): Promis
     .withConfig(CONFIG)
     .withPorts(ports)
     .buildWith(new MemStorage(), state, hub.network(address));
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   return { id, node, state, time, keys: coordinate(node, state, { clock: time, timers: time, random: ports.random }) };
 }

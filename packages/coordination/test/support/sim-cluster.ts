@@ -3,7 +3,7 @@
  * entries, lagging and paused nodes, and clock drift.
  */
 import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
-import { ManualClock } from '../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Random } from '../../../../test/support/random.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { LeaseNode } from '../../src/lease/lease-clock.ts';
@@ -87,7 +87,7 @@ export class SimCluster {
 }
 
 export class SimNode implements LeaseNode {
-  readonly time: ManualClock = new ManualClock();
+  readonly time: FakeTime = new FakeTime({ immediates: 'real' });
   readonly machine: Machine;
   readonly #cluster: SimCluster;
   readonly #speed: number;
@@ -164,9 +164,9 @@ export class SimNode implements LeaseNode {
     this.isPaused = this.#pausedMs > 0;
     if (this.isPaused) {
       this.#pausedMs -= ms;
-      this.time.stall(ms * this.#speed);
+      this.time.spend(ms * this.#speed);
     } else {
-      this.time.advance(ms * this.#speed);
+      this.time.tick(ms * this.#speed);
       if (random.once(3)) {
         await this.#apply(committed);
       }

@@ -10,7 +10,7 @@ import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import { connect as connectTls, type PeerCertificate } from 'node:tls';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError } from '../../../src/base/errors.ts';
@@ -179,7 +179,7 @@ describe('a token', () => {
   });
 
   test('that is revoked closes its streams, and the peer reconnects with the new token', async (t) => {
-    const time = new ManualClock();
+    const time = new FakeTime({ immediates: 'real' });
     let accepted: () => readonly string[] = () => ['the-old-cluster-secret', 'the-new-cluster-secret'];
     const { addr, raft } = await start(t, { authToken: () => accepted(), clock: time, timers: time });
     let shown = 'the-old-cluster-secret';
@@ -194,11 +194,11 @@ describe('a token', () => {
     accepted = () => {
       throw new Error('the file is temporarily missing');
     };
-    time.advance(1000);
+    time.tick(1000);
     await beat(2);
     accepted = () => ['the-new-cluster-secret'];
     shown = 'the-new-cluster-secret';
-    time.advance(1000);
+    time.tick(1000);
     connection.send(heartbeat(3));
     assert.match(
       (await events.unreachable.first()).message,
@@ -209,7 +209,7 @@ describe('a token', () => {
   });
 
   test("that can no longer be read closes a client's streams", async (t) => {
-    const time = new ManualClock();
+    const time = new FakeTime({ immediates: 'real' });
     const authToken = 'the-token-of-a-client';
     let read = (): string => authToken;
     const credentials = { orders: { role: 'write', token: () => read() } } as const;
@@ -218,10 +218,10 @@ describe('a token', () => {
     const events = new RecordingEvents();
     network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(heartbeat(1));
     await events.messages.first();
-    time.advance(1000);
+    time.tick(1000);
     assert.equal(raft.stats().openStreams, 1);
     read = () => assert.fail('the file was deleted');
-    time.advance(1000);
+    time.tick(1000);
     assert.equal(raft.stats().openStreams, 0);
   });
 });

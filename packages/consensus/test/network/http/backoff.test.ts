@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, heartbeatReply, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
 
 test('doubles the backoff up to its limit, randomizes its upper half, and resets it after a success', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const setTimer = t.mock.method(time, 'setTimer');
   let drawn = 1;
   const random = { next: () => drawn };
@@ -22,7 +22,7 @@ test('doubles the backoff up to its limit, randomizes its upper half, and resets
     await events.unreachable.reach(pauses.length + 1);
     const pauseMs = setTimer.mock.calls.at(-1)?.arguments[0] ?? 0;
     pauses.push(pauseMs);
-    time.advance(pauseMs);
+    time.tick(pauseMs);
   };
   for (drawn of [1, 1, 1, 1, 1, 1, 0]) {
     connection.send(heartbeat(1));

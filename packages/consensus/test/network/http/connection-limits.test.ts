@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import {
   limitConnections,
   markAuthenticated,
@@ -15,7 +15,7 @@ import { makeCertificate } from './self-signed.ts';
 
 /** `open` connects, and resolves with both ends once the server has emitted `event`. */
 async function start(t: TestContext, server: Server) {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   limitConnections(server, { timers: time });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close());
@@ -35,12 +35,12 @@ test('closes connections that are not authenticated in time, before or after the
   const { time, open } = await start(t, createTlsServer(makeCertificate('server')));
   const all = [await open(), await open('secureConnection'), await open('secureConnection')] as const;
   markAuthenticated(all[2].accepted);
-  time.advance(UNAUTHENTICATED_TIMEOUT_MS - 1);
+  time.tick(UNAUTHENTICATED_TIMEOUT_MS - 1);
   assert.deepEqual(
     all.map(({ accepted }) => accepted.destroyed),
     [false, false, false],
   );
-  time.advance(1);
+  time.tick(1);
   assert.deepEqual(
     all.map(({ accepted }) => accepted.destroyed),
     [true, true, false],
@@ -54,7 +54,7 @@ test('closes a connection that sends too much before it is authenticated', async
   while (accepted.bytesRead <= UNAUTHENTICATED_BYTES_MAX) {
     await once(accepted, 'data');
   }
-  time.advance(1000);
+  time.tick(1000);
   assert.ok(accepted.destroyed);
 });
 

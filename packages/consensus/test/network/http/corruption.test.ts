@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import {
   bulkRequest,
   heartbeat,
@@ -30,7 +30,7 @@ interface Link {
 
 /** Opens a connection on which no time passes, so that no timeout can affect the outcome. */
 async function openLink(t: TestContext): Promise<Link> {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ reply }) => reply(heartbeatReply(1));
   const served = await serve(handler, { clock: time, timers: time });

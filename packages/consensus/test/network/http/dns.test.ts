@@ -3,7 +3,7 @@ import dns from 'node:dns';
 import { syncBuiltinESMExports } from 'node:module';
 import { type LookupFunction, Socket } from 'node:net';
 import { test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { neverAborted } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
@@ -14,7 +14,7 @@ test('shares one DNS lookup among connection attempts while the DNS server does 
   const lookups: Parameters<LookupFunction>[] = [];
   const lookup = t.mock.method(dns, 'lookup', (...lookupArgs: Parameters<LookupFunction>) => lookups.push(lookupArgs));
   syncBuiltinESMExports();
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const network = new HttpNetwork({ clock: time, timers: time, connectTimeoutMs: 100 });
   t.after(async () => {
     lookup.mock.restore();
@@ -27,7 +27,7 @@ test('shares one DNS lookup among connection attempts while the DNS server does 
   for (let tries = 1; tries <= 3; tries += 1) {
     const handshake = network.handshake(addr, { signal: neverAborted() });
     await time.timerSet();
-    time.advance(100);
+    time.tick(100);
     await assert.rejects(handshake, { code: 'UNREACHABLE', message: /check the DNS server/ });
   }
   assert.equal(lookups.length, 1);

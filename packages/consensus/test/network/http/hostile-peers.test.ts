@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ApplyFailedError } from '../../../src/base/errors.ts';
@@ -52,7 +52,7 @@ async function sendHeartbeat(socket: Socket, { handler }: Started): Promise<void
 }
 
 test('closes a stream whose frame is not finished in time', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const started = await start(t, { frameTimeoutMs: 5000, clock: time, timers: time });
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];
   const closed = framesUntilClosed(bad);
@@ -62,19 +62,19 @@ test('closes a stream whose frame is not finished in time', async (t) => {
   good.write(Buffer.concat([FRAME, begun]));
   await started.handler.messages.reach(2);
   for (let second = 1; second <= 5; second += 1) {
-    time.advance(1000);
+    time.tick(1000);
     assert.equal(started.service.stats().openStreams, 2, `after ${second} s`);
     good.write(Buffer.concat([rest, begun]));
     await started.handler.messages.reach(2 + second);
   }
-  time.advance(1000);
+  time.tick(1000);
   assert.match(await reasonOf(closed), /a frame was not finished within 5000 ms/);
   good.write(rest);
   await started.handler.messages.reach(8);
 });
 
 test('allows a large frame more time on a slow link, and acknowledges its progress', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   const socket = await openStream(started.addr, 1);
   const frame = frameOf(append(1, 1, 100 * KIB));
@@ -82,7 +82,7 @@ test('allows a large frame more time on a slow link, and acknowledges its progre
   socket.write(Buffer.concat([FRAME, frame.subarray(0, 10 * KIB)]));
   await started.handler.messages.reach(1);
   for (let second = 1; second <= 8; second += 1) {
-    time.advance(1000);
+    time.tick(1000);
     socket.write(frame.subarray(second * 10 * KIB, (second + 1) * 10 * KIB));
     const [bytes] = await once(socket, 'data', { signal: t.signal });
     assert.equal(reader.push(Uint8Array.from(bytes)).at(-1)?.type, 'hello-ack');
@@ -92,18 +92,18 @@ test('allows a large frame more time on a slow link, and acknowledges its progre
 });
 
 test('closes a stream whose responses are not read in time', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
   started.handler.onMessage = ({ from, reply }) => reply(append(1, 1, from === 3 ? 24 * MIB : 10));
   const [good, bad] = [await openStream(started.addr, 1), await openStream(started.addr, 3)];
   bad.pause();
   await sendHeartbeat(bad, started);
   await sendHeartbeat(good, started);
-  time.advance(4000);
+  time.tick(4000);
   assert.equal(started.service.stats().openStreams, 1);
   await sendHeartbeat(good, started);
   // The peer does not read the error either, and the service does not wait for it.
-  time.advance(1000);
+  time.tick(1000);
   bad.resume();
   await once(bad, 'close');
 });

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createNetServer } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import {
   append,
   bulkRequest,
@@ -28,14 +28,14 @@ import { closeServer, listen, reserveAddr, serve } from './http-fixture.ts';
 import { startTcpProxy } from './proxies.ts';
 
 interface Link {
-  readonly time: ManualClock;
+  readonly time: FakeTime;
   readonly connection: PeerConnection;
   readonly events: RecordingEvents;
   readonly network: HttpNetwork;
 }
 
 async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptions = {}): Promise<Link> {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const random = { next: () => 1 };
   const network = new HttpNetwork({ clock: time, timers: time, random, ...options });
   t.after(async () => await network.close());
@@ -88,10 +88,10 @@ describe('a connection that failed', () => {
     const handler = replyingHandler();
     const served = await serve(handler, { port: Number(addr.split(':')[1]) });
     t.after(async () => await served.close());
-    time.advance(99);
+    time.tick(99);
     await ticks();
     assert.equal(handler.messages.items.length, 0);
-    time.advance(1);
+    time.tick(1);
     assert.equal((await handler.messages.first()).message.type, 'pre-vote-request');
     assert.equal(events.unreachable.items.length, 1);
   });
@@ -124,7 +124,7 @@ describe('a connection that failed', () => {
         connection.send(append(message, 1, 10));
       }
       const reports = events.unreachable.items.length;
-      time.advance(100);
+      time.tick(100);
       await events.unreachable.reach(reports + 1);
     }
     assert.ok(connections <= 12, `${connections} connections for 200 messages`);
@@ -141,11 +141,11 @@ describe('a connection that failed', () => {
     assert.ok(rejection instanceof UnauthenticatedError);
     assert.match(rejection.message, /the tokens differ/);
     authToken = 'the-new-cluster-secret';
-    time.advance(29_999);
+    time.tick(29_999);
     connection.send(heartbeat(2));
     await ticks();
     assert.equal(events.messages.items.length, 0);
-    time.advance(1);
+    time.tick(1);
     connection.send(heartbeat(3));
     await events.messages.first();
     assert.equal(events.unreachable.items.length, 1);
@@ -161,7 +161,7 @@ describe('a connection that failed', () => {
       connection.send(heartbeat(tries));
       await other.refused.reach(tries);
       await ticks();
-      time.advance(1000);
+      time.tick(1000);
     }
     assert.ok((await events.unreachable.first()) instanceof PeerRefusedError);
     await wrong.close();
@@ -191,7 +191,7 @@ describe('a peer that does not reply', () => {
       connection.send(heartbeat(round));
       await handler.messages.reach(round);
       await ticks(2);
-      time.advance(200);
+      time.tick(200);
     }
     assert.equal(events.unreachable.items.length, 0);
     assert.equal(handler.admitted.items.length > 2, true, 'the peer was probed');
@@ -213,13 +213,13 @@ describe('a peer that does not reply', () => {
     while (events.unreachable.items.length === 0) {
       connection.send(heartbeat(2));
       await ticks(2);
-      time.advance(100);
+      time.tick(100);
     }
     assert.match((await events.unreachable.first()).message, /no response for 1000 ms/);
     const tookMs = time.nowMs() - startedAtMs;
     assert.ok(tookMs >= 1000 && tookMs <= 1500, `${tookMs} ms`);
     proxy.thaw();
-    time.advance(1000);
+    time.tick(1000);
     connection.send(heartbeat(3));
     await events.messages.reach(2);
   });
@@ -237,7 +237,7 @@ describe('a peer that does not reply', () => {
     proxy.freeze();
     const pending = connection.request(URGENT_REQUEST, { signal: neverAborted() });
     await ticks();
-    time.advance(1000);
+    time.tick(1000);
     await assert.rejects(pending, { code: 'INDETERMINATE', message: /no response for 1000 ms/ });
   });
 
@@ -249,7 +249,7 @@ describe('a peer that does not reply', () => {
     const connected = once(server, 'connection');
     connection.send(heartbeat(1));
     const [socket] = await connected;
-    time.advance(700);
+    time.tick(700);
     assert.match((await events.unreachable.first()).message, /no response within 700 ms/);
     socket.destroy();
   });
@@ -263,7 +263,7 @@ describe('a peer that does not reply', () => {
     let waits = 0;
     const wait = (): void => {
       waits += 1;
-      time.advance(600);
+      time.tick(600);
     };
     handler.handshakeResponse = () => {
       wait();
@@ -371,13 +371,13 @@ describe('connection errors', () => {
       const reports = await events.unreachable.reach(2 * round - 1);
       assert.ok(reports.at(-1) instanceof PeerRefusedError, String(reports.at(-1)));
       await wrong.close();
-      time.advance(30_000);
+      time.tick(30_000);
       const right = await serve(replyingHandler(), { port });
       connection.send(heartbeat(round));
       await events.messages.reach(round);
       await right.close();
       await events.unreachable.reach(2 * round);
-      time.advance(30_000);
+      time.tick(30_000);
     }
   });
 });

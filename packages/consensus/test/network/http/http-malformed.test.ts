@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { fc } from '../../../../../test/support/fast-check.ts';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
@@ -120,7 +120,7 @@ describe('malformed requests', () => {
   });
 
   test('are counted, and logged once per kind and interval with the number suppressed', async (t) => {
-    const time = new ManualClock();
+    const time = new FakeTime({ immediates: 'real' });
     const lines: object[] = [];
     const ignore = (): void => undefined;
     const logger: Logger = { debug: ignore, info: ignore, error: ignore, warn: (fields) => lines.push(fields) };
@@ -132,7 +132,7 @@ describe('malformed requests', () => {
       await call(addr, malformed);
     }
     await call(addr, { path: '/other' });
-    time.advance(60_000);
+    time.tick(60_000);
     await call(addr, malformed);
     const kinds = lines.map((line) => ('kind' in line && 'suppressed' in line ? [line.kind, line.suppressed] : null));
     assert.deepEqual(kinds, [

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -19,7 +19,7 @@ const KIB = 1024;
 const INSTALLED: Message = { type: 'snapshot-response', term: 3, epoch: 9, matchIndex: 20 };
 
 test('a snapshot transfer resumes at its offset after each broken connection', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const bytes = Uint8Array.from({ length: 1500 * KIB }, (_, offset) => offset * 31 + (offset >> 8));
   const snapshots = new FakeSnapshotStore();
   await snapshots.open();
@@ -85,7 +85,7 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
   sender.send(2, 3, 9);
   while (posted.length === 0) {
     await new Promise((resolve) => setImmediate(resolve));
-    time.advance(1);
+    time.tick(1);
   }
   assert.deepEqual(posted, [{ type: 'message', from: 2, message: INSTALLED, replyId: 0 }]);
   assert.deepEqual([cuts, Buffer.compare(Buffer.concat(received), bytes)], [3, 0]);

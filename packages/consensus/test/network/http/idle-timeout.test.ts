@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { IdleTimeout } from '../../../src/network/http/client-stream.ts';
 
 test('reads pending data before timing out a peer after a stall of this process', () => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const happened: string[] = [];
   let afterReading = (): void => undefined;
   const idleTimeout = new IdleTimeout({
@@ -20,16 +20,16 @@ test('reads pending data before timing out a peer after a stall of this process'
     onTimeout: () => happened.push('silent'),
   });
   idleTimeout.onSent();
-  time.stall(5000);
-  time.advance(0);
+  time.spend(5000);
+  time.tick(0);
   assert.deepEqual(happened, ['probe'], 'the peer is probed first, however long the stall was');
-  time.stall(5000);
-  time.advance(0);
+  time.spend(5000);
+  time.tick(0);
   idleTimeout.onReceived();
   afterReading();
   assert.deepEqual(happened, ['probe'], 'the response was waiting in the socket');
   idleTimeout.onSent();
-  time.advance(1000);
+  time.tick(1000);
   afterReading();
   assert.deepEqual(happened, ['probe', 'probe', 'silent']);
 });

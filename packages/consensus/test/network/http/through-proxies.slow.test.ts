@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import {
   append,
   bulkRequest,
@@ -40,7 +40,7 @@ async function serveNode(t: TestContext): Promise<{ readonly addr: string; reado
   return { addr: served.addr, handler };
 }
 
-async function openNetwork(t: TestContext, time?: ManualClock): Promise<HttpNetwork> {
+async function openNetwork(t: TestContext, time?: FakeTime): Promise<HttpNetwork> {
   const network = new HttpNetwork(time === undefined ? {} : { clock: time, timers: time });
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
@@ -53,11 +53,11 @@ describe('a proxy that does not forward upgrades', () => {
       const { addr, handler } = await serveNode(t);
       const proxy = await startHttpProxy(addr, upgrades);
       t.after(async () => await proxy.close());
-      const time = new ManualClock();
+      const time = new FakeTime({ immediates: 'real' });
       const network = await openNetwork(t, time);
       const events = new RecordingEvents();
       const connection = network.connect({ nodeId: 2, addr: proxy.addr, instanceId: 'instance-2' }, events);
-      const ticker = setInterval(() => time.advance(100), 1);
+      const ticker = setInterval(() => time.tick(100), 1);
       t.after(() => clearInterval(ticker));
       connection.send(heartbeat(1));
       const request = bulkRequest(new Uint8Array(1));

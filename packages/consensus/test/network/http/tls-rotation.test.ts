@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import { ManualClock } from '../../../../../test/support/manual-clock.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
@@ -17,7 +17,7 @@ const [first, second] = [makeCertificate('first'), makeCertificate('second')];
 const both = [first.cert, second.cert];
 
 async function start(t: TestContext) {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   const state = { options: { ...first, ca: both } as SecureContextOptions, wallMs: Date.UTC(2030, 0) };
   const warn = t.mock.fn();
   const clock = { wallMs: () => state.wallMs };
@@ -46,11 +46,11 @@ async function start(t: TestContext) {
 test('a server shows a new certificate, and keeps the previous one while the source is invalid', async (t) => {
   const { time, state, warn, open } = await start(t);
   state.options = { ca: both, cert: second.cert, key: first.key };
-  time.advance(3000);
+  time.tick(3000);
   assert.equal((await open(first)).shown, 'first');
   assert.equal(warn.mock.callCount(), 1);
   state.options = { ...second, ca: both };
-  time.advance(1000);
+  time.tick(1000);
   assert.equal((await open(first)).shown, 'second');
 });
 
@@ -58,13 +58,13 @@ test('a server closes connections whose authority is removed or whose certificat
   const { time, state, open } = await start(t);
   const all = [await open(first), await open(second)];
   state.options = { ...first, ca: second.cert };
-  time.advance(1000);
+  time.tick(1000);
   assert.deepEqual(
     all.map(({ accepted }) => accepted.destroyed),
     [true, false],
   );
   state.wallMs = Date.UTC(2050, 1);
-  time.advance(1000);
+  time.tick(1000);
   assert.deepEqual(
     all.map(({ accepted }) => accepted.destroyed),
     [true, true],
@@ -72,7 +72,7 @@ test('a server closes connections whose authority is removed or whose certificat
 });
 
 test('a connection moves to a new stream when its token changes, so the old token can be withdrawn', async (t) => {
-  const time = new ManualClock();
+  const time = new FakeTime({ immediates: 'real' });
   let tokens = ['the-old-cluster-secret', 'the-new-cluster-secret'];
   const options = { authToken: () => tokens, clock: time, timers: time };
   const handler = new RecordingHandler(2);
@@ -92,11 +92,11 @@ test('a connection moves to a new stream when its token changes, so the old toke
   await beat();
   tokens = tokens.toReversed();
   while (handler.admitted.items.length < 2 || served.service.stats().openStreams > 1) {
-    time.advance(10);
+    time.tick(10);
     await beat();
   }
   tokens = tokens.slice(0, 1);
-  time.advance(2000);
+  time.tick(2000);
   await beat();
   assert.deepEqual(events.unreachable.items, []);
 });
