@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import { addressOf, compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
+import { compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
+import { addressOf } from '../../consensus/test/support/cluster.ts';
 import { InterruptedError, runCli } from '../src/run-cli.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
 import { runProgram } from './program.ts';

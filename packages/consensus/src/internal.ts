@@ -39,6 +39,7 @@ export { encodeFrame } from './codec/peer-frame.ts';
 export { toRemoteFailure } from './codec/remote-error.ts';
 export { wrapPlain } from './codec/session-bytes.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
+export { entryBytes } from './core/entry.ts';
 export { COUNTER_MAX } from './core/ids.ts';
 export {
   ACCESS_OPTIONS,
@@ -49,6 +50,8 @@ export {
 } from './network/http/callers.ts';
 export { limitConnections, markAuthenticated } from './network/http/connection-limits.ts';
 export { TlsRotation } from './network/http/tls.ts';
+export type { CallPacket, MessagePacket, SendResult } from './network/memory/mem-router.ts';
+export { MemRouter } from './network/memory/mem-router.ts';
 export { recoveryIndex } from './offline/new-cluster.ts';
 export { checkAccess } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';

@@ -7,7 +7,7 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type CommonNodeOptions, createNode } from '../src/index.ts';
 import { temporaryDirectory } from './storage/durable/run-log-process.ts';
 
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 
 /** Creates the counter node at `peers[index]`. `errors` collects the errors that it logs. */
 async function createCounter(t: TestContext, peers: string[], index: number, options: Partial<CommonNodeOptions> = {}) {
@@ -41,7 +41,7 @@ describe('createNode', () => {
     assert.equal(await Promise.race([first.node.ready, setImmediate('pending')]), 'pending');
     await Promise.all([first.open(), second.open(), first.node.ready, second.node.ready]);
     assert.deepEqual([first.node.isInitialized(), second.node.isInitialized()], [true, true]);
-    assert.equal(await second.node.session().propose(5, PATIENT), 5);
+    assert.equal(await second.node.session().propose(5, LONG_TIMEOUT), 5);
   });
 
   test('a restarted node is ready and serves stale reads without a majority', async (t) => {
@@ -49,7 +49,7 @@ describe('createNode', () => {
     const directory = temporaryDirectory(t);
     const [first, second] = [await createCounter(t, peers, 0, { directory }), await createCounter(t, peers, 1)];
     await Promise.all([first.node.ready, second.node.ready]);
-    await first.node.session().propose(5, PATIENT);
+    await first.node.session().propose(5, LONG_TIMEOUT);
     await first.node.shutdown();
     await second.node.shutdown();
 

@@ -1,6 +1,6 @@
 /**
  * The test kit for zlayer-consensus: a simulated cluster for testing `apply`, conformance suites for custom adapters,
- * and a linearizability checker. It works with any test runner.
+ * a network with fault injection, and a linearizability checker. It works with any test runner.
  *
  * @module zlayer-consensus-testing
  */
@@ -23,6 +23,9 @@ export type {
 export { snapshotStoreSuite } from './conformance/snapshot-store/suite.ts';
 export type { StateMachineFixture, StateMachineSuiteOptions } from './conformance/state-machine/context.ts';
 export { stateMachineSuite } from './conformance/state-machine/suite.ts';
+export type { FaultHubOptions } from './fault-hub/fault-hub.ts';
+export { FaultHub } from './fault-hub/fault-hub.ts';
+export type { MessageFilter, PacketDelay } from './fault-hub/fault-router.ts';
 export type { CheckLimits } from './linearizability/check-linearizability.ts';
 export { checkLinearizability, DEFAULT_CHECK_LIMITS } from './linearizability/check-linearizability.ts';
 export type {

@@ -66,7 +66,7 @@ export async function runFaultScenario(scenario: FaultScenario, role: FaultRole)
 async function runOnce(scenario: FaultScenario, role: FaultRole, cluster: FaultCluster): Promise<string> {
   await cluster.form();
   await cluster.write(5);
-  const leader = await cluster.leader();
+  const leader = await cluster.elected();
   const victim = role === 'leader' ? leader : cluster.followersOf(leader)[0];
   assert.ok(victim !== undefined);
   const seen = await scenario.provoke(cluster, victim);

@@ -12,7 +12,7 @@ const NOTHING_SEEN: FaultSeen = {};
 
 /** Proposes a write to trigger the fault, and waits for the reaction. */
 async function triggerWithWrite(cluster: FaultCluster): Promise<FaultSeen> {
-  cluster.propose(await cluster.leader());
+  cluster.propose(await cluster.elected());
   await cluster.time.advance(LONG_MS);
   return NOTHING_SEEN;
 }
@@ -86,9 +86,9 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     cause: /STORAGE .*EIO/,
     repair: 'restart',
     provoke: async (cluster, victim) => {
-      const leader = await cluster.leader();
+      const leader = await cluster.elected();
       victim.disk.fail('commit', 'EIO');
-      cluster.isolate(leader);
+      cluster.isolate(leader.id);
       await cluster.time.advance(LONG_MS);
       cluster.heal();
       return NOTHING_SEEN;
@@ -103,7 +103,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     repeats: 6,
     provoke: async (cluster, victim) => {
       victim.disk.hang('commit');
-      cluster.propose(await cluster.leader());
+      cluster.propose(await cluster.elected());
       await cluster.time.advance(20);
       return await restart(cluster, victim);
     },
@@ -118,7 +118,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     provoke: async (cluster, victim) => {
       const [lagging] = cluster.followersOf(victim);
       if (lagging !== undefined) {
-        cluster.isolate(lagging);
+        cluster.isolate(lagging.id);
       }
       await cluster.write(5);
       await victim.disk.corruptLog('entry', 'flip');
@@ -138,7 +138,7 @@ export const LOG_SCENARIOS: readonly FaultScenario[] = [
     repair: 'replace',
     provoke: async (cluster, victim) => {
       await restart(cluster, victim, () => new FaultDisk());
-      const leader = await cluster.leader(cluster.others(victim));
+      const leader = await cluster.elected(cluster.others(victim));
       const refused = leader.events.findLast(({ type }) => type === 'peer-refused');
       return refused?.type === 'peer-refused' ? { outcome: 'is rejected', error: refused.error } : NOTHING_SEEN;
     },

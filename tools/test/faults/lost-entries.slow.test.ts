@@ -73,7 +73,7 @@ describe('a node that lost an acknowledged entry', () => {
   test('elects the node with the intact copy while the third is down', async (t) => {
     const cluster = await afterLoss(t, 'flip');
     await restart(cluster, 1, 2);
-    assert.equal((await cluster.leader([1, 2])).id, 1);
+    assert.equal((await cluster.elected([1, 2])).id, 1);
   });
 
   test('votes again when an operator accepts the loss', async (t) => {
@@ -122,7 +122,9 @@ describe('a jump of all wall clocks', () => {
   async function skewAfterWrite(cluster: FaultCluster): Promise<number> {
     await cluster.time.advance(1000);
     await cluster.write(1);
-    return (await cluster.leader()).node.raft.runtime.context.stateMachine.applied().lastTimeMs - cluster.time.wallMs();
+    return (
+      (await cluster.elected()).node.raft.runtime.context.stateMachine.applied().lastTimeMs - cluster.time.wallMs()
+    );
   }
 
   test('is held back through a rolling restart, reported, and followed once it is accepted', async (t) => {
@@ -139,7 +141,7 @@ describe('a jump of all wall clocks', () => {
       assert.deepEqual([member.node.health().ready, codesOf(member)], [true, ['CLOCK_SKEW']]);
       assert.ok(Math.abs(member.node.metrics().clockSkewMs + YEAR_MS) < 1000);
     }
-    const [follower] = cluster.followersOf(await cluster.leader());
+    const [follower] = cluster.followersOf(await cluster.elected());
     assert.ok(follower !== undefined);
     await cluster.run(follower.node.acceptClockJump());
     assert.ok(Math.abs(await skewAfterWrite(cluster)) < 1000);
@@ -155,8 +157,8 @@ describe('a jump of all wall clocks', () => {
     assert.ok(Math.abs(await skewAfterWrite(cluster)) < 1000);
     cluster.time.jumpWallClock(-YEAR_MS);
     await cluster.time.advance(1000);
-    await cluster.run((await cluster.leader()).node.acceptClockJump());
+    await cluster.run((await cluster.elected()).node.acceptClockJump());
     assert.ok((await skewAfterWrite(cluster)) > YEAR_MS - 1000);
-    assert.deepEqual(codesOf(await cluster.leader()), ['CLOCK_SKEW']);
+    assert.deepEqual(codesOf(await cluster.elected()), ['CLOCK_SKEW']);
   });
 });

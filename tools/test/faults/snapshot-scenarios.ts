@@ -25,7 +25,7 @@ async function build(cluster: FaultCluster, { node }: FaultMember): Promise<unkn
 
 async function writeSome(cluster: FaultCluster): Promise<void> {
   for (let count = 0; count < 10; count += 1) {
-    cluster.propose(await cluster.leader(), REQUEST_BYTES);
+    cluster.propose(await cluster.elected(), REQUEST_BYTES);
   }
   await cluster.write(1);
 }
@@ -57,8 +57,8 @@ function failingBuild(fault: string, { call, code, isShort = false }: BuildFault
 
 /** Makes a follower fall behind the purge point, calls `begin` to set the fault, and lets it install a snapshot. */
 async function installOver(cluster: FaultCluster, victim: FaultMember, begin: () => void): Promise<void> {
-  const leader = await cluster.leader();
-  cluster.isolate(victim);
+  const leader = await cluster.elected();
+  cluster.isolate(victim.id);
   await writeSome(cluster);
   await build(cluster, leader);
   await cluster.time.until(() => leader.node.metrics().purged.index > 10);

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { FakeTime } from '../support/fake-time.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
@@ -13,6 +12,7 @@ import { type CommonNodeOptions, ConfigError, startNode } from '../../src/index.
 import { HttpNetwork } from '../../src/network/http/index.ts';
 import { makeCertificate } from '../network/http/self-signed.ts';
 import { SILENT } from '../support/cluster.ts';
+import { FakeTime } from '../support/fake-time.ts';
 
 async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authToken' | 'tls' | 'config'>) {
   const [address = ''] = await freeAddresses(1);

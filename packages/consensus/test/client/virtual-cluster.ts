@@ -2,7 +2,6 @@
 import type { TestContext } from 'node:test';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { addressOf, Cluster, type ClusterOptions, type KvRequest, type KvResponse } from '../support/cluster.ts';
-import { watch } from '../support/fake-node.ts';
 import { portsOn } from '../support/fake-ports.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
@@ -22,11 +21,7 @@ export async function startVirtualCluster(
 ): Promise<VirtualCluster> {
   const time = new FakeTime();
   const ports = portsOn(time);
-  const run = async <T>(work: Promise<T>): Promise<T> => {
-    const watched = watch(work);
-    await time.until(() => watched.result !== null);
-    return await work;
-  };
+  const run = <T>(work: Promise<T>): Promise<T> => time.run(work);
   const cluster = new Cluster({ ids: [1, 2, 3], learners: [4], ...overrides }, ports);
   const network = cluster.hub.network('client:1');
   const options = { endpoints: endpoints.map(addressOf), clusterName: 'test', network, ...ports };

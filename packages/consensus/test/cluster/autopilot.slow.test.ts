@@ -4,8 +4,7 @@ import { test } from 'node:test';
 import { ConfigError } from '../../src/base/errors.ts';
 import { type AutopilotOptions, startAutopilot } from '../../src/cluster/autopilot.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { Raft } from '../../src/node/raft.ts';
+import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
 const OPTIONS: AutopilotOptions = { voters: 3, stableMs: 2000, replaceAfterMs: 10_000 };
@@ -30,7 +29,7 @@ class ManagedCluster extends FakeCluster {
   }
 
   outer(id: NodeId): ConsensusNode<unknown, unknown> {
-    return new ConsensusNode(new Raft(this.node(id).runtime));
+    return this.node(id).node;
   }
 
   async learn(id: NodeId): Promise<void> {
@@ -128,7 +127,7 @@ test('promotes no unstable learner, and replaces two failed voters one at a time
 
 test('rejects options without a number of voters', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
-  const node = new ConsensusNode(new Raft(cluster.node(1).runtime));
+  const node = cluster.node(1).node;
   assert.throws(() => startAutopilot(node, {} as AutopilotOptions), ConfigError);
   await cluster.close();
 });

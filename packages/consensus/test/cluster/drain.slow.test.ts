@@ -5,7 +5,6 @@ import { Deadline } from '../../src/base/deadline.ts';
 import { MembershipError, TimeoutError } from '../../src/base/errors.ts';
 import { drain } from '../../src/cluster/graceful-shutdown.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { Raft } from '../../src/node/raft.ts';
 import { startCluster } from '../support/cluster.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
@@ -91,7 +90,7 @@ function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<void> {
 }
 
 const transfer = (cluster: FakeCluster, to: NodeId | null): Promise<void> =>
-  drive(cluster.time, new Raft(cluster.leader.runtime).trigger().transferLeadership(to));
+  drive(cluster.time, cluster.leader.node.raft.trigger().transferLeadership(to));
 
 test('elects a draining node if no other voter can win', async () => {
   const cluster = await new FakeCluster().form();

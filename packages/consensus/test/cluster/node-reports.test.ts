@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
-import { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { Raft } from '../../src/node/raft.ts';
+import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 function publicNode(cluster: FakeCluster, id: NodeId): ConsensusNode<unknown, unknown> {
-  return new ConsensusNode(new Raft(cluster.node(id).runtime));
+  return cluster.node(id).node;
 }
 
 test('names the learner that blocks a request version, and activates the version once it is removed', async () => {

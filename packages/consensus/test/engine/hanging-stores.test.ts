@@ -5,7 +5,6 @@ import { withStorageTimeout } from '../../src/engine/storage-timeout.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
-import { SeededRandom } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
@@ -82,7 +81,7 @@ test('fails the start when the stores hang', async () => {
     const starting = new ConsensusNodeBuilder<unknown, unknown>(1, 'n1:1')
       .withConfig({ storageTimeoutMs: TIMEOUT_MS })
       .withPorts({ clock: time, timers: time })
-      .buildWith(parts, parts.stateMachine, new MemHub({ timers: time, random: new SeededRandom(1) }).network('n1:1'));
+      .buildWith(parts, parts.stateMachine, new MemHub().network('n1:1'));
     const start = watch(starting);
     await time.advance(LONGEST_MS);
     assert.equal(start.status(), 'rejected', what);

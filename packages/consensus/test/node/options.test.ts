@@ -1,8 +1,10 @@
 /** A misspelled option must not be mistaken for an omitted one. */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { runSeed } from '../../../../tools/simulator/run/run-seed.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
+import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
 import { NoClusterError } from '../../src/base/errors.ts';
 import { HttpNetwork, raftService } from '../../src/network/http/index.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
@@ -47,7 +49,7 @@ const OTHER_CALLS: Readonly<Record<string, (node: KvNode) => unknown>> = {
 };
 
 const MAKERS: Readonly<Record<string, () => unknown>> = {
-  MemHub: () => new MemHub(MISSPELT),
+  FaultHub: () => new FaultHub(MISSPELT),
   MemStateMachine: () => new MemStateMachine(MISSPELT),
   HttpNetwork: () => new HttpNetwork(MISSPELT),
   raftService: () => raftService({} as never, MISSPELT),

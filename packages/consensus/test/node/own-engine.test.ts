@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConsensusNode } from 'zlayer-consensus';
+import { ConsensusClient } from 'zlayer-consensus/client';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { Raft } from 'zlayer-consensus/raft';
 import { MemStateMachine, MemStorage } from 'zlayer-consensus/storage/memory';
+import { virtualPorts } from '../support/fake-ports.ts';
 
 test('wraps a separately started Raft in a ConsensusNode', async () => {
   const address = 'a:1';
@@ -20,4 +22,16 @@ test('wraps a separately started Raft in a ConsensusNode', async () => {
   assert.equal((await raft.clientWrite('two')).data, 2);
   await node.shutdown();
   await assert.rejects(raft.clientWrite('three'), { code: 'STOPPED' });
+});
+
+test('rejects the calls of clients while a Raft has no ConsensusNode', async (t) => {
+  const [address, hub, ports] = ['a:1', new MemHub(), virtualPorts(t)];
+  const stateMachine = new MemStateMachine({ initialState: () => null, apply: () => null });
+  const parts = { storage: new MemStorage(), stateMachine, network: hub.network(address) };
+  const raft = await Raft.start({ nodeId: 1, address, ...parts, ...ports });
+  const client = new ConsensusClient({ endpoints: [address], network: hub.network('client:1'), ...ports });
+  t.after(() => client.close().then(() => raft.shutdown()));
+  await raft.initialize(new Map([[1, { addr: address }]]));
+  await raft.wait().state('leader');
+  await assert.rejects(client.call('anything'), /serves no clients/);
 });

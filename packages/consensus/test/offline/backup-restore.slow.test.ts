@@ -6,7 +6,8 @@ import { backupStorage } from '../../src/offline/backup.ts';
 import { inspectBackup } from '../../src/offline/backup-reader.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
-import { addressOf, compact, contentOf, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, contentOf, Workspace, write } from './durable-cluster.ts';
 
 /** The ID and address of the restored node. */
 const NEW = { nodeId: 1, address: addressOf(1) };

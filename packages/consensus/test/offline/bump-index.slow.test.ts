@@ -10,7 +10,8 @@ import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts
 import { encodeRequest } from '../../src/rpc/methods.ts';
 import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
-import { addressOf, type KvNode, type Put, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { type KvNode, type Put, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 /** Backs up a stopped node that has ten writes, as the file `backup`. */
 async function prepareBackup(t: TestContext): Promise<Workspace> {

@@ -1,20 +1,17 @@
-/** Complete nodes on real data directories, for the tests of the offline tools. */
-import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+/** A `NodeCluster` on real data directories, for the tests of the offline tools. */
+
+import { readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { inspectStorage } from '../../src/offline/inspect.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../src/storage/index.ts';
 import { MemStateMachine } from '../../src/storage/memory/index.ts';
-import { systemRandom, systemTimers } from '../../src/system/system-ports.ts';
+import { addressOf, NodeCluster, REAL_TIME } from '../support/cluster.ts';
 
 export interface Put {
   readonly key: string;
@@ -39,23 +36,9 @@ export interface StartOptions {
 }
 
 /** A temporary directory and the nodes that run in it. After the test, the nodes are stopped and it is removed. */
-export class Workspace {
-  readonly path: string;
-  readonly hub: MemHub = new MemHub({ timers: systemTimers, random: systemRandom });
-  readonly #nodes = new Set<KvNode>();
-
-  private constructor(path: string) {
-    this.path = path;
-  }
-
+export class Workspace extends NodeCluster<Running> {
   static async prepare(t: TestContext): Promise<Workspace> {
-    const workspace = new Workspace(await mkdtemp(join(tmpdir(), 'zlayer-offline-')));
-    t.after(() => workspace.#clear());
-    return workspace;
-  }
-
-  at(name: string): string {
-    return join(this.path, name);
+    return new Workspace({ ports: REAL_TIME, config: { clusterName: 'test' }, test: t });
   }
 
   /** The default data directory of node `id`. */
@@ -64,7 +47,7 @@ export class Workspace {
   }
 
   async start(id: NodeId, options: Partial<StartOptions> = {}): Promise<Running> {
-    const { directory = this.directory(id), config = {}, address = addressOf(id), onApply } = options;
+    const { directory = this.directory(id), config, address, onApply } = options;
     const stateMachine = new MemStateMachine<Map<string, number>, Put, number>({
       initialState: () => new Map(),
       fatalApplyErrors: true,
@@ -76,11 +59,8 @@ export class Workspace {
       },
     });
     const storage = await openDurableStorage({ directory });
-    const node = await new ConsensusNodeBuilder<Put, number>(id, address)
-      .withConfig({ clusterName: 'test', ...REAL_TIME_CONFIG, ...config })
-      .buildWith(storage, stateMachine, this.hub.network(address));
-    this.own(node);
-    return { node, state: () => stateMachine.state };
+    const node = await this.build(id, { storage, stateMachine, address, config });
+    return this.register({ node, state: () => stateMachine.state });
   }
 
   /** Starts a single-node cluster and sets `k` to each value from 1 to `count`. */
@@ -102,30 +82,9 @@ export class Workspace {
     return [first, second, third];
   }
 
-  /** Registers a node to be stopped at the end of the test. */
-  own(node: KvNode): void {
-    this.#nodes.add(node);
-  }
-
-  async stop({ node }: Running): Promise<void> {
-    await node.raft.shutdown();
-    this.#nodes.delete(node);
-  }
-
   async removeSnapshots(directory: string): Promise<void> {
     await rm(join(directory, 'snapshots'), { recursive: true });
   }
-
-  async #clear(): Promise<void> {
-    for (const node of this.#nodes) {
-      await node.raft.shutdown();
-    }
-    await rm(this.path, { recursive: true, force: true });
-  }
-}
-
-export function addressOf(id: NodeId): string {
-  return `n${id}:1`;
 }
 
 export interface DiskNode {
@@ -148,10 +107,7 @@ export async function startOnDisk(
       return value;
     },
   });
-  const node = await new ConsensusNodeBuilder<Put, number>(id, addressOf(id))
-    .withConfig({ clusterName: 'test', ...REAL_TIME_CONFIG })
-    .buildWith(storage, stateMachine, workspace.hub.network(addressOf(id)));
-  workspace.own(node);
+  const node = await workspace.build(id, { storage, stateMachine });
   return { node, valueAt: (key) => stateMachine.read((view) => view.table<string, number>('values').get(key)) };
 }
 

@@ -7,7 +7,8 @@ import { backupStorage } from '../../src/offline/backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { addressOf, type Running, Workspace } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { type Running, Workspace } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 

@@ -8,7 +8,8 @@ import { openStateReader } from '../../../lmdb/src/index.ts';
 import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
-import { addressOf, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {
   test('fails to start, changes nothing, and has all its writes once the files are put back', async (t) => {

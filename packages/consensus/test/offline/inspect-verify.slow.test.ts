@@ -11,7 +11,8 @@ import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { segmentName } from '../../src/storage/wal/log-format.ts';
 import { framesOf } from '../storage/wal/segment-file.ts';
-import { addressOf, compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
 /** Waits until the idle node has saved its commit position, after which it writes nothing more. */
 async function waitForSavedCommit(directory: string, index: number): Promise<void> {

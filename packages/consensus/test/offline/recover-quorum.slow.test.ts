@@ -4,7 +4,8 @@ import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { addressOf, compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
 /** Resolves with the error of the first peer that the node rejects. */
 async function firstRejection(node: KvNode): Promise<Error | null> {

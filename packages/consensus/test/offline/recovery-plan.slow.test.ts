@@ -1,4 +1,5 @@
 /** For each kind of inconsistent directory, `verifyStorage` must predict exactly what a real start then does. */
+
 import assert from 'node:assert/strict';
 import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,7 +11,8 @@ import { backupStorage, type RecoveryProblem, restoreBackup, verifyStorage } fro
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
-import { addressOf, compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };
 

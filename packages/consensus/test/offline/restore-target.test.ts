@@ -1,4 +1,5 @@
 /** The directory that a backup is restored into. */
+
 import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
 import { lstat, mkdir, readdir, stat, symlink, writeFile } from 'node:fs/promises';
@@ -9,7 +10,8 @@ import { verifyStorage } from '../../src/offline/inspect.ts';
 import { fillDirectory, restoreBackup } from '../../src/offline/restore.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
-import { addressOf, compact, Workspace } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, Workspace } from './durable-cluster.ts';
 
 async function prepare(t: TestContext) {
   const workspace = await Workspace.prepare(t);

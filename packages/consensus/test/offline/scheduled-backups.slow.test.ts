@@ -20,8 +20,8 @@ import {
   selectExpired,
   startBackups,
 } from '../../src/offline/scheduled-backups.ts';
-import { SILENT } from '../support/cluster.ts';
-import { addressOf, type KvNode, Workspace, write } from './durable-cluster.ts';
+import { addressOf, SILENT } from '../support/cluster.ts';
+import { type KvNode, Workspace, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);

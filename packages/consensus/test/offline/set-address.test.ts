@@ -6,7 +6,8 @@ import { runCommand } from '../../../cli/test/fake-terminal.ts';
 import { CorruptionError, MembershipError, StorageError } from '../../src/base/errors.ts';
 import { setAddress } from '../../src/offline/repair.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { addressOf, contentOf, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { contentOf, Workspace, write } from './durable-cluster.ts';
 
 const newAddress = (id: number): string => `moved-${id}:1`;
 

@@ -5,7 +5,8 @@ import { backupStorage } from '../../src/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
-import { addressOf, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { addressOf } from '../support/cluster.ts';
+import { compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('an on-disk state', () => {
   test('is inspected and verified, and is rebuilt from a backup', async (t) => {

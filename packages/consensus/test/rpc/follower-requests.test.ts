@@ -39,7 +39,7 @@ test('sends the deferred entries as soon as the follower makes a call', async ()
   const { runtime } = cluster.node(3);
   const { group } = runtime;
   const call = runtime.forwarder.call('call', { payload: new Uint8Array() }, CALL);
-  await assert.rejects(drive(cluster.time, call), /serves no clients/);
+  await assert.rejects(drive(cluster.time, call), /has no call handler/);
   await drive(cluster.time, group.reads.whenApplied(cluster.leader.runtime.appliedLogId.index, CALL));
   await cluster.close();
 });

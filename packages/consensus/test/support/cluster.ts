@@ -1,12 +1,18 @@
 /**
- * A cluster of complete nodes in one process, with the in-memory adapters. Use it for behavior that only a running
- * cluster shows. It runs in virtual time with seeded randomness, so a test takes the same course on every machine.
+ * The harness for complete nodes in one process. `NodeCluster` owns their network, time and directory, builds them,
+ * finds their leader and stops them. A subclass chooses the stores and the state machine.
+ *
+ * Most tests call `startCluster`, which has a key-value state and in-memory stores. It runs in virtual time with seeded
+ * randomness, so a test takes the same course on every machine.
  */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import type { Clock, Random, Timers } from '../../src/ports/clock.ts';
@@ -18,6 +24,201 @@ import type { Logger } from '../../src/ports/telemetry.ts';
 import { type ApplyContext, MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 import { systemClock, systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 import { virtualPorts } from './fake-ports.ts';
+import type { FakeTime } from './fake-time.ts';
+
+export interface ClusterPorts {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+}
+
+/** For tests that use sockets, files or processes. Their nodes wait long enough to keep their leader on a busy machine. */
+export const REAL_TIME: ClusterPorts = Object.freeze({
+  clock: systemClock,
+  timers: systemTimers,
+  random: systemRandom,
+});
+
+const nothing = (): void => undefined;
+export const SILENT: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
+
+/** Short timeouts for nodes in virtual time. */
+export const VIRTUAL_TIME_CONFIG: Partial<ConsensusConfig> = Object.freeze({
+  heartbeatIntervalMs: 50,
+  electionTimeoutMinMs: 300,
+  electionTimeoutMaxMs: 600,
+});
+
+export interface NodeClusterOptions {
+  readonly ports: ClusterPorts;
+  /** The clock of `ports`, if it does not run freely. The methods of the cluster then advance it while they wait. */
+  readonly steppedTime?: FakeTime;
+  /** Overrides `REAL_TIME_CONFIG` or `VIRTUAL_TIME_CONFIG`. */
+  readonly config?: Partial<ConsensusConfig> | undefined;
+  /** The logger of all nodes. Default: silent. */
+  readonly logger?: Logger | undefined;
+  /** The test at whose end the cluster is closed. */
+  readonly test?: TestContext;
+}
+
+/** The components of one node. */
+export interface NodeParts<Request, Response, View> {
+  readonly storage: { readonly logStore: LogStore; readonly snapshotStore: SnapshotStore };
+  readonly stateMachine: StateMachine<Request, Response, View>;
+  /** Default: `addressOf(id)`. */
+  readonly address?: string | undefined;
+  /** Default: the hub's network for the address. */
+  readonly network?: Network;
+  /** Overrides the configuration of the cluster. */
+  readonly config?: Partial<ConsensusConfig> | undefined;
+}
+
+/** The part of a node that does not depend on its state machine. */
+type AnyNode = Pick<ConsensusNode<unknown, unknown>, 'nodeId' | 'isLeader' | 'wait'> & {
+  readonly raft: { shutdown(): Promise<void> };
+};
+
+export class NodeCluster<M extends { readonly node: AnyNode }> {
+  readonly hub: FaultHub;
+  /** The ports of the nodes. Pass them to clients too. */
+  readonly ports: ClusterPorts;
+  readonly #options: NodeClusterOptions;
+  readonly #members = new Map<NodeId, M>();
+  /** Every node that was built. A test may run several with the same ID. */
+  readonly #built: AnyNode[] = [];
+  #path: string | null = null;
+
+  constructor(options: NodeClusterOptions) {
+    const { ports, test } = options;
+    this.hub = new FaultHub({ timers: ports.timers, random: ports.random });
+    this.ports = ports;
+    this.#options = options;
+    test?.after(() => this.close());
+  }
+
+  get ids(): readonly NodeId[] {
+    return [...this.#members.keys()];
+  }
+
+  /** The latest member with each ID, whether or not it is still running. */
+  get members(): readonly M[] {
+    return [...this.#members.values()];
+  }
+
+  member(id: NodeId): M {
+    const member = this.#members.get(id);
+    if (member === undefined) {
+      throw new Error(`there is no node ${id}`);
+    }
+    return member;
+  }
+
+  /** A temporary directory, which is created on first use and removed by `close`. */
+  get path(): string {
+    this.#path ??= mkdtempSync(join(tmpdir(), 'zlayer-cluster-'));
+    return this.#path;
+  }
+
+  /** Returns a path in the temporary directory. */
+  at(name: string): string {
+    return join(this.path, name);
+  }
+
+  /** Starts a node, which `close` stops. Rejects with the node's error if it fails to start. */
+  async build<Request, Response, View>(
+    id: NodeId,
+    parts: NodeParts<Request, Response, View>,
+  ): Promise<ConsensusNode<Request, Response, View>> {
+    const { storage, stateMachine, address = addressOf(id), network = this.hub.network(address), config } = parts;
+    const timeouts = this.ports.timers === systemTimers ? REAL_TIME_CONFIG : VIRTUAL_TIME_CONFIG;
+    const builder = new ConsensusNodeBuilder<Request, Response>(id, address)
+      .withConfig({ ...timeouts, ...this.#options.config, ...config })
+      .withPorts(this.ports)
+      .withLogger(this.#options.logger ?? SILENT);
+    const node = await this.run(builder.buildWith(storage, stateMachine, network));
+    this.#built.push(node);
+    return node;
+  }
+
+  /** Waits for `work`, and advances stepped time meanwhile. */
+  run<T>(work: Promise<T>): Promise<T> {
+    return this.#options.steppedTime?.run(work) ?? work;
+  }
+
+  /** Stops a node without transferring leadership, which looks like a crash to its peers. */
+  async stop(member: NodeId | M): Promise<void> {
+    const { node } = typeof member === 'number' ? this.member(member) : member;
+    await this.run(node.raft.shutdown());
+  }
+
+  isolate(id: NodeId): void {
+    this.hub.isolate(addressOf(id));
+  }
+
+  /** Makes the node accept all messages without responding. */
+  hang(id: NodeId): void {
+    this.hub.hang(addressOf(id));
+  }
+
+  cut(from: NodeId, to: NodeId): void {
+    this.hub.cut(addressOf(from), addressOf(to));
+  }
+
+  heal(id?: NodeId): void {
+    if (id === undefined) {
+      this.hub.heal();
+    } else {
+      this.hub.heal(addressOf(id));
+    }
+  }
+
+  /** Resolves with the first of these members to become the leader. */
+  async elected(among: readonly NodeId[] = this.ids): Promise<M> {
+    const { steppedTime } = this.#options;
+    if (steppedTime !== undefined) {
+      const leaders = (): readonly NodeId[] => among.filter((id) => this.member(id).node.isLeader());
+      await steppedTime.until(() => leaders().length > 0);
+      return this.member(leaders()[0] ?? 0);
+    }
+    const abort = new AbortController();
+    const { signal } = abort;
+    try {
+      return await Promise.any(
+        among.map(async (id) => {
+          const member = this.member(id);
+          await member.node.wait(undefined, { signal }).metrics(() => member.node.isLeader(), 'this node to lead');
+          return member;
+        }),
+      );
+    } finally {
+      abort.abort();
+    }
+  }
+
+  /** Resolves when each of these nodes has applied at least this index. */
+  async applied(index: number, among: readonly NodeId[] = this.ids): Promise<void> {
+    await this.run(Promise.all(among.map((id) => this.member(id).node.wait().appliedIndexAtLeast(index))));
+  }
+
+  async close(): Promise<void> {
+    this.hub.heal();
+    await this.run(Promise.all(this.#built.map((node) => node.raft.shutdown())));
+    if (this.#path !== null) {
+      rmSync(this.#path, { recursive: true, force: true });
+    }
+  }
+
+  /** Records a member, in place of an earlier one with the same ID. */
+  protected register(member: M): M {
+    this.#members.set(member.node.nodeId, member);
+    return member;
+  }
+}
+
+/** Returns the address of a cluster node. */
+export function addressOf(id: NodeId): string {
+  return `n${id}:1`;
+}
 
 export interface KvRequest {
   readonly key: string;
@@ -42,19 +243,6 @@ export interface MemberParts {
   readonly stateMachine: StateMachine<KvRequest, KvResponse>;
   readonly network: Network;
 }
-
-export interface ClusterPorts {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-}
-
-/** For tests that use sockets, files or processes. Their nodes wait long enough to keep their leader on a busy machine. */
-export const REAL_TIME: ClusterPorts = Object.freeze({
-  clock: systemClock,
-  timers: systemTimers,
-  random: systemRandom,
-});
 
 export interface ClusterOptions {
   /** The initial voters. The first one bootstraps the cluster and becomes the leader. */
@@ -96,16 +284,6 @@ export interface Member {
   readonly journal: AppliedRequest[];
 }
 
-const nothing = (): void => undefined;
-export const SILENT: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
-
-const TEST_CONFIG: Partial<ConsensusConfig> = Object.freeze({
-  clusterName: 'test',
-  heartbeatIntervalMs: 50,
-  electionTimeoutMinMs: 300,
-  electionTimeoutMaxMs: 600,
-});
-
 /** Starts the nodes and bootstraps the cluster. All nodes are stopped when the test ends. */
 export async function startCluster(t: TestContext, options: ClusterOptions): Promise<Cluster> {
   const cluster = new Cluster(options, { ...virtualPorts(t), ...options.ports });
@@ -114,16 +292,11 @@ export async function startCluster(t: TestContext, options: ClusterOptions): Pro
   return cluster;
 }
 
-export class Cluster {
-  readonly hub: MemHub;
-  /** The ports of the nodes. Pass them to clients too. */
-  readonly ports: ClusterPorts;
+export class Cluster extends NodeCluster<Member> {
   readonly #options: Omit<ClusterOptions, 'ports'>;
-  readonly #members = new Map<NodeId, Member>();
 
   constructor(options: Omit<ClusterOptions, 'ports'>, ports: ClusterPorts) {
-    this.hub = new MemHub({ timers: ports.timers, random: ports.random });
-    this.ports = ports;
+    super({ ports, config: { clusterName: 'test', ...options.config }, logger: options.logger });
     this.#options = options;
   }
 
@@ -141,21 +314,7 @@ export class Cluster {
       await node.addLearner(id, addressOf(id));
     }
     const { lastLogIndex } = node.metrics();
-    await Promise.all(
-      [...ids, ...learners].map((id) => this.node(id).wait().appliedIndexAtLeast(Math.max(2, lastLogIndex))),
-    );
-  }
-
-  get ids(): readonly NodeId[] {
-    return [...this.#members.keys()];
-  }
-
-  member(id: NodeId): Member {
-    const member = this.#members.get(id);
-    if (member === undefined) {
-      throw new Error(`there is no node ${id}`);
-    }
-    return member;
+    await this.applied(Math.max(2, lastLogIndex), [...ids, ...learners]);
   }
 
   node(id: NodeId): KvNode {
@@ -169,7 +328,7 @@ export class Cluster {
 
   /** Starts a node with its existing stores, or as a new node. */
   async startNode(id: NodeId, { isNew = false, address = addressOf(id) }: StartOptions = {}): Promise<KvNode> {
-    const known = isNew ? undefined : this.#members.get(id);
+    const known = isNew ? undefined : this.members.find((member) => member.id === id);
     const stores = {
       logStore: known?.logStore ?? new MemLogStore(),
       snapshotStore: known?.snapshotStore ?? new MemSnapshotStore(),
@@ -178,22 +337,14 @@ export class Cluster {
     const stateMachine = this.#makeStateMachine(id, journal);
     const plain: MemberParts = { ...stores, stateMachine, network: this.hub.network(address) };
     const parts = this.#options.adapt?.(plain, id) ?? plain;
-    const node = await new ConsensusNodeBuilder<KvRequest, KvResponse>(id, address)
-      .withConfig({
-        ...TEST_CONFIG,
-        ...(this.ports.timers === systemTimers && REAL_TIME_CONFIG),
-        ...this.#options.config,
-      })
-      .withPorts(this.ports)
-      .withLogger(this.#options.logger ?? SILENT)
-      .buildWith(parts, parts.stateMachine, parts.network);
-    this.#members.set(id, { id, address, node, stateMachine, journal, ...stores });
+    const node = await this.build(id, {
+      storage: parts,
+      stateMachine: parts.stateMachine,
+      network: parts.network,
+      address,
+    });
+    this.register({ id, address, node, stateMachine, journal, ...stores });
     return node;
-  }
-
-  /** Stops a node without transferring leadership, which looks like a crash to its peers. */
-  async stop(id: NodeId): Promise<void> {
-    await this.node(id).raft.shutdown();
   }
 
   /** Stops a node and starts it from its stores. */
@@ -202,52 +353,9 @@ export class Cluster {
     return await this.startNode(id);
   }
 
-  isolate(id: NodeId): void {
-    this.hub.isolate(addressOf(id));
-  }
-
-  /** Makes the node accept all messages without responding. */
-  hang(id: NodeId): void {
-    this.hub.hang(addressOf(id));
-  }
-
-  cut(from: NodeId, to: NodeId): void {
-    this.hub.cut(addressOf(from), addressOf(to));
-  }
-
-  heal(id?: NodeId): void {
-    if (id === undefined) {
-      this.hub.heal();
-    } else {
-      this.hub.heal(addressOf(id));
-    }
-  }
-
   /** Resolves with the first of these nodes to become the leader. */
   async leader(among: readonly NodeId[] = this.ids): Promise<KvNode> {
-    const abort = new AbortController();
-    const { signal } = abort;
-    try {
-      return await Promise.any(
-        among.map(async (id) => {
-          const node = this.node(id);
-          await node.wait(undefined, { signal }).metrics(() => node.isLeader(), 'this node to lead');
-          return node;
-        }),
-      );
-    } finally {
-      abort.abort();
-    }
-  }
-
-  /** Resolves when each of these nodes has applied at least this index. */
-  async applied(index: number, among: readonly NodeId[] = this.ids): Promise<void> {
-    await Promise.all(among.map((id) => this.node(id).wait().appliedIndexAtLeast(index)));
-  }
-
-  async close(): Promise<void> {
-    this.hub.heal();
-    await Promise.all(this.ids.map((id) => this.stop(id)));
+    return (await this.elected(among)).node;
   }
 
   #makeStateMachine(id: NodeId, journal: AppliedRequest[]): Member['stateMachine'] {
@@ -267,11 +375,6 @@ export class Cluster {
       },
     });
   }
-}
-
-/** Returns the address of a cluster node. */
-export function addressOf(id: NodeId): string {
-  return `n${id}:1`;
 }
 
 /** Writes `count` requests one after the other; the values are 1 to `count`. */

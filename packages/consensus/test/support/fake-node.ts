@@ -1,28 +1,25 @@
-/** Complete runtimes on fake ports: a single node with scripted peers, or a cluster in virtual time. */
+/** Complete nodes whose stores and state machine a test can hold or fail, alone or in a `NodeCluster`. */
 
 import { TEST_SEED } from '../../../../test/support/random.ts';
 import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
 import { requestIn, wrapPlain } from '../../src/codec/session-bytes.ts';
-import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
+import type { ConsensusConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode } from '../../src/core/membership/membership.ts';
-import { Runtime } from '../../src/engine/runtime.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
+import type { Runtime } from '../../src/engine/runtime.ts';
+import type { ConsensusNode } from '../../src/node/consensus-node.ts';
+import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import type { Network } from '../../src/ports/network.ts';
 import { MemLogStore } from '../../src/storage/memory/index.ts';
 import type { NodeEvent } from '../../src/telemetry/events.ts';
+import { addressOf, NodeCluster, VIRTUAL_TIME_CONFIG } from './cluster.ts';
 import { RecordingLogger, RecordingObserver, SeededRandom, textCodec } from './fake-ports.ts';
 import { encodeText, FakeStateMachine } from './fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from './fake-stores.ts';
 import { FakeTime } from './fake-time.ts';
 
-const FAKE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
-  heartbeatIntervalMs: 50,
-  electionTimeoutMinMs: 300,
-  electionTimeoutMaxMs: 600,
-  proposeTimeoutMs: 5000,
-});
+const FAKE_CONFIG: Partial<ConsensusConfig> = Object.freeze({ ...VIRTUAL_TIME_CONFIG, proposeTimeoutMs: 5000 });
 
 export interface FakeNodeOptions {
   readonly nodeId?: NodeId;
@@ -43,7 +40,7 @@ export class FakeNode {
   readonly observer: RecordingObserver = new RecordingObserver();
   readonly events: NodeEvent[] = [];
   readonly #random: SeededRandom;
-  #runtime: Runtime | null = null;
+  #node: ConsensusNode<unknown, unknown> | null = null;
 
   constructor(options: FakeNodeOptions) {
     this.id = options.nodeId ?? 1;
@@ -52,11 +49,15 @@ export class FakeNode {
     this.#random = new SeededRandom((options.seed ?? TEST_SEED) * 1000 + this.id);
   }
 
-  get runtime(): Runtime {
-    if (this.#runtime === null) {
+  get node(): ConsensusNode<unknown, unknown> {
+    if (this.#node === null) {
       throw new Error(`node ${this.id} was not started`);
     }
-    return this.#runtime;
+    return this.#node;
+  }
+
+  get runtime(): Runtime {
+    return this.node.raft.runtime;
   }
 
   get isLeader(): boolean {
@@ -65,26 +66,17 @@ export class FakeNode {
 
   async start(network: Network = this.options.network): Promise<Runtime> {
     const { time, config } = this.options;
-    const starting = Runtime.start({
-      nodeId: this.id,
-      address: addressOf(this.id),
-      config: resolveConfig({ ...FAKE_CONFIG, ...config }),
-      logStore: this.logStore,
-      snapshotStore: this.snapshotStore,
-      stateMachine: this.stateMachine,
-      codec: textCodec,
-      network,
-      clock: time,
-      timers: time,
-      random: this.#random,
-      logger: this.logger,
-      observer: this.observer,
-      onStartProgress: () => undefined,
-    });
-    const runtime = await drive(time, starting);
-    runtime.context.events.listen((event) => this.events.push(event));
-    this.#runtime = runtime;
-    return runtime;
+    const { logStore, snapshotStore } = this;
+    const starting = new ConsensusNodeBuilder(this.id, addressOf(this.id))
+      .withConfig({ ...FAKE_CONFIG, ...config })
+      .withCodec(textCodec)
+      .withPorts({ clock: time, timers: time, random: this.#random })
+      .withLogger(this.logger)
+      .withObserver(this.observer)
+      .buildWith({ logStore, snapshotStore }, this.stateMachine, network);
+    this.#node = await drive(time, starting);
+    this.runtime.context.events.listen((event) => this.events.push(event));
+    return this.runtime;
   }
 
   /** Queues a proposal for the next step. */
@@ -153,28 +145,31 @@ export interface FakeClusterOptions {
   readonly wrap?: (network: Network, id: NodeId) => Network;
 }
 
-/** Nodes on one virtual clock, over the memory network. */
-export class FakeCluster {
-  readonly time: FakeTime = new FakeTime();
-  readonly hub: MemHub;
-  readonly nodes: Map<NodeId, FakeNode> = new Map<NodeId, FakeNode>();
+/** Fake nodes on a clock that the test advances. */
+export class FakeCluster extends NodeCluster<FakeNode> {
+  readonly time: FakeTime;
   readonly #options: FakeClusterOptions;
 
   constructor(options: FakeClusterOptions = {}) {
+    const time = new FakeTime();
+    super({
+      ports: { clock: time, timers: time, random: new SeededRandom(options.seed ?? TEST_SEED) },
+      steppedTime: time,
+    });
+    this.time = time;
     this.#options = options;
-    this.hub = new MemHub({ timers: this.time, random: new SeededRandom(options.seed ?? TEST_SEED) });
+  }
+
+  get nodes(): ReadonlyMap<NodeId, FakeNode> {
+    return new Map(this.members.map((node) => [node.id, node]));
   }
 
   node(id: NodeId): FakeNode {
-    const node = this.nodes.get(id);
-    if (node === undefined) {
-      throw new Error(`there is no node ${id}`);
-    }
-    return node;
+    return this.member(id);
   }
 
   get leader(): FakeNode {
-    const leaders = [...this.nodes.values()].filter(({ isLeader }) => isLeader);
+    const leaders = this.members.filter(({ isLeader }) => isLeader);
     const [leader] = leaders.sort((a, b) => b.runtime.status.term - a.runtime.status.term);
     if (leader === undefined) {
       throw new Error('there is no leader');
@@ -184,16 +179,15 @@ export class FakeCluster {
 
   get followers(): FakeNode[] {
     const { leader } = this;
-    return [...this.nodes.values()].filter((node) => node !== leader);
+    return this.members.filter((node) => node !== leader);
   }
 
   async add(id: NodeId): Promise<FakeNode> {
     const { configOf, seed = TEST_SEED } = this.#options;
     const config = { ...this.#options.config, ...configOf?.(id) };
     const node = new FakeNode({ nodeId: id, time: this.time, network: this.#network(id), config, seed });
-    this.nodes.set(id, node);
     await node.start();
-    return node;
+    return this.register(node);
   }
 
   /** Starts a stopped node again from its stores. */
@@ -214,26 +208,14 @@ export class FakeCluster {
     const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
     await drive(this.time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     runtime.group.post({ type: 'elect' });
-    await this.time.until(() =>
-      [...this.nodes.values()].every(({ runtime: { appliedLogId } }) => appliedLogId.index >= 2),
-    );
+    await this.time.until(() => this.members.every(({ runtime: { appliedLogId } }) => appliedLogId.index >= 2));
     return this;
   }
 
-  /** Advances time until one of these nodes is the leader. */
-  async elected(ids: readonly NodeId[] = [...this.nodes.keys()]): Promise<FakeNode> {
-    const leaderOf = (): FakeNode | undefined => ids.map((id) => this.node(id)).find(({ isLeader }) => isLeader);
-    await this.time.until(() => leaderOf() !== undefined);
-    const leader = leaderOf();
-    if (leader === undefined) {
-      throw new Error('there is no leader');
-    }
-    return leader;
-  }
-
-  async close(): Promise<void> {
+  /** Also releases all held calls. No time passes. */
+  override async close(): Promise<void> {
     this.hub.heal();
-    for (const node of this.nodes.values()) {
+    for (const node of this.members) {
       for (const { gate } of [node.logStore, node.snapshotStore, node.stateMachine]) {
         gate.release();
       }
@@ -245,10 +227,6 @@ export class FakeCluster {
     const network = this.hub.network(addressOf(id));
     return this.#options.wrap?.(network, id) ?? network;
   }
-}
-
-function addressOf(id: NodeId): string {
-  return `n${id}:1`;
 }
 
 export function basicNode(id: NodeId): BasicNode {

@@ -143,10 +143,13 @@ describe('ChangeQueue', () => {
 
 test('drops a request that is aborted before it is proposed, and aborts an entry with its last caller', async () => {
   const proposed: { request: Request; signal: AbortSignal | undefined }[] = [];
-  const queue = new ChangeQueue((request, signal) => {
-    proposed.push({ request, signal });
-    return new Promise(() => undefined);
-  }, new FakeTime({ immediates: 'real' }));
+  const queue = new ChangeQueue(
+    (request, signal) => {
+      proposed.push({ request, signal });
+      return new Promise(() => undefined);
+    },
+    new FakeTime({ immediates: 'real' }),
+  );
   const callers = [new AbortController(), new AbortController(), new AbortController()] as const;
   const [early] = callers.map(({ signal }, index) => queue.propose(revoke(BigInt(index)), signal));
   callers[0].abort();

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { Random } from '../../../../test/support/random.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { startCompactor } from '../../src/client/compactor.ts';
 import type { Request, SingleRequest } from '../../src/core/requests.ts';
 import { StateReader } from '../../src/core/state.ts';

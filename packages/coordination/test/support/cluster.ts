@@ -2,12 +2,13 @@
  * Complete nodes in one process, in virtual time that runs freely. The coordination layer runs on manual clocks, one
  * per node.
  */
+
 import type { TestContext } from 'node:test';
-import { type ConsensusNode, ConsensusNodeBuilder } from 'zlayer-consensus';
-import { MemHub } from 'zlayer-consensus/network/memory';
+import type { ConsensusNode } from 'zlayer-consensus';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
+import { NodeCluster } from '../../../consensus/test/support/cluster.ts';
+import { virtualPorts } from '../../../consensus/test/support/fake-ports.ts';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
-import { type VirtualPorts, virtualPorts } from '../../../consensus/test/support/fake-ports.ts';
 import { type Coordination, coordinate } from '../../src/client/coordination.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
@@ -23,25 +24,11 @@ export interface Member {
 
 const CONFIG = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 2000 };
 
-export class Cluster {
-  readonly hub: MemHub = new MemHub();
-  readonly members: readonly Member[];
-
-  private constructor(hub: MemHub, members: readonly Member[]) {
-    this.hub = hub;
-    this.members = members;
-  }
-
+export class Cluster extends NodeCluster<Member> {
   /** Starts three nodes, which stop when the test ends. */
   static async start(t: TestContext): Promise<Cluster> {
-    const hub = new MemHub();
-    const members = await Promise.all([1, 2, 3].map((id) => startMember(hub, id, virtualPorts(t))));
-    const cluster = new Cluster(hub, members);
-    t.after(async () => {
-      hub.heal();
-      // Stop without a leadership transfer, since all nodes are stopping.
-      await Promise.all(members.map(({ node }) => node.raft.shutdown()));
-    });
+    const cluster = new Cluster({ ports: virtualPorts(t), config: CONFIG, test: t });
+    const members = await Promise.all([1, 2, 3].map((id) => cluster.#startMember(id)));
     const peers = members.map(({ node }) => node.address);
     await Promise.all(members.map(({ node }) => node.bootstrapIfNeeded({ peers })));
     return cluster;
@@ -49,18 +36,7 @@ export class Cluster {
 
   /** Resolves with the first of these members that is the leader. */
   async leader(among: readonly Member[] = this.members): Promise<Member> {
-    const abort = new AbortController();
-    const { signal } = abort;
-    try {
-      return await Promise.any(
-        among.map(async (member) => {
-          await member.node.wait(undefined, { signal }).metrics(() => member.node.isLeader());
-          return member;
-        }),
-      );
-    } finally {
-      abort.abort();
-    }
+    return await this.elected(among.map(({ id }) => id));
   }
 
   /** Resolves with the leader and the two followers. */
@@ -72,15 +48,12 @@ export class Cluster {
     }
     return [leader, second, third];
   }
-}
 
-async function startMember(hub: MemHub, id: number, ports: VirtualPorts): Promise<Member> {
-  const state = memoryStateMachine(ports);
-  const address = `n${id}:1`;
-  const node = await new ConsensusNodeBuilder(id, address)
-    .withConfig(CONFIG)
-    .withPorts(ports)
-    .buildWith(new MemStorage(), state, hub.network(address));
-  const time = new FakeTime({ immediates: 'real' });
-  return { id, node, state, time, keys: coordinate(node, state, { clock: time, timers: time, random: ports.random }) };
+  async #startMember(id: number): Promise<Member> {
+    const state = memoryStateMachine(this.ports);
+    const node = await this.build(id, { storage: new MemStorage(), stateMachine: state });
+    const time = new FakeTime({ immediates: 'real' });
+    const keys = coordinate(node, state, { clock: time, timers: time, random: this.ports.random });
+    return this.register({ id, node, state, time, keys });
+  }
 }

@@ -3,8 +3,8 @@
  * entries, lagging and paused nodes, and clock drift.
  */
 import { IndeterminateError, NotLeaderError, type ProposeOptions } from 'zlayer-consensus';
-import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Random } from '../../../../test/support/random.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Request, Response } from '../../src/core/requests.ts';
 import type { LeaseNode } from '../../src/lease/lease-clock.ts';
 import type { Machine } from './machines.ts';

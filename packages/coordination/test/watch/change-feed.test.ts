@@ -10,7 +10,10 @@ import { bytes, put } from '../support/bytes.ts';
 
 test('unregisters a watch that ends before its first read', async () => {
   const tables = new MemoryTables();
-  const feed = new ChangeFeed({ timers: new FakeTime({ immediates: 'real' }), readState: (read) => read(new StateReader(tables)) });
+  const feed = new ChangeFeed({
+    timers: new FakeTime({ immediates: 'real' }),
+    readState: (read) => read(new StateReader(tables)),
+  });
   /** Counts how often the feed reads the state to deliver a change. */
   const reads = (): number => {
     const response = applyRequest(tables, put('b', ''));
@@ -36,7 +39,10 @@ test('unregisters a watch that ends before its first read', async () => {
 
 test('ends a pending watch on return() and does not register it again', async () => {
   const tables = new MemoryTables();
-  const feed = new ChangeFeed({ timers: new FakeTime({ immediates: 'real' }), readState: (read) => read(new StateReader(tables)) });
+  const feed = new ChangeFeed({
+    timers: new FakeTime({ immediates: 'real' }),
+    readState: (read) => read(new StateReader(tables)),
+  });
   const watched = feed.watch({ key: bytes('a') }, {});
   const next = watched.next();
   await watched.return?.();
@@ -58,7 +64,10 @@ describe('watches that start at a past revision', () => {
         }
       }
     }
-    const feed = new ChangeFeed({ timers: new FakeTime({ immediates: 'real' }), readState: (query) => query(new CountingReader(tables)) });
+    const feed = new ChangeFeed({
+      timers: new FakeTime({ immediates: 'real' }),
+      readState: (query) => query(new CountingReader(tables)),
+    });
     return { tables, feed, read };
   }
 

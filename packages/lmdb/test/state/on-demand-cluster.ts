@@ -1,15 +1,13 @@
 /** Complete nodes with `snapshotOnDemand` on real directories. Their states reveal a lost or duplicated entry. */
+
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import type { ConsensusConfig } from '../../../consensus/src/config.ts';
-import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
-import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
 import { type DurableStorage, openDurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { addressOf, NodeCluster, REAL_TIME } from '../../../consensus/test/support/cluster.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 
 export interface Member {
@@ -30,7 +28,6 @@ export interface MemberOptions {
 
 /** Purges the log every 20 entries, but after a snapshot only once the log is about as large as the state. */
 const CONFIG: Partial<ConsensusConfig> = Object.freeze({
-  ...REAL_TIME_CONFIG,
   snapshotLogsSinceLast: 20,
   snapshotLogBytesSinceLast: 0,
   maxInSnapshotLogToKeep: 0,
@@ -38,20 +35,9 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   minFreeDiskBytes: 0,
 });
 
-export class OnDemandCluster {
-  readonly hub: MemHub = new MemHub();
-  readonly #path = mkdtempSync(join(tmpdir(), 'zlayer-on-demand-'));
-  readonly #members: Member[] = [];
-
-  constructor(context: TestContext) {
-    context.after(async () => {
-      await Promise.all(this.#members.map(({ node }) => node.raft.shutdown()));
-      rmSync(this.#path, { recursive: true });
-    });
-  }
-
-  at(name: string): string {
-    return join(this.#path, name);
+export class OnDemandCluster extends NodeCluster<Member> {
+  constructor(test: TestContext) {
+    super({ ports: REAL_TIME, config: CONFIG, test });
   }
 
   async start(id: number, options: MemberOptions = {}): Promise<Member> {
@@ -69,11 +55,8 @@ export class OnDemandCluster {
         return total;
       },
     });
-    const node = await new ConsensusNodeBuilder<number, number>(id, addressOf(id))
-      .withConfig({ ...CONFIG, ...config })
-      .buildWith(storage, machine, this.hub.network(addressOf(id)));
-    this.#members.push({ node, machine, storage });
-    return { node, machine, storage };
+    const node = await this.build(id, { storage, stateMachine: machine, config });
+    return this.register({ node, machine, storage });
   }
 
   async single(options: MemberOptions = {}): Promise<Member> {
@@ -89,10 +72,6 @@ export class OnDemandCluster {
     await members[0].node.addVoter(3, addressOf(3));
     return members;
   }
-}
-
-export function addressOf(id: number): string {
-  return `n${id}:1`;
 }
 
 export async function count({ node }: Member, times: number): Promise<void> {

@@ -19,17 +19,11 @@ import {
   verifyStorage,
 } from '../../../consensus/src/offline/index.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { addressOf } from '../../../consensus/test/support/cluster.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { openStateReader } from '../../src/index.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
-import {
-  addressOf,
-  assertTotal,
-  count,
-  countUntilPurged,
-  OnDemandCluster,
-  snapshotFiles,
-} from './on-demand-cluster.ts';
+import { assertTotal, count, countUntilPurged, OnDemandCluster, snapshotFiles } from './on-demand-cluster.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
 test('purges the log without a snapshot, but never beyond the state on disk', async (context) => {

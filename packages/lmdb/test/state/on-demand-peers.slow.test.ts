@@ -5,8 +5,8 @@ import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { encodeRegistration, putSessionHeader } from '../../../consensus/src/codec/session-bytes.ts';
 import type { DurableStorage } from '../../../consensus/src/storage/data-directory.ts';
+import { addressOf } from '../../../consensus/test/support/cluster.ts';
 import {
-  addressOf,
   assertTotal,
   count,
   countDuring,

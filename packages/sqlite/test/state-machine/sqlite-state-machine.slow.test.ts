@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
-import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
-import { MemHub } from 'zlayer-consensus/network/memory';
-import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { type ConsensusConfig, type ConsensusNode, openDurableStorage } from 'zlayer-consensus';
+import { NodeCluster, REAL_TIME } from '../../../consensus/test/support/cluster.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
@@ -18,32 +15,17 @@ interface Member {
 }
 
 /** Starts nodes in a temporary directory. */
-class Cluster {
-  readonly #directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
-  readonly #hub = new MemHub();
-  readonly #config: Partial<ConsensusConfig>;
-  readonly #nodes: ConsensusNode<Uint8Array, ApplyOutcome>[] = [];
-
-  constructor(t: TestContext, config: Partial<ConsensusConfig> = {}) {
-    this.#config = { ...REAL_TIME_CONFIG, ...config };
-    t.after(async () => {
-      await Promise.all(this.#nodes.map((node) => node.shutdown()));
-      rmSync(this.#directory, { recursive: true });
-    });
-  }
-
-  path(id: number): string {
-    return join(this.#directory, `${id}.db`);
+class Cluster extends NodeCluster<Member> {
+  constructor(test: TestContext, config: Partial<ConsensusConfig> = {}) {
+    super({ ports: REAL_TIME, config, test });
   }
 
   async start(id: number): Promise<Member> {
-    const storage = await openDurableStorage({ directory: join(this.#directory, `${id}`) });
-    const state = new SqliteStateMachine(this.path(id));
-    const builder = new ConsensusNodeBuilder<Uint8Array, ApplyOutcome>(id, `node-${id}`).withConfig(this.#config);
-    const node = await builder.buildWith(storage, state, this.#hub.network(`node-${id}`));
+    const storage = await openDurableStorage({ directory: this.at(`${id}`) });
+    const state = new SqliteStateMachine(this.at(`${id}.db`));
+    const node = await this.build<Uint8Array, ApplyOutcome, unknown>(id, { storage, stateMachine: state });
     state.connect(node);
-    this.#nodes.push(node);
-    return { node, state };
+    return this.register({ node, state });
   }
 }
 
@@ -79,8 +61,8 @@ describe('a SQLite database on three nodes', () => {
     const restarted = await cluster.start(3);
     assert.deepEqual(await Promise.all([first, second, restarted].map(balanceOn)), [91, 91, 91]);
     await Promise.all([first, second, restarted].map(({ node }) => node.shutdown()));
-    assert.deepEqual(readFileSync(cluster.path(2)), readFileSync(cluster.path(1)));
-    assert.deepEqual(readFileSync(cluster.path(3)), readFileSync(cluster.path(1)));
+    assert.deepEqual(readFileSync(cluster.at('2.db')), readFileSync(cluster.at('1.db')));
+    assert.deepEqual(readFileSync(cluster.at('3.db')), readFileSync(cluster.at('1.db')));
   });
 
   test('is copied to a node that joins after compaction, and survives a restart', async (t) => {
@@ -103,7 +85,7 @@ describe('a SQLite database on three nodes', () => {
     // Read first, because acknowledged writes may not be applied on every node yet.
     assert.deepEqual(await Promise.all(restarted.map(balanceOn)), [33, 33]);
     await Promise.all(restarted.map(({ node }) => node.shutdown()));
-    assert.deepEqual(readFileSync(cluster.path(2)), readFileSync(cluster.path(1)));
+    assert.deepEqual(readFileSync(cluster.at('2.db')), readFileSync(cluster.at('1.db')));
   });
 
   test('takes snapshots while batches conflict', async (t) => {
@@ -145,7 +127,7 @@ describe('a SQLite database on three nodes', () => {
     for (let count = 0; count < 24; count += 1) {
       await state.transaction((writer) => writer.exec(insert));
     }
-    assert.ok(statSync(`${cluster.path(1)}-wal`).size < 450 * 4120);
+    assert.ok(statSync(`${cluster.at('1.db')}-wal`).size < 450 * 4120);
   });
 
   test('splits a batch that exceeds maxRequestBytes, and rejects a single transaction that does', async (t) => {

@@ -1,9 +1,7 @@
 /**
- * An in-process network with fault injection, for tests.
+ * An in-process network, for tests and demos.
  *
  * @module zlayer-consensus/network/memory
  */
 
-export type { MemHubOptions } from './mem-hub.ts';
 export { MemHub, MemNetwork } from './mem-hub.ts';
-export type { MemDelay, MemMessageFilter } from './mem-router.ts';

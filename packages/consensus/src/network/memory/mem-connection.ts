@@ -2,7 +2,6 @@
 
 import { IndeterminateError, PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { toRemoteFailure } from '../../codec/remote-error.ts';
-import { entryBytes } from '../../core/entry.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import {
@@ -16,7 +15,7 @@ import {
   type PeerResponse,
 } from '../../ports/network.ts';
 import type { MemEndpoint, MemRouter } from './mem-router.ts';
-import { linkCutError, noNodeError, PendingCalls, transmit } from './mem-router.ts';
+import { linkCutError, noNodeError, PendingCalls } from './mem-router.ts';
 
 export interface MemConnectionOptions {
   readonly router: MemRouter;
@@ -32,9 +31,6 @@ interface Rejection {
   readonly own: LocalIdentity;
   readonly error: PeerRefusedError;
 }
-
-/** The assumed size of a message, excluding its entries. */
-const MESSAGE_BYTES = 64;
 
 export class MemConnection implements PeerConnection {
   readonly #router: MemRouter;
@@ -103,14 +99,13 @@ export class MemConnection implements PeerConnection {
   }
 
   #sendThroughFaults(message: Message): boolean {
-    const decision = this.#router.filter?.(envelopeTo(this.#peer, this.#own.inbound.identity()), message) ?? 'deliver';
-    if (decision === 'drop') {
-      return true;
-    }
-    const result =
-      decision === 'unreachable'
-        ? decision
-        : this.#router.route(this.#own.addr, this.#peer.addr, messageBytes(message), () => this.#deliver(message));
+    const result = this.#router.send({
+      from: this.#own.addr,
+      to: this.#peer.addr,
+      envelope: envelopeTo(this.#peer, this.#own.inbound.identity()),
+      message,
+      deliver: () => this.#deliver(message),
+    });
     if (result === 'unreachable') {
       this.#report(linkCutError(this.#own.addr, this.#peer.addr));
     }
@@ -139,14 +134,17 @@ export class MemConnection implements PeerConnection {
       this.#events.onMessage(message);
       return;
     }
-    if (this.#router.filter !== null && this.#router.filter(this.#replyEnvelope(), message) !== 'deliver') {
-      return;
-    }
     // A lost reply is not reported, because the sender cannot distinguish it from a slow one.
-    this.#router.route(this.#peer.addr, this.#own.addr, messageBytes(message), () => {
-      if (!this.#isClosed) {
-        this.#events.onMessage(message);
-      }
+    this.#router.send({
+      from: this.#peer.addr,
+      to: this.#own.addr,
+      envelope: this.#replyEnvelope(),
+      message,
+      deliver: () => {
+        if (!this.#isClosed) {
+          this.#events.onMessage(message);
+        }
+      },
     });
   }
 
@@ -173,11 +171,11 @@ export class MemConnection implements PeerConnection {
   }
 
   async #transmit(bytes: number, signal: AbortSignal): Promise<void> {
-    await transmit({ router: this.#router, from: this.#own.addr, to: this.#peer.addr, bytes, signal });
+    await this.#router.transmit({ from: this.#own.addr, to: this.#peer.addr, bytes, signal });
   }
 
   async #transmitBack(signal: AbortSignal): Promise<void> {
-    await transmit({ router: this.#router, from: this.#peer.addr, to: this.#own.addr, bytes: 0, signal });
+    await this.#router.transmit({ from: this.#peer.addr, to: this.#own.addr, bytes: 0, signal });
   }
 
   /** Returns the endpoint at the peer's address. Throws if there is none, or it rejects this node. */
@@ -222,13 +220,6 @@ export class MemConnection implements PeerConnection {
     const peer = this.#admittedBy?.inbound.identity() ?? own;
     return envelopeTo({ ...own, addr: this.#own.addr }, peer);
   }
-}
-
-function messageBytes(message: Message): number {
-  if (message.type !== 'append-request') {
-    return MESSAGE_BYTES;
-  }
-  return message.entries.reduce((sum, entry) => sum + entryBytes(entry), MESSAGE_BYTES);
 }
 
 function isSameIdentity(a: LocalIdentity, b: LocalIdentity): boolean {

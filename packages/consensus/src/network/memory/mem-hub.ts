@@ -1,7 +1,5 @@
 /** The in-process network for tests, demos and simulations: a hub, and the `Network` that it gives each node. */
 import { UnreachableError } from '../../base/errors.ts';
-import { checkOptions } from '../../base/validation.ts';
-import type { Random, Timers } from '../../ports/clock.ts';
 import type {
   HandshakeOptions,
   HandshakeResponse,
@@ -12,33 +10,13 @@ import type {
   PeerEvents,
 } from '../../ports/network.ts';
 import { MemConnection } from './mem-connection.ts';
-import {
-  type MemDelay,
-  MemEndpoint,
-  type MemMessageFilter,
-  MemRouter,
-  noNodeError,
-  PendingCalls,
-  transmit,
-} from './mem-router.ts';
-
-/** Options for `MemHub`. They matter only for fault injection. */
-export interface MemHubOptions {
-  /** Required for `delay`. */
-  readonly timers?: Timers;
-  /** Required for `delay`, `drop` and `duplicate`. */
-  readonly random?: Random;
-  /** The queue limit for one hanging or delayed peer, in bytes. Default 16 MiB. */
-  readonly maxQueueBytes?: number;
-}
-
-const DEFAULT_MAX_QUEUE_BYTES = 16 * 1024 * 1024;
+import { MemEndpoint, MemRouter, noNodeError, PendingCalls } from './mem-router.ts';
 
 /**
  * Connects the nodes of one cluster within a process. `network(addr)` creates the `Network` of each node.
  *
- * Without faults, a message is passed by reference to the other node's handler before `send` returns, with no encoding
- * and no timers. With a seeded `random` and simulated `timers`, every fault is reproducible.
+ * A message is passed by reference to the other node's handler before `send` returns, with no encoding and no timers.
+ * Links can be cut. For delays, loss and other faults, use `FaultHub` from `zlayer-consensus-testing`.
  *
  * @example
  * ```ts
@@ -50,82 +28,38 @@ const DEFAULT_MAX_QUEUE_BYTES = 16 * 1024 * 1024;
  * ```
  */
 export class MemHub {
-  readonly #router: MemRouter;
-
-  constructor(options: MemHubOptions = {}) {
-    checkOptions('MemHub', options, { timers: true, random: true, maxQueueBytes: true });
-    this.#router = new MemRouter({
-      timers: options.timers ?? null,
-      random: options.random ?? null,
-      maxQueueBytes: options.maxQueueBytes ?? DEFAULT_MAX_QUEUE_BYTES,
-    });
-  }
+  /** @hidden `FaultHub` replaces the router. */
+  protected readonly router: MemRouter = new MemRouter();
 
   /**
    * Creates the network of one node. A restarted node needs a new network, after its old one was closed.
    * @param addr Any string that is unique within the hub.
    */
   network(addr: string): MemNetwork {
-    return new MemNetwork(this.#router, addr);
+    return new MemNetwork(this.router, addr);
   }
 
   /** Cuts all links to and from an address. Senders get an `UNREACHABLE` error immediately. */
   isolate(addr: string): void {
-    this.#router.isolate(addr);
+    this.router.isolate(addr);
   }
 
   /**
    * Cuts the link between two addresses, or only from `from` to `to` with `oneWay`. Senders get an error immediately.
    */
   cut(from: string, to: string, options: { readonly oneWay?: boolean } = {}): void {
-    this.#router.cut(from, to);
+    this.router.cut(from, to);
     if (options.oneWay !== true) {
-      this.#router.cut(to, from);
+      this.router.cut(to, from);
     }
   }
 
-  /** Makes an address accept packets but never respond, like a stopped process. `heal` delivers the queued packets. */
-  hang(addr: string): void {
-    this.#router.hang(addr);
-  }
-
-  /**
-   * Delays all packets. `null` ends the delay.
-   * @throws TypeError if the hub has no `timers` or no `random`
-   */
-  delay(delay: MemDelay | null): void {
-    this.#router.delay(delay);
-  }
-
-  /**
-   * Drops packets silently.
-   * @param rate The probability, from 0 to 1.
-   * @throws TypeError if the hub has no `random`
-   */
-  drop(rate: number): void {
-    this.#router.drop(rate);
-  }
-
-  /**
-   * Delivers messages twice.
-   * @param rate The probability, from 0 to 1.
-   * @throws TypeError if the hub has no `random`
-   */
-  duplicate(rate: number): void {
-    this.#router.duplicate(rate);
-  }
-
-  /** Passes every Raft message and reply to `filter`; `null` removes it. Requests and snapshots are not filtered. */
-  filter(filter: MemMessageFilter | null): void {
-    this.#router.setFilter(filter);
-  }
-
-  /** Ends all faults or, with `addr`, only the `isolate`, `cut` and `hang` faults that involve that address. */
+  /** Ends all faults or, with `addr`, only those of that address. */
   heal(addr?: string): void {
     if (addr === undefined) {
-      this.#router.healAll();
+      this.router.healAll();
     } else {
-      this.#router.healAddr(addr);
+      this.router.healAddr(addr);
     }
   }
 }
@@ -191,7 +125,7 @@ export class MemNetwork implements Network {
     addr: string,
     { signal, caller }: HandshakeOptions,
   ): Promise<HandshakeResponse> {
-    await transmit({ router: this.#router, from: own.addr, to: addr, bytes: 0, signal });
+    await this.#router.transmit({ from: own.addr, to: addr, bytes: 0, signal });
     const target = this.#router.find(addr);
     if (target === null) {
       throw noNodeError(addr);
@@ -200,7 +134,7 @@ export class MemNetwork implements Network {
       await target.inbound.callBack(caller, { signal });
     }
     const response = target.inbound.handshakeResponse();
-    await transmit({ router: this.#router, from: addr, to: own.addr, bytes: 0, signal });
+    await this.#router.transmit({ from: addr, to: own.addr, bytes: 0, signal });
     return response;
   }
 

@@ -1,71 +1,45 @@
 /**
- * Routes packets between the nodes of a `MemHub`, and injects faults. Without faults, a message bypasses the router
- * after checking one flag.
+ * Routes packets between the nodes of a `MemHub`, unless their link is cut. While no link is cut, a message bypasses
+ * the router after checking one flag. The testing package adds other faults in a subclass.
  */
-import { BusyError, ConfigError, IndeterminateError, UnreachableError } from '../../base/errors.ts';
+import { ConfigError, IndeterminateError, UnreachableError } from '../../base/errors.ts';
 import type { Message } from '../../core/message.ts';
-import type { Random, Timers } from '../../ports/clock.ts';
 import type { Envelope, InboundHandler } from '../../ports/network.ts';
 
-interface MemRouterOptions {
-  readonly timers: Timers | null;
-  readonly random: Random | null;
-  readonly maxQueueBytes: number;
-}
-
-/** The delivery delay, drawn uniformly from `[minMs, maxMs]` for each message. */
-export interface MemDelay {
-  readonly minMs: number;
-  readonly maxMs: number;
-  /** If true, messages arrive in the order in which they were sent. Default `true`. */
-  readonly keepOrder?: boolean;
-}
-
-/**
- * - `sent`: the packet was delivered, or will be.
- * - `lost`: the packet was dropped silently.
- * - `full`: the queue for this peer is full.
- * - `unreachable`: the link is cut, which the sender can observe.
- */
-type RouteResult = 'sent' | 'lost' | 'full' | 'unreachable';
-
-interface Delivery {
-  readonly bytes: number;
+/** A Raft message or its reply, between two addresses. */
+export interface MessagePacket {
+  readonly from: string;
+  readonly to: string;
+  readonly envelope: Envelope;
+  readonly message: Message;
+  /** Passes the message to its receiver. */
   readonly deliver: () => void;
 }
 
-/** The queued deliveries for one address, or for one direction of a link. */
-interface DeliveryQueue {
-  bytes: number;
-  readonly deliveries: Delivery[];
+/** A request, a handshake or the response to one, between two addresses. */
+export interface CallPacket {
+  readonly from: string;
+  readonly to: string;
+  readonly bytes: number;
+  readonly signal: AbortSignal;
 }
 
+/**
+ * What the sender of a message observes.
+ * - `sent`: the network has accepted the message, which does not mean that it arrives.
+ * - `full`: the queue for this peer is full.
+ * - `unreachable`: the link is cut.
+ */
+export type SendResult = 'sent' | 'full' | 'unreachable';
+
 export class MemRouter {
-  readonly #options: MemRouterOptions;
   readonly #endpoints = new Map<string, MemEndpoint>();
   readonly #cuts = new Set<string>();
   readonly #isolated = new Set<string>();
-  /** The queue of each address that hangs. */
-  readonly #hanging = new Map<string, DeliveryQueue>();
-  /** The delayed deliveries of each link direction. */
-  readonly #delayed = new Map<string, DeliveryQueue>();
-  #delay: MemDelay | null = null;
-  #dropRate = 0;
-  #duplicateRate = 0;
-  #filter: MemMessageFilter | null = null;
-  #isFaultFree = true;
-
-  constructor(options: MemRouterOptions) {
-    this.#options = options;
-  }
 
   /** True if no fault is active, so that messages can go directly to their target. */
   get isFaultFree(): boolean {
-    return this.#isFaultFree;
-  }
-
-  get filter(): MemMessageFilter | null {
-    return this.#filter;
+    return this.#cuts.size === 0 && this.#isolated.size === 0;
   }
 
   register(endpoint: MemEndpoint): void {
@@ -90,71 +64,34 @@ export class MemRouter {
     return this.#isolated.has(from) || this.#isolated.has(to) || this.#cuts.has(direction(from, to));
   }
 
-  /** Routes a packet of `bytes`. `deliver` is called when it arrives, or twice if it is duplicated. */
-  route(from: string, to: string, bytes: number, deliver: () => void): RouteResult {
+  send({ from, to, deliver }: MessagePacket): SendResult {
     if (this.isCut(from, to)) {
       return 'unreachable';
     }
-    if (this.#happens(this.#dropRate)) {
-      return 'lost';
-    }
-    const hanging = this.#hanging.get(to);
-    if (hanging !== undefined) {
-      return this.#enqueue(hanging, { bytes, deliver }) ? 'sent' : 'full';
-    }
-    const copies = this.#happens(this.#duplicateRate) ? 2 : 1;
-    for (let copy = 0; copy < copies; copy += 1) {
-      if (this.#delay === null) {
-        deliver();
-      } else if (!this.#deliverLater(from, to, bytes, deliver)) {
-        return 'full';
-      }
-    }
+    deliver();
     return 'sent';
+  }
+
+  /**
+   * Resolves when the packet has arrived.
+   * @throws UnreachableError if the link is cut, or the signal's reason
+   */
+  async transmit({ from, to, signal }: CallPacket): Promise<void> {
+    signal.throwIfAborted();
+    if (this.isCut(from, to)) {
+      throw linkCutError(from, to);
+    }
   }
 
   isolate(addr: string): void {
     this.#isolated.add(addr);
-    this.#isFaultFree = false;
   }
 
   cut(from: string, to: string): void {
     this.#cuts.add(direction(from, to));
-    this.#isFaultFree = false;
   }
 
-  hang(addr: string): void {
-    if (!this.#hanging.has(addr)) {
-      this.#hanging.set(addr, { bytes: 0, deliveries: [] });
-    }
-    this.#isFaultFree = false;
-  }
-
-  delay(delay: MemDelay | null): void {
-    this.#require('timers', delay !== null);
-    this.#require('random', delay !== null);
-    this.#delay = delay;
-    this.#updateFaultFree();
-  }
-
-  drop(rate: number): void {
-    this.#require('random', rate > 0);
-    this.#dropRate = rate;
-    this.#updateFaultFree();
-  }
-
-  duplicate(rate: number): void {
-    this.#require('random', rate > 0);
-    this.#duplicateRate = rate;
-    this.#updateFaultFree();
-  }
-
-  setFilter(filter: MemMessageFilter | null): void {
-    this.#filter = filter;
-    this.#updateFaultFree();
-  }
-
-  /** Ends the faults of one address and delivers its queued packets. */
+  /** Ends the faults that involve one address. */
   healAddr(addr: string): void {
     this.#isolated.delete(addr);
     for (const key of [...this.#cuts]) {
@@ -162,80 +99,11 @@ export class MemRouter {
         this.#cuts.delete(key);
       }
     }
-    const waiting = this.#hanging.get(addr);
-    this.#hanging.delete(addr);
-    this.#updateFaultFree();
-    for (const { deliver } of waiting?.deliveries ?? []) {
-      deliver();
-    }
   }
 
   healAll(): void {
     this.#cuts.clear();
     this.#isolated.clear();
-    this.#delay = null;
-    this.#dropRate = 0;
-    this.#duplicateRate = 0;
-    this.#filter = null;
-    for (const addr of [...this.#hanging.keys()]) {
-      this.healAddr(addr);
-    }
-    this.#updateFaultFree();
-  }
-
-  #updateFaultFree(): void {
-    const rates = this.#dropRate + this.#duplicateRate;
-    const addressFaults = this.#cuts.size + this.#isolated.size + this.#hanging.size;
-    this.#isFaultFree = rates === 0 && addressFaults === 0 && this.#delay === null && this.#filter === null;
-  }
-
-  #happens(rate: number): boolean {
-    return rate > 0 && this.#options.random !== null && this.#options.random.next() < rate;
-  }
-
-  #require(what: 'timers' | 'random', isNeeded: boolean): void {
-    if (isNeeded && this.#options[what] === null) {
-      throw new TypeError(`this fault needs ${what}: pass { ${what} } to MemHub`);
-    }
-  }
-
-  #enqueue(queue: DeliveryQueue, delivery: Delivery): boolean {
-    // An empty queue accepts a packet of any size.
-    if (queue.deliveries.length > 0 && queue.bytes + delivery.bytes > this.#options.maxQueueBytes) {
-      return false;
-    }
-    queue.bytes += delivery.bytes;
-    queue.deliveries.push(delivery);
-    return true;
-  }
-
-  #deliverLater(from: string, to: string, bytes: number, deliver: () => void): boolean {
-    const key = direction(from, to);
-    const queue = this.#delayed.get(key) ?? { bytes: 0, deliveries: [] };
-    this.#delayed.set(key, queue);
-    const own: Delivery = { bytes, deliver };
-    if (!this.#enqueue(queue, own)) {
-      return false;
-    }
-    const keepOrder = this.#delay?.keepOrder ?? true;
-    this.#setTimer(() => {
-      // To keep the order, each timer delivers the oldest packet, whichever packet it was set for.
-      const index = keepOrder ? 0 : queue.deliveries.indexOf(own);
-      const [next] = queue.deliveries.splice(index, 1);
-      if (next !== undefined) {
-        queue.bytes -= next.bytes;
-        next.deliver();
-      }
-    });
-    return true;
-  }
-
-  #setTimer(callback: () => void): void {
-    const { timers, random } = this.#options;
-    if (timers !== null && random !== null && this.#delay !== null) {
-      const { minMs, maxMs } = this.#delay;
-      timers.setTimer(minMs + random.next() * (maxMs - minMs), callback);
-    }
   }
 }
 
@@ -249,11 +117,6 @@ function direction(from: string, to: string): string {
 function endsOf(key: string): readonly string[] {
   return key.split(SEPARATOR);
 }
-
-/**
- * Decides whether to deliver each Raft message and reply. `unreachable` also reports an error to a message's sender.
- */
-export type MemMessageFilter = (envelope: Envelope, message: Message) => 'deliver' | 'drop' | 'unreachable';
 
 /** A node that is registered at an address of the hub. */
 export class MemEndpoint {
@@ -310,49 +173,6 @@ export class PendingCalls {
     for (const fail of [...this.#fails]) {
       fail(reason);
     }
-  }
-}
-
-interface Packet {
-  readonly router: MemRouter;
-  readonly from: string;
-  readonly to: string;
-  readonly bytes: number;
-  readonly signal: AbortSignal;
-}
-
-/**
- * Sends a request or response through the router, and resolves when it arrives.
- * @throws UnreachableError if it is lost or the link is cut, BusyError if the queue is full, or the signal's reason
- */
-export async function transmit({ router, from, to, bytes, signal }: Packet): Promise<void> {
-  signal.throwIfAborted();
-  if (router.isFaultFree) {
-    return;
-  }
-  let onAbort = (): void => undefined;
-  try {
-    await new Promise<void>((resolve, reject) => {
-      onAbort = (): void => reject(signal.reason);
-      signal.addEventListener('abort', onAbort, { once: true });
-      const result = router.route(from, to, bytes, resolve);
-      if (result !== 'sent') {
-        reject(failureOf(result, from, to));
-      }
-    });
-  } finally {
-    signal.removeEventListener('abort', onAbort);
-  }
-}
-
-function failureOf(result: Exclude<RouteResult, 'sent'>, from: string, to: string): Error {
-  switch (result) {
-    case 'unreachable':
-      return linkCutError(from, to);
-    case 'lost':
-      return new UnreachableError(to, `the hub dropped a packet from ${from}`);
-    case 'full':
-      return new BusyError('maxQueueBytes', `the send queue for ${to} is full; retry later`);
   }
 }
 

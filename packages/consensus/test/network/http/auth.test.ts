@@ -10,7 +10,6 @@ import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import { connect as connectTls, type PeerCertificate } from 'node:tls';
-import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError } from '../../../src/base/errors.ts';
@@ -20,6 +19,7 @@ import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/networ
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
 import { clientId } from '../../../src/ports/network.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { closeServer, listen } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';

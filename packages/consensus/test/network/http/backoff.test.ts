@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, heartbeatReply, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
 
 test('doubles the backoff up to its limit, randomizes its upper half, and resets it after a success', async (t) => {

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
-import { FakeTime } from '../../support/fake-time.ts';
 import {
   limitConnections,
   markAuthenticated,
@@ -11,6 +10,7 @@ import {
   UNAUTHENTICATED_CONNECTIONS_MAX,
   UNAUTHENTICATED_TIMEOUT_MS,
 } from '../../../src/network/http/connection-limits.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { makeCertificate } from './self-signed.ts';
 
 /** `open` connects, and resolves with both ends once the server has emitted `event`. */

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import {
   bulkRequest,
   heartbeat,
@@ -14,6 +13,7 @@ import {
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { listen, serve } from './http-fixture.ts';
 
 const DIRECTIONS = ['out', 'back'] as const;

@@ -3,10 +3,10 @@ import dns from 'node:dns';
 import { syncBuiltinESMExports } from 'node:module';
 import { type LookupFunction, Socket } from 'node:net';
 import { test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import { neverAborted } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
 
 test('shares one DNS lookup among connection attempts while the DNS server does not respond', async (t) => {

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ApplyFailedError } from '../../../src/base/errors.ts';
@@ -14,6 +13,7 @@ import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-fr
 import type { Message } from '../../../src/core/message.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { type Served, serve } from './http-fixture.ts';
 import { framesUntilClosed, openStream } from './raw-http.ts';
 

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createNetServer } from 'node:net';
 import { describe, type TestContext, test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import {
   append,
   bulkRequest,
@@ -24,6 +23,7 @@ import { FRAME_HEADER_BYTES } from '../../../src/codec/peer-frame.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { closeServer, listen, reserveAddr, serve } from './http-fixture.ts';
 import { startTcpProxy } from './proxies.ts';
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { fc } from '../../../../../test/support/fast-check.ts';
-import { FakeTime } from '../../support/fake-time.ts';
 import { append, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
@@ -9,6 +8,7 @@ import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { type Served, serve } from './http-fixture.ts';
 import {
   call,

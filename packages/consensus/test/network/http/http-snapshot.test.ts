@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { logId } from '../../../src/core/ids.ts';
@@ -12,6 +11,7 @@ import { decodeRequest, encodeReply } from '../../../src/rpc/methods.ts';
 import { SnapshotInbox } from '../../../src/snapshot/snapshot-inbox.ts';
 import { SnapshotSender } from '../../../src/snapshot/snapshot-sender.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
 import { startTcpProxy } from './proxies.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import { IdleTimeout } from '../../../src/network/http/client-stream.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 
 test('reads pending data before timing out a peer after a stall of this process', () => {
   const time = new FakeTime({ immediates: 'real' });

@@ -9,7 +9,6 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { FakeTime } from '../../support/fake-time.ts';
 import {
   append,
   bulkRequest,
@@ -22,6 +21,7 @@ import { RecordingHandler } from '../../../../testing/src/conformance/network/re
 import { ConsensusNodeBuilder } from '../../../src/index.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { MemStateMachine, MemStorage } from '../../../src/storage/memory/index.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
 import { startHttpProxy } from './proxies.ts';
 

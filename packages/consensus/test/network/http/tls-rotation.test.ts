@@ -3,13 +3,13 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import { FakeTime } from '../../support/fake-time.ts';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { TlsRotation } from '../../../src/network/http/tls.ts';
 import { reportExpiry } from '../../../src/telemetry/certificate-expiry.ts';
 import { SILENT, startCluster } from '../../support/cluster.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
 import { type Certificate, makeCertificate } from './self-signed.ts';
 

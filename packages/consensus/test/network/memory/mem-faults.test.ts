@@ -8,33 +8,15 @@ import {
   URGENT_REQUEST,
 } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
+import { FaultHub, type FaultHubOptions } from '../../../../testing/src/fault-hub/fault-hub.ts';
 import { ConfigError, ConsensusError } from '../../../src/base/errors.ts';
 import type { MemNetwork } from '../../../src/network/memory/mem-hub.ts';
-import { MemHub, type MemHubOptions } from '../../../src/network/memory/mem-hub.ts';
-import type { Random, TimerHandle, Timers } from '../../../src/ports/clock.ts';
+import { MemHub } from '../../../src/network/memory/mem-hub.ts';
+import type { Random } from '../../../src/ports/clock.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
+import { FakeTime } from '../../support/fake-time.ts';
 
 const READ_INDEX = URGENT_REQUEST;
-
-/** Timers that run only in `runAll`, in the order of their delays. */
-class ManualTimers implements Timers {
-  readonly #due: { readonly delayMs: number; readonly callback: () => void }[] = [];
-
-  setTimer(delayMs: number, callback: () => void): TimerHandle {
-    this.#due.push({ delayMs, callback });
-    return { cancel: () => undefined };
-  }
-
-  scheduleImmediate(callback: () => void): void {
-    this.setTimer(0, callback);
-  }
-
-  runAll(): void {
-    for (const { callback } of this.#due.splice(0).sort((a, b) => a.delayMs - b.delayMs)) {
-      callback();
-    }
-  }
-}
 
 /** Returns the given numbers in a cycle. */
 function fixedRandom(...numbers: readonly number[]): Random {
@@ -49,7 +31,7 @@ function fixedRandom(...numbers: readonly number[]): Random {
 }
 
 interface Pair {
-  readonly hub: MemHub;
+  readonly hub: FaultHub;
   readonly one: RecordingHandler;
   readonly two: RecordingHandler;
   readonly twoNetwork: MemNetwork;
@@ -58,8 +40,8 @@ interface Pair {
   readonly events: RecordingEvents;
 }
 
-async function startPair(options: MemHubOptions = {}): Promise<Pair> {
-  const hub = new MemHub(options);
+async function startPair(options: FaultHubOptions = {}): Promise<Pair> {
+  const hub = new FaultHub(options);
   const [one, two] = [new RecordingHandler(1), new RecordingHandler(2)];
   two.onMessage = ({ message, reply }) => reply(message);
   const [oneNetwork, twoNetwork] = [hub.network('n1:1'), hub.network('n2:1')];
@@ -168,13 +150,13 @@ describe('MemHub faults', () => {
 
   test('delays keep the order unless keepOrder is false', async () => {
     for (const keepOrder of [true, false]) {
-      const timers = new ManualTimers();
+      const timers = new FakeTime();
       const { hub, two, connection } = await startPair({ timers, random: fixedRandom(0.9, 0.1) });
       hub.delay({ minMs: 10, maxMs: 20, keepOrder });
       connection.send(heartbeat(1));
       connection.send(heartbeat(2));
       assert.equal(two.messages.items.length, 0);
-      timers.runAll();
+      timers.tick(1000);
       assert.deepEqual(rounds(two.messages.items), keepOrder ? [1, 2] : [2, 1]);
     }
   });
@@ -213,7 +195,7 @@ describe('MemHub faults', () => {
   });
 
   test('a fault throws if the hub lacks the timers or randomness that it needs', () => {
-    const hub = new MemHub();
+    const hub = new FaultHub();
     assert.throws(() => hub.delay({ minMs: 1, maxMs: 2 }), /pass \{ timers \}/);
     assert.throws(() => hub.drop(0.5), /pass \{ random \}/);
     assert.throws(() => hub.duplicate(0.5), /pass \{ random \}/);

@@ -1,12 +1,13 @@
 /** The fixture for the network conformance suite on an in-memory hub. */
 
 import type { NetworkEndpoint, NetworkFixture } from '../../../../testing/src/conformance/network/fixture.ts';
-import { MemHub, type MemNetwork } from '../../../src/network/memory/mem-hub.ts';
+import { FaultHub } from '../../../../testing/src/fault-hub/fault-hub.ts';
+import type { MemNetwork } from '../../../src/network/memory/mem-hub.ts';
 
 const MAX_QUEUE_BYTES = 1024 * 1024;
 
 export async function createMemFixture(): Promise<NetworkFixture> {
-  const hub = new MemHub({ maxQueueBytes: MAX_QUEUE_BYTES });
+  const hub = new FaultHub({ maxQueueBytes: MAX_QUEUE_BYTES });
   const networks: MemNetwork[] = [];
   let lastAddr = 0;
   const reserve = (): string => {
