@@ -9,6 +9,7 @@ import { skipGap } from '../sql/check-statement.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { findIgnored } from '../sql/ignored-statements.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
+import { appendCallerStack } from '../sql/sqlite-error.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
 import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
@@ -142,7 +143,11 @@ export class Database extends View {
    */
   async transaction<T>(run: (transaction: Transaction) => T, options: TransactionOptions = {}): Promise<T> {
     checkOptions('a transaction', options, TRANSACTION_OPTIONS);
-    return await this.#transact(run, options, { allowsSavepoints: true });
+    try {
+      return await this.#transact(run, options, { allowsSavepoints: true });
+    } catch (error) {
+      throw appendCallerStack(error);
+    }
   }
 
   /**
@@ -275,7 +280,11 @@ export class Database extends View {
   ): Promise<T> {
     checkOptions('a write', options, TRANSACTION_OPTIONS);
     const copy = copySql(query);
-    return await this.#transact((transaction) => run(transaction, copy), options, { allowsSavepoints: false });
+    try {
+      return await this.#transact((transaction) => run(transaction, copy), options, { allowsSavepoints: false });
+    } catch (error) {
+      throw appendCallerStack(error);
+    }
   }
 
   #transact<T>(run: (transaction: Transaction) => T, options: TransactionOptions, access: AcquireOptions): Promise<T> {

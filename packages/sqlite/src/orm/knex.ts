@@ -118,10 +118,13 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
   return { client: clientClass(database, options), connection: { filename: NO_FILE }, useNullAsDefault: true };
 }
 
-/** Software that is built on Knex recognizes SQLite by the name of this class, or by `config.client`. */
+/**
+ * Software that is built on Knex recognizes SQLite by `config.client`, or by the name of this class. Directus does not
+ * know the name Client_BetterSQLite3.
+ */
 function clientClass(database: Database, options: OrmOptions): typeof Knex.Client {
   const defaults = { enforcesForeignKeys: true };
-  return class Client_BetterSQLite3 extends Dialect {
+  return class Client_SQLite3 extends Dialect {
     constructor(config: Knex.Config) {
       super({ ...config, client: 'better-sqlite3' });
       isMigratorByConfig.set(this.config, false);

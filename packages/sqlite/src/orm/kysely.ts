@@ -25,6 +25,8 @@ import {
   type TransactionSettings,
 } from 'kysely';
 import type { Database } from '../database/database.ts';
+import type { StatementResult } from '../sql/connection.ts';
+import { appendCallerStack } from '../sql/sqlite-error.ts';
 import { checkOrmOptions, ExclusiveSession, type OrmOptions, toObjects } from './session.ts';
 
 export type { OrmOptions } from './session.ts';
@@ -101,19 +103,28 @@ class ReplicatedDriver extends SqliteDriver {
   }
 
   override async beginTransaction(connection: DatabaseConnection, settings?: TransactionSettings): Promise<void> {
-    await sessionOf(connection).begin({ readOnly: settings?.accessMode === 'read only' });
+    await ownOf(connection).control(
+      () => super.beginTransaction(connection),
+      (session) => session.begin({ readOnly: settings?.accessMode === 'read only' }),
+    );
   }
 
   override async commitTransaction(connection: DatabaseConnection): Promise<void> {
-    await sessionOf(connection).commit();
+    await ownOf(connection).control(
+      () => super.commitTransaction(connection),
+      (session) => session.commit(),
+    );
   }
 
   override async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
-    sessionOf(connection).rollBack();
+    await ownOf(connection).control(
+      () => super.rollbackTransaction(connection),
+      (session) => session.rollBack(),
+    );
   }
 
   override async releaseConnection(connection?: DatabaseConnection): Promise<void> {
-    sessionOf(connection).release();
+    ownOf(connection).session.release();
   }
 
   /** The application owns the database and closes it. */
@@ -122,13 +133,37 @@ class ReplicatedDriver extends SqliteDriver {
 
 class ReplicatedConnection implements DatabaseConnection {
   readonly session: ExclusiveSession;
+  /** What to do instead of the next statement. */
+  #control: ((session: ExclusiveSession) => unknown) | null = null;
 
   constructor(session: ExclusiveSession) {
     this.session = session;
   }
 
+  /**
+   * Runs `action` in place of the BEGIN, COMMIT or ROLLBACK that `send` issues synchronously. The statement thus appears
+   * in Kysely's log, and is not mistaken for a raw statement of the application.
+   */
+  control(send: () => Promise<void>, action: (session: ExclusiveSession) => unknown): Promise<void> {
+    this.#control = action;
+    try {
+      return send();
+    } finally {
+      this.#control = null;
+    }
+  }
+
   async executeQuery<Row>({ sql: text, parameters }: CompiledQuery): Promise<QueryResult<Row>> {
-    const result = await this.session.execute(text, parameters);
+    if (this.#control !== null) {
+      await this.#control(this.session);
+      return { rows: [] };
+    }
+    let result: StatementResult;
+    try {
+      result = await this.session.execute(text, parameters);
+    } catch (error) {
+      throw appendCallerStack(error);
+    }
     // Kysely derives the row type from the query.
     const rows = toObjects(result) as Row[];
     if (result.changes === null) {
@@ -143,9 +178,9 @@ class ReplicatedConnection implements DatabaseConnection {
   }
 }
 
-function sessionOf(connection: DatabaseConnection | undefined): ExclusiveSession {
+function ownOf(connection: DatabaseConnection | undefined): ReplicatedConnection {
   if (!(connection instanceof ReplicatedConnection)) {
     throw new TypeError('the connection does not belong to this dialect');
   }
-  return connection.session;
+  return connection;
 }

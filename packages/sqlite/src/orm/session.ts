@@ -232,7 +232,7 @@ export class ExclusiveSession implements Executor {
   #enforcesForeignKeys: boolean | null = null;
   /** The number of statements and transactions of the current caller. */
   #useCount = 0;
-  /** Set it while the caller is a migrator, which then gets `migrationLimitMs`. */
+  /** Set it while the caller is a migrator, whose transactions get `migrationLimitMs` and check foreign keys last. */
   isMigration = false;
   /** `isRaw`: it was started by the statement BEGIN, not by the ORM. */
   #open: { readonly executor: SessionTransaction; readonly isRaw: boolean } | null = null;
@@ -276,7 +276,9 @@ export class ExclusiveSession implements Executor {
     }
     this.#hasUnusedSwitch = false;
     this.#useCount += 1;
-    this.#open = { executor: await this.#session.begin({ readOnly }), isRaw };
+    // The pragma has no effect once the transaction is open, and recreating a table would then cascade.
+    const session = this.isMigration ? this.#newSession(this.#enforcesForeignKeys ?? false) : this.#session;
+    this.#open = { executor: await session.begin({ readOnly }), isRaw };
   }
 
   /** Starts a transaction in the most deeply nested one that is open. */
@@ -329,11 +331,11 @@ export class ExclusiveSession implements Executor {
   }
 
   get #session(): Session {
-    const mode = {
-      enforcesForeignKeys: this.#enforcesForeignKeys ?? this.#defaults?.enforcesForeignKeys ?? true,
-      isMigration: this.isMigration,
-    };
-    return new Session(this.#database, this.#options, mode);
+    return this.#newSession(this.#enforcesForeignKeys ?? this.#defaults?.enforcesForeignKeys ?? true);
+  }
+
+  #newSession(enforcesForeignKeys: boolean): Session {
+    return new Session(this.#database, this.#options, { enforcesForeignKeys, isMigration: this.isMigration });
   }
 
   #switchForeignKeys(isOn: boolean): void {

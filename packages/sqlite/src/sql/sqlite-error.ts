@@ -1,4 +1,7 @@
-/** Gives SQLite's errors the `code` that better-sqlite3 gives them. Node.js sets ERR_SQLITE_ERROR on all of them. */
+/**
+ * Gives SQLite's errors the `code` that better-sqlite3 gives them, instead of ERR_SQLITE_ERROR, and a stack that shows
+ * their caller.
+ */
 
 import { isError } from 'zlayer-consensus/internal';
 
@@ -26,4 +29,18 @@ export function withSqliteCode(error: unknown): unknown {
   const primary = PRIMARY[(number & 0xff) - 1] ?? 'ERROR';
   const extended = EXTENDED.get(primary)?.[(number >> 8) - 1];
   return Object.assign(error, { name: 'SqliteError', code: `SQLITE_${primary}${extended ? `_${extended}` : ''}` });
+}
+
+/**
+ * Adds the current stack to that of a statement's error, and returns `error`. A write runs later, from the queue, so its
+ * own stack does not show the caller. Call it in the `catch` block of an `await`.
+ */
+export function appendCallerStack(error: unknown): unknown {
+  // Other errors may be shared by all transactions of a batch.
+  if (error instanceof Error && 'sql' in error) {
+    const caller = { stack: '' };
+    Error.captureStackTrace(caller, appendCallerStack);
+    error.stack += caller.stack.replace(/^.*/, '');
+  }
+  return error;
 }

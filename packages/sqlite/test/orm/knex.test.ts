@@ -72,7 +72,7 @@ describe('Knex', () => {
     t.after(() => db.destroy());
     const namesOf = async ({ client }: Knex): Promise<unknown> => [client.config.client, client.constructor.name];
     for (const names of [await namesOf(db), await db.transaction(namesOf)]) {
-      assert.deepEqual(names, ['better-sqlite3', 'Client_BetterSQLite3']);
+      assert.deepEqual(names, ['better-sqlite3', 'Client_SQLite3']);
     }
     assert.deepEqual(seen.slice(0, 2), ['wal', { a: 1 }]);
   });
@@ -88,6 +88,20 @@ describe('Knex', () => {
     await db.raw('PRAGMA foreign_keys = ON');
     assert.equal((await db('item')).length, 1);
     await db('shelf').del();
+    assert.equal((await db('item')).length, 0);
+  });
+
+  test('keeps referencing rows when its migrator recreates a table, and accepts the pragma there', async (t) => {
+    const db = connect(await (await newCluster(t, 1, IN_THIS_THREAD))(1));
+    t.after(() => db.destroy());
+    const withPragma = async (name: string): Promise<Knex.Migration> => {
+      const migration = await migrationSource.getMigration(name);
+      return { ...migration, up: (tx) => tx.raw('PRAGMA foreign_keys = OFF').then(() => migration.up(tx)) };
+    };
+    await db.migrate.up({ migrationSource: { ...migrationSource, getMigration: withPragma } });
+    await db.migrate.latest();
+    assert.equal((await db('item')).length, 1);
+    await db.transaction((transaction) => transaction('shelf').del());
     assert.equal((await db('item')).length, 0);
   });
 

@@ -3,7 +3,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { type Generated, Kysely, sql } from 'kysely';
 import { type Migration, Migrator } from 'kysely/migration';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
-import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 
 interface Tables {
   readonly item: { id: Generated<number>; name: string; stock: number };
@@ -50,6 +50,32 @@ describe('Kysely', () => {
     await Promise.all(nodes.flatMap((db) => [sell(db), sell(db)]));
     for (const db of nodes) {
       assert.deepEqual(await db.selectFrom('item').selectAll().execute(), [{ id: 1, name: 'pen', stock: 4 }]);
+    }
+  });
+
+  test('logs the statements that begin and end a transaction', async (t) => {
+    const logged: string[] = [];
+    const dialect = new ReplicatedDialect(await openAlone(t));
+    const db = new Kysely<Tables>({ dialect, log: ({ query }) => void logged.push(query.sql) });
+    await db.transaction().execute(async () => undefined);
+    await assert.rejects(
+      db.transaction().execute((transaction) => sql`commit`.execute(transaction)),
+      TypeError,
+    );
+    assert.deepEqual(logged, ['begin', 'commit', 'begin', 'commit', 'rollback']);
+  });
+
+  test('shows the caller in the stack of a failed write, as the plain API does', async (t) => {
+    const database = await openAlone(t);
+    const db = new Kysely<Tables>({ dialect: new ReplicatedDialect(database) });
+    const calls = [
+      () => sql`DELETE FROM absent`.execute(db),
+      () => database.exec('DELETE FROM absent'),
+      () => database.prepare('INSERT INTO item (id) VALUES (?)').run('not a number'),
+    ];
+    for (const call of calls) {
+      const applicationCode = async (): Promise<unknown> => await call();
+      await assert.rejects(applicationCode, { name: 'SqliteError', stack: /applicationCode/ });
     }
   });
 
