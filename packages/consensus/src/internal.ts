@@ -53,7 +53,7 @@ export { TlsRotation } from './network/http/tls.ts';
 export type { CallPacket, MessagePacket, SendResult } from './network/memory/mem-router.ts';
 export { MemRouter } from './network/memory/mem-router.ts';
 export { recoveryIndex } from './offline/new-cluster.ts';
-export { checkAccess } from './ports/access.ts';
+export { checkAccess, PendingDecision } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';

@@ -15,6 +15,5 @@ export type { Column, StatementResult } from './sql/connection.ts';
 export type { Sql, SqlValue } from './sql/sql.ts';
 export { sql } from './sql/sql.ts';
 export type { SqlAggregate, SqlFunction, UserCode } from './sql/user-code.ts';
-export type { DatabaseHealth, DatabaseMetrics, DatabaseNode } from './thread/database-node.ts';
-export type { LongLeaseWarning } from './thread/lease-renewer.ts';
+export type { DatabaseMetrics, DatabaseNode } from './thread/database-node.ts';
 export type { TableChange, WatchOptions } from './watch/table-changes.ts';

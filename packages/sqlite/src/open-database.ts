@@ -51,9 +51,9 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
-  // A worker cannot reach the server of `listen`, nor call `authorize` for each request.
-  const needsCallbacks = options.listen !== undefined || options.authorize !== undefined;
-  return await openDatabaseOn(needsCallbacks ? 'application' : 'worker', options);
+  // With `listen`, peers reach the node through the application's event loop. If a worker kept leading while that is
+  // blocked, no other node could forward a write to it, and none would elect a new leader.
+  return await openDatabaseOn(options.listen === undefined ? 'worker' : 'application', options);
 }
 
 /** Like `openDatabase`, with the Raft node on the given thread. */

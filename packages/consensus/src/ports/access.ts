@@ -75,16 +75,49 @@ export function checkRole({ identity }: Caller, { method, role }: AccessCall): v
  */
 export function checkAccess(caller: Caller, call: AccessCall): void {
   checkRole(caller, call);
-  const { identity, authorize } = caller;
-  if (authorize === undefined || identity.role === 'peer') {
-    return;
+  requireAllowed(caller, call, askHook(caller, call));
+}
+
+/** What a stand-in returns for a hook that runs on another thread. `checkAccess` treats it as a denial. */
+export class PendingDecision {
+  /** Rejects unless the hook allows the call. */
+  readonly allowed: Promise<void>;
+
+  constructor(allowed: Promise<void>) {
+    // Nothing awaits it if the call is denied for another reason first.
+    allowed.catch(() => undefined);
+    this.allowed = allowed;
   }
-  let result: unknown;
+}
+
+/**
+ * Like `checkAccess`, but the hook may run on another thread.
+ * @returns `null` if all calls are allowed, or a promise that the caller must await before it proceeds
+ * @throws ConsensusError (`PERMISSION_DENIED`), also from that promise
+ */
+export function requestAccess(caller: Caller, calls: readonly AccessCall[]): Promise<unknown> | null {
+  const pending: Promise<void>[] = [];
+  for (const call of calls) {
+    checkRole(caller, call);
+    const result = askHook(caller, call);
+    if (result instanceof PendingDecision) {
+      pending.push(result.allowed);
+    } else {
+      requireAllowed(caller, call, result);
+    }
+  }
+  return pending.length === 0 ? null : Promise.all(pending);
+}
+
+function askHook({ identity, authorize }: Caller, call: AccessCall): unknown {
   try {
-    result = authorize(identity, call);
+    return authorize === undefined || identity.role === 'peer' || authorize(identity, call);
   } catch (cause) {
     throw permissionDenied(identity, call.method, 'the authorize hook threw', cause);
   }
+}
+
+function requireAllowed({ identity }: Caller, call: AccessCall, result: unknown): void {
   if (types.isPromise(result)) {
     // The promise is discarded, so a later rejection would end the process.
     result.catch(() => undefined);

@@ -16,12 +16,12 @@ import type { Group } from '../engine/group.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import {
   type Caller,
-  checkAccess,
   checkRole,
   type Identity,
   includesRole,
   permissionDenied,
   type Role,
+  requestAccess,
 } from '../ports/access.ts';
 import { type InboundRequestOptions, isClientId, type PeerRequest, type PeerResponse } from '../ports/network.ts';
 import type { Events } from '../telemetry/events.ts';
@@ -125,7 +125,10 @@ export class RpcServer {
     if (method === 'propose' && 'payload' in request && !isRelayed) {
       request = { ...request, payload: withOwner(request.payload, caller.identity.name) };
     }
-    this.#authorize(caller, method, request);
+    const decision = this.#authorize(caller, method, request);
+    if (decision !== null) {
+      await decision;
+    }
     const context = { from, signal, timeoutMs: Math.max(1, timeoutMs) };
     const result = await (isAdminMethod(method)
       ? // Safe: the request was decoded for this method.
@@ -147,7 +150,7 @@ export class RpcServer {
   ): Promise<void> {
     const { identity } = caller;
     const { args } = splitForwarded(request);
-    checkAccess(caller, { method, role: METHODS[method].access, argument: args });
+    await requestAccess(caller, [{ method, role: METHODS[method].access, argument: args }]);
     const service = this.#requireService();
     await this.#audit.run({ identity, via: null, action: method, args }, () =>
       service.admin(method, args, options, identity),
@@ -174,17 +177,18 @@ export class RpcServer {
   }
 
   /** Authorizes a call on the node that receives it. The leader trusts the member that forwards it. */
-  #authorize<Name extends MethodName>(caller: Caller, method: Name, request: RequestOf<Name>): void {
+  #authorize<Name extends MethodName>(caller: Caller, method: Name, request: RequestOf<Name>): Promise<unknown> | null {
     const { access } = METHODS[method];
     const needsArguments = caller.authorize !== undefined || method === 'call';
     if (!needsArguments || includesRole(caller.identity.role, 'peer')) {
       checkRole(caller, { method, role: access });
-      return;
+      return null;
     }
-    for (const argument of this.#argumentsOf(method, request)) {
+    const calls = this.#argumentsOf(method, request).map((argument) => {
       const role = method === 'call' ? this.#requireService().roleOf(argument) : access;
-      checkAccess(caller, { method, role, argument });
-    }
+      return { method, role, argument };
+    });
+    return requestAccess(caller, calls);
   }
 
   /** Returns the application's requests in a call. The registration of a session has none. */

@@ -4,6 +4,7 @@ import { isVoter } from '../core/membership/membership.ts';
 import type { Status } from '../core/status.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import type { NodeEvent } from './events.ts';
+import type { HealthCode } from './health-reason.ts';
 
 export interface EventLine {
   readonly level: keyof Logger;
@@ -38,6 +39,16 @@ export function lineOf(event: NodeEvent, source: EventSource): EventLine | null 
   const describe = LINES[event.type] as (event: NodeEvent, source: EventSource) => EventLine | null;
   return describe(event, source);
 }
+
+/** All other reasons are errors. */
+const REASON_LEVELS: Partial<Record<HealthCode, keyof Logger>> = {
+  // These occur at every restart or upgrade.
+  DRAINING: 'info',
+  CATCHING_UP: 'info',
+  VERSION_BLOCKED: 'info',
+  // A long migration does this legitimately.
+  LONG_WRITE_LEASE: 'warn',
+};
 
 const SLOW = {
   disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
@@ -143,8 +154,7 @@ const LINES: {
   }),
   slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
   'reason-stated': ({ reason: { code, message } }) => ({
-    // These occur at every restart or upgrade.
-    level: code === 'DRAINING' || code === 'CATCHING_UP' || code === 'VERSION_BLOCKED' ? 'info' : 'error',
+    level: REASON_LEVELS[code] ?? 'error',
     subject: code,
     message,
     fields: { code },

@@ -23,6 +23,7 @@ export const HEALTH_CODES = [
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
+  'LONG_WRITE_LEASE',
 ] as const;
 
 /** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
@@ -39,6 +40,7 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
+  'LONG_WRITE_LEASE',
 ]);
 
 /** A reason why a node is not ready, or a warning. */

@@ -95,6 +95,13 @@ const GAUGES: readonly GaugeSpec[] = [
     read: ({ registry }) => one(registry.certificateDays),
   },
   {
+    name: 'write_lease.held',
+    type: 'gauge',
+    unit: 's',
+    description: 'How long a transaction of this node has held the write lease. Replicated SQLite only.',
+    read: ({ registry: { writeLeaseHeldMs } }) => one(writeLeaseHeldMs && writeLeaseHeldMs() / 1000),
+  },
+  {
     name: 'log.index',
     type: 'gauge',
     unit: '{entry}',

@@ -32,6 +32,8 @@ const RECURRING_MS = 60_000;
 export class MetricsRegistry implements Observer {
   /** The days until the node's certificate expires; `null` if it has none. */
   certificateDays: number | null = null;
+  /** Returns how long a transaction has held the write lease; `null` unless the node belongs to zlayer-sqlite. */
+  writeLeaseHeldMs: (() => number) | null = null;
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
   readonly #durations = new Map<string, Histogram>();

@@ -14,7 +14,7 @@ import type { RaftService } from '../network/http/raft-service.ts';
 import { HttpRejection, toRejection } from '../network/http/rejection.ts';
 import { ServiceCounters } from '../network/http/server-stream.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import { type Caller, checkAccess, checkRole, limitRole } from '../ports/access.ts';
+import { type Caller, checkRole, limitRole, requestAccess } from '../ports/access.ts';
 import { type OperationsCall, ROUTES, type Route, respond } from './routes.ts';
 
 /** Options of `operationsService`. A caller that is admitted without a credential has the role `monitor`. */
@@ -139,7 +139,7 @@ interface Served extends Pick<OperationsCall, 'request' | 'response'> {
 
 async function serve({ path, route, node, request, response, config }: Served): Promise<void> {
   if (PROBES.includes(path)) {
-    serveProbe(path, node, mayMonitor({ node, request, config }), response);
+    serveProbe(path, node, await mayMonitor({ node, request, config }), response);
     return;
   }
   if (route === undefined) {
@@ -147,8 +147,12 @@ async function serve({ path, route, node, request, response, config }: Served): 
   }
   const caller = callerOf({ node, request, config });
   const call = { method: path.slice(path.lastIndexOf('/') + 1), role: route.role };
-  // An action is passed to the hook later, with its arguments.
-  (route.method === 'POST' ? checkRole : checkAccess)(caller, call);
+  if (route.method === 'POST') {
+    // An action is passed to the hook later, with its arguments.
+    checkRole(caller, call);
+  } else {
+    await requestAccess(caller, [call]);
+  }
   if (request.method !== route.method) {
     const error = new ProtocolError(`only ${route.method} is possible here, not ${request.method}`);
     throw new HttpRejection('no-such-endpoint', error, 405, { allow: route.method });
@@ -178,9 +182,9 @@ function callerOf({ node, request, config }: Pick<Served, 'node' | 'request' | '
 }
 
 /** A probe needs no credential, so a missing one is not an error. */
-function mayMonitor(served: Pick<Served, 'node' | 'request' | 'config'>): boolean {
+async function mayMonitor(served: Pick<Served, 'node' | 'request' | 'config'>): Promise<boolean> {
   try {
-    checkAccess(callerOf(served), { method: 'health', role: 'monitor' });
+    await requestAccess(callerOf(served), [{ method: 'health', role: 'monitor' }]);
     return true;
   } catch {
     return false;

@@ -37,7 +37,7 @@ export function withSqliteCode(error: unknown): unknown {
  */
 export function appendCallerStack(error: unknown): unknown {
   // Other errors may be shared by all transactions of a batch.
-  if (error instanceof Error && 'sql' in error) {
+  if (isError(error) && 'sql' in error) {
     const caller = { stack: '' };
     Error.captureStackTrace(caller, appendCallerStack);
     error.stack += caller.stack.replace(/^.*/, '');

@@ -16,16 +16,8 @@ import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/interna
 import type { View } from '../database/view.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { LongLeaseWarning } from './lease-renewer.ts';
 import type { Call } from './thread-rpc.ts';
 import { deserializeError, type SerializedError } from './thread-rpc.ts';
-
-/** The result of `DatabaseNode.health`: the library's `NodeHealth`, with one more warning. */
-export interface DatabaseHealth {
-  /** True if the node should receive requests: every reason, if any, is only a warning. */
-  readonly ready: boolean;
-  readonly reasons: readonly (NodeHealth['reasons'][number] | LongLeaseWarning)[];
-}
 
 /** The result of `DatabaseNode.metrics`. */
 export interface DatabaseMetrics extends RaftMetrics {
@@ -83,9 +75,9 @@ export class DatabaseNode {
   }
 
   /** Reports whether the node is ready, and the reasons if it is not. */
-  async health(): Promise<DatabaseHealth> {
+  async health(): Promise<NodeHealth> {
     // Safe, here and below: the casts match the results of `nodeHandlers`.
-    return (await this.#call('health', [])) as DatabaseHealth;
+    return (await this.#call('health', [])) as NodeHealth;
   }
 
   /** Returns the node's current Raft metrics. */

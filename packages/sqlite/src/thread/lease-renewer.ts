@@ -3,41 +3,45 @@
  * statement that blocks the application's thread, and ends soon after the process does.
  */
 import { ConsensusError, type ConsensusNode, type Logger, type NodeId } from 'zlayer-consensus';
+import type { HealthCode } from 'zlayer-consensus/operations';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import { RENEWAL_INTERVAL_MS } from '../replica/write-token.ts';
 import { after, nowMs } from '../system/pause.ts';
 
-/** A transaction that holds the lease for this long is logged, and shown by `health`. */
+/** A transaction that holds the lease for this long is reported as `LONG_WRITE_LEASE`. */
 const LONG_HOLD_MS = 2000;
 /** Bounds the number of renewals in flight, and how long a release can delay shutdown. */
 const PROPOSE_TIMEOUT_MS = 1000;
-
-/** A warning that a transaction of this node has blocked the writes of all nodes for two seconds or more. */
-export interface LongLeaseWarning {
-  readonly code: 'LONG_WRITE_LEASE';
-  readonly message: string;
-}
 
 interface Hold {
   readonly renewal: Uint8Array;
   readonly sinceMs: number;
   readonly limitMs: number;
-  isLogged: boolean;
+  /** True once an entry was not confirmed. Only the first such failure is logged as a warning. */
+  hasFailed: boolean;
 }
 
 type Proposer = Pick<ConsensusNode<Uint8Array, unknown>, 'propose'>;
 
+export interface LeaseContext {
+  readonly nodeId: NodeId;
+  readonly logger: Logger;
+  /** The node's health, which also logs what it is told. */
+  readonly health: {
+    state(code: HealthCode, message: string): void;
+    withdraw(code: HealthCode): void;
+  };
+}
+
 export class LeaseRenewer {
   readonly #node: Proposer;
-  readonly #nodeId: NodeId;
-  readonly #logger: Logger;
+  readonly #context: LeaseContext;
   #hold: Hold | null = null;
   #cancelTimer: (() => void) | null = null;
 
-  constructor(node: Proposer, nodeId: NodeId, logger: Logger) {
+  constructor(node: Proposer, context: LeaseContext) {
     this.#node = node;
-    this.#nodeId = nodeId;
-    this.#logger = logger;
+    this.#context = context;
   }
 
   /** How long the current transaction has held the lease, or 0. */
@@ -45,28 +49,15 @@ export class LeaseRenewer {
     return this.#hold === null ? 0 : Math.round(nowMs() - this.#hold.sinceMs);
   }
 
-  get warning(): LongLeaseWarning | null {
-    if (this.heldMs < LONG_HOLD_MS) {
-      return null;
-    }
-    const message =
-      `a transaction of node ${this.#nodeId} has held the write lease for ${this.heldMs} ms of at most ` +
-      `${this.#hold?.limitMs} ms, and the writes of all nodes wait for it`;
-    return { code: 'LONG_WRITE_LEASE', message };
-  }
-
   /** Proposes the entry `renewal` at intervals, until `stop` or for `limitMs`. A short transaction needs none. */
   start(renewal: Uint8Array, limitMs: number): void {
     this.stop();
-    this.#hold = { renewal, sinceMs: nowMs(), limitMs, isLogged: false };
+    this.#hold = { renewal, sinceMs: nowMs(), limitMs, hasFailed: false };
     this.#schedule(this.#hold);
   }
 
   stop(): void {
-    if (this.#hold?.isLogged) {
-      const fields = { nodeId: this.#nodeId, heldMs: this.heldMs };
-      this.#logger.info(fields, `node ${this.#nodeId} no longer holds the write lease, after ${this.heldMs} ms`);
-    }
+    this.#context.health.withdraw('LONG_WRITE_LEASE');
     this.#cancelTimer?.();
     this.#hold = null;
   }
@@ -76,7 +67,8 @@ export class LeaseRenewer {
     const hold = this.#hold;
     this.stop();
     if (hold !== null) {
-      await this.#propose(encodeEnvelope({ ...decodeEnvelope(hold.renewal), wantsToken: false, holdsLease: false }));
+      const release = { ...decodeEnvelope(hold.renewal), wantsToken: false, holdsLease: false };
+      await this.#propose(encodeEnvelope(release), hold);
     }
   }
 
@@ -86,24 +78,32 @@ export class LeaseRenewer {
         this.stop();
         return;
       }
-      const { warning } = this;
-      if (warning !== null && !hold.isLogged) {
-        hold.isLogged = true;
-        this.#logger.warn({ nodeId: this.#nodeId, heldMs: this.heldMs }, warning.message);
+      if (this.heldMs >= LONG_HOLD_MS) {
+        const { nodeId, health } = this.#context;
+        health.state(
+          'LONG_WRITE_LEASE',
+          `a transaction of node ${nodeId} has held the write lease for over ${LONG_HOLD_MS} ms, and the writes of all ` +
+            `nodes wait for it: it may take up to ${hold.limitMs} ms`,
+        );
       }
       // Not awaited: a proposal resolves only once the application's thread has applied it.
-      void this.#propose(hold.renewal);
+      void this.#propose(hold.renewal, hold);
       this.#schedule(hold);
     });
   }
 
-  /** A failure is expected while there is no leader or the application is blocked. At worst, the lease expires. */
-  async #propose(entry: Uint8Array): Promise<void> {
+  /** It fails while there is no leader or the application is blocked. At worst, the lease expires. */
+  async #propose(entry: Uint8Array, hold: Hold): Promise<void> {
     try {
       await this.#node.propose(entry, { timeoutMs: PROPOSE_TIMEOUT_MS });
     } catch (error) {
-      const level = ConsensusError.is(error) ? 'debug' : 'error';
-      this.#logger[level]({ nodeId: this.#nodeId }, `an entry for the write lease was not confirmed: ${error}`);
+      const { nodeId, logger } = this.#context;
+      const usual = hold.hasFailed ? 'debug' : 'warn';
+      hold.hasFailed = true;
+      logger[ConsensusError.is(error) ? usual : 'error'](
+        { nodeId },
+        `node ${nodeId} could not confirm a renewal or release of its write lease: ${error}`,
+      );
     }
   }
 }

@@ -7,14 +7,13 @@ import {
   type CallOptions,
   type ChangeMembershipOptions,
   type ConsensusNode,
-  consoleLogger,
   type NodeId,
   type ReadOptions,
   type RemoveMemberOptions,
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { adaptLogger, releaseBuffer } from 'zlayer-consensus/internal';
+import { releaseBuffer } from 'zlayer-consensus/internal';
 import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
@@ -30,7 +29,9 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
     node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
-    const lease = new LeaseRenewer(node, options.id, adaptLogger(options.logger ?? consoleLogger));
+    const { context } = node.raft.runtime;
+    const lease = new LeaseRenewer(node, context);
+    context.observer.writeLeaseHeldMs = () => lease.heldMs;
     const onStop = (): void => {
       lease.stop();
       stateMachine.stop();
@@ -67,10 +68,7 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: Leas
         signal,
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
-    health: () => {
-      const [{ ready, reasons }, { warning }] = [node.health(), lease];
-      return { ready, reasons: warning === null ? reasons : [...reasons, warning] };
-    },
+    health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();
       return {

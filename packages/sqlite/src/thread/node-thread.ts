@@ -1,7 +1,8 @@
 /** Entry point of the consensus thread. It keeps sending heartbeats while the application's event loop is blocked. */
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
-import { withPlainErrors } from 'zlayer-consensus/internal';
+import { PendingDecision, withPlainErrors } from 'zlayer-consensus/internal';
+import type { Authorize } from 'zlayer-consensus/ports';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import { type Outcomes, standIns } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
@@ -15,11 +16,16 @@ if (parentPort === null) {
 let outcomes: Outcomes = {};
 const handlers: { [name: string]: Handlers[string] } = {
   /** Starts the node and registers its remaining handlers. */
-  async start(signal, plain: NodeOptions, first: Outcomes, hasLogger: boolean): Promise<void> {
+  async start(
+    signal,
+    plain: NodeOptions,
+    first: Outcomes,
+    has: Record<'logger' | 'authorize', boolean>,
+  ): Promise<void> {
     outcomes = first;
-    const options = { ...plain, ...standIns(() => outcomes) };
+    const options = { ...plain, ...standIns(() => outcomes), ...(has.authorize && { authorize }) };
     const onFatal = (): void => void calls.call('onNodeFatal', []);
-    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(hasLogger && { logger }) }, onFatal));
+    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(has.logger && { logger }) }, onFatal));
   },
   refresh(_signal, latest: Outcomes): void {
     outcomes = latest;
@@ -28,6 +34,11 @@ const handlers: { [name: string]: Handlers[string] } = {
 };
 const calls = new ThreadRpc(parentPort, handlers);
 const file = new RemoteFile(calls.call);
+
+/** Only the call that is being authorized waits for the application's thread. Calls of peers never reach the hook. */
+const authorize: Authorize = (identity, call) =>
+  // Safe: the node's listeners accept a pending decision, and the handler resolves with nothing.
+  new PendingDecision(calls.call('authorize', [identity, call]) as Promise<void>) as unknown as boolean;
 
 const forward =
   (level: keyof Logger): Logger[keyof Logger] =>

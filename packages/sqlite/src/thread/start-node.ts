@@ -2,7 +2,8 @@
 
 import { Worker } from 'node:worker_threads';
 import { consoleLogger, FatalError, type Logger, StoppedError, stopOnSignals } from 'zlayer-consensus';
-import { adaptLogger } from 'zlayer-consensus/internal';
+import { adaptLogger, checkAccess, checkOptions, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import type { AccessCall, Identity } from 'zlayer-consensus/ports';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { DatabaseNode } from './database-node.ts';
@@ -45,9 +46,10 @@ function callHere(handlers: Handlers): Call {
 }
 
 async function startInThread(
-  { logger: given, signal, ...options }: NodeOptions,
+  { logger: given, signal, authorize, ...options }: NodeOptions,
   state: SqliteStateMachine,
 ): Promise<Call> {
+  checkOptions('openDatabase', { authorize }, { authorize: SYNC_FUNCTION });
   const logger = given && adaptLogger(given);
   const worker = newWorker();
   // The worker keeps the process alive while this is positive: 1 for the running node, plus 1 per call in flight.
@@ -63,6 +65,8 @@ async function startInThread(
   const calls: ThreadRpc = new ThreadRpc(worker, {
     ...stateHandlers(state, (...args) => calls.call(...args)),
     log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
+    authorize: (_signal, identity: Identity, call: AccessCall) =>
+      checkAccess({ identity: Object.freeze(identity), isAnonymous: false, authorize }, call),
     onNodeFatal: () => {
       stopRefreshing();
       setFailureExitCode();
@@ -85,7 +89,8 @@ async function startInThread(
   try {
     const outcomes = callFunctions(options);
     const plain = Object.fromEntries(Object.entries(options).filter(([name]) => !(name in outcomes)));
-    await calls.call('start', [plain, outcomes, logger !== undefined], { signal });
+    const has = { logger: logger !== undefined, authorize: authorize !== undefined };
+    await calls.call('start', [plain, outcomes, has], { signal });
   } catch (error) {
     await worker.terminate();
     throw error;

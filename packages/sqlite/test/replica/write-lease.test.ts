@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { ConsensusError } from 'zlayer-consensus';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import { RENEWAL_INTERVAL_MS, REQUEST_INTERVAL_MS, REQUESTS_MAX } from '../../src/replica/write-token.ts';
 import { sql } from '../../src/sql/sql.ts';
@@ -141,29 +142,46 @@ describe('the write lease', () => {
 describe('the renewer of the lease', () => {
   const renewal = encodeEnvelope({ sender: '0'.repeat(16), wantsToken: true, holdsLease: true, batch: Buffer.of() });
 
-  test('renews without awaiting results until the time limit, and reports a long hold once', (t) => {
+  const health = { state: () => undefined, withdraw: () => undefined };
+
+  test('renews without awaiting results until the time limit, and reports a long hold', (t) => {
     const advance = mockTime(t);
-    const [propose, warn] = [t.mock.fn(() => new Promise<never>(() => undefined)), t.mock.fn()];
-    const renewer = new LeaseRenewer({ propose }, 1, { ...SILENT, warn });
+    const propose = t.mock.fn(() => new Promise<never>(() => undefined));
+    const codes = new Set<string>();
+    const renewer = new LeaseRenewer(
+      { propose },
+      {
+        nodeId: 1,
+        logger: SILENT,
+        health: { state: (code) => codes.add(code), withdraw: (code) => codes.delete(code) },
+      },
+    );
     renewer.start(renewal, 3000);
     const states = Array.from({ length: 16 }, () => {
       advance(RENEWAL_INTERVAL_MS);
-      return [renewer.heldMs, renewer.warning?.code];
+      return [renewer.heldMs, ...codes];
     });
-    assert.deepEqual(
-      [states[6], states[7], states[11]],
-      [
-        [1750, undefined],
-        [2000, 'LONG_WRITE_LEASE'],
-        [0, undefined],
-      ],
-    );
-    assert.deepEqual([propose.mock.callCount(), warn.mock.callCount()], [11, 1]);
+    assert.deepEqual([states[6], states[7], states[11]], [[1750], [2000, 'LONG_WRITE_LEASE'], [0]]);
+    assert.equal(propose.mock.callCount(), 11);
+  });
+
+  test('warns about the first failed renewal of each transaction', async (t) => {
+    const advance = mockTime(t);
+    const warn = t.mock.fn();
+    const propose = () => Promise.reject(new ConsensusError('TIMEOUT', 'no leader'));
+    const renewer = new LeaseRenewer({ propose }, { nodeId: 1, logger: { ...SILENT, warn }, health });
+    for (const expected of [1, 2]) {
+      renewer.start(renewal, 3000);
+      advance(RENEWAL_INTERVAL_MS);
+      advance(RENEWAL_INTERVAL_MS);
+      await setImmediate();
+      assert.equal(warn.mock.callCount(), expected);
+    }
   });
 
   test('releases a lease that is held at shutdown, and only then', async (t) => {
     const propose = t.mock.fn(async (entry: Uint8Array) => entry);
-    const renewer = new LeaseRenewer({ propose }, 1, SILENT);
+    const renewer = new LeaseRenewer({ propose }, { nodeId: 1, logger: SILENT, health });
     await renewer.release();
     renewer.start(renewal, 3000);
     await renewer.release();

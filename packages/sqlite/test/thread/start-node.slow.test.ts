@@ -6,13 +6,14 @@ import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { ConsensusClient } from 'zlayer-consensus/client';
+import type { Authorize } from 'zlayer-consensus/ports';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { Donor } from '../../src/copy/donor.ts';
 import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
-import { CONFIG, IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
+import { CONFIG, IN_THIS_THREAD, newCluster, openAlone, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
@@ -143,6 +144,54 @@ describe('the node of a database', () => {
     while (await isAccepted('the-second-token-of-this-test')) {
       await setTimeout(50, undefined, { signal: t.signal });
     }
+  });
+
+  test('runs in a worker although it has an authorize hook, and obeys that hook', async (t) => {
+    const [address = ''] = await freeAddresses(1);
+    const token = 'the-token-of-an-operator';
+    const validate = t.mock.method(InPlaceState.prototype, 'validate');
+    let decide = (): unknown => true;
+    const authorize = t.mock.fn<Authorize>(() => decide() as boolean);
+    const open = await newCluster(t, 1);
+    const credentials = { operator: { role: 'admin', token } } as const;
+    const options = { address, peers: [address], authToken: 'the-token-of-the-nodes', credentials };
+    await assert.rejects(open(1, { ...options, authorize: Object(async () => true) }), TypeError);
+    await (await open(1, { ...options, authorize })).run(sql`CREATE TABLE item (text)`);
+    assert.deepEqual([validate.mock.callCount(), authorize.mock.callCount()], [0, 0]);
+    const client = new ConsensusClient({ endpoints: [address], authToken: token, timeoutMs: 60_000 });
+    t.after(() => client.close());
+    const headers = { authorization: `Bearer ${token}` };
+    const outcomes = async (): Promise<unknown[]> => [
+      (await fetch(`http://${address}/raft/metrics`, { headers })).status,
+      'reasons' in Object(await (await fetch(`http://${address}/readyz`, { headers })).json()),
+      (await fetch(`http://${address}/raft/actions/removeMember`, { headers, method: 'POST', body: '{"id":1}' }))
+        .status,
+      await client.removeMember(1).catch(({ code }) => code),
+    ];
+    assert.deepEqual(await outcomes(), [200, true, 409, 'MEMBERSHIP']);
+    const [identity, call] = authorize.mock.calls.at(-1)?.arguments ?? [];
+    assert.deepEqual([identity?.name, call?.method, Object(call?.argument).id], ['operator', 'removeMember', 1]);
+    for (decide of [() => false, () => 'yes', () => Promise.resolve(true), () => assert.fail('the hook failed')]) {
+      assert.deepEqual(await outcomes(), [403, false, 403, 'PERMISSION_DENIED']);
+    }
+  });
+
+  test('shows a long hold of the write lease in the HTTP endpoints and the log', async (t) => {
+    const [address = ''] = await freeAddresses(1);
+    const { promise: isLogged, resolve } = Promise.withResolvers<void>();
+    const warn = (fields: object): void => (Object(fields).code === 'LONG_WRITE_LEASE' ? resolve() : undefined);
+    const database = await (await newCluster(t, 1))(1, { address, peers: [address], logger: { ...SILENT, warn } });
+    const textOf = async (path: string): Promise<string> => await (await fetch(`http://${address}${path}`)).text();
+    const heldSeconds = async (): Promise<number> =>
+      Number(/^zlayer_consensus_write_lease_held_seconds\S* (.+)$/m.exec(await textOf('/raft/metrics'))?.[1]);
+    const transaction = await database.begin({ limitMs: 3_600_000, timeoutMs: 120_000 });
+    await isLogged;
+    assert.match(await textOf('/readyz'), /LONG_WRITE_LEASE/);
+    assert.ok((await heldSeconds()) >= 2);
+    await transaction.commit();
+    assert.equal((await database.node.metrics()).writeLeaseHeldMs, 0);
+    assert.doesNotMatch(await textOf('/readyz'), /LONG_WRITE_LEASE/);
+    assert.equal(await heldSeconds(), 0);
   });
 
   test('serves copies of its file to peers only', async (t) => {
