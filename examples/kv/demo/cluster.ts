@@ -50,6 +50,16 @@ export class DemoCluster {
     await this.#writePorts();
     await Promise.all(INITIAL_IDS.map((id) => this.start(id)));
     await this.leader();
+    if (known.length === 0) await this.#waitForVoters();
+  }
+
+  /** A new cluster elects its leader a moment before all nodes have learned who the voters are. */
+  async #waitForVoters(timeoutMs = 10_000): Promise<void> {
+    const deadlineMs = performance.now() + timeoutMs;
+    while ((await this.statuses()).some(({ voters }) => voters.length === 0)) {
+      if (performance.now() >= deadlineMs) throw new Error(`the cluster did not form within ${timeoutMs} ms`);
+      await delay(POLL_MS);
+    }
   }
 
   /** Starts a node and waits until it listens. A restarted node keeps its address and its data. */
