@@ -6,7 +6,7 @@ const folder = (name) => `${source}${name}/`;
 
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
-  '^packages/[^/]+/src/(index|(client|core|node|offline|ports|storage(/memory)?|network/[^/]+|telemetry)/index)\\.ts$';
+  '^packages/[^/]+/src/(index|(app|client|core|node|offline|ports|storage(/memory)?|network/[^/]+|telemetry)/index)\\.ts$';
 const internal = `${source}internal\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
@@ -18,7 +18,7 @@ const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effec
 const config = `${source}config\\.ts$`;
 const [core, base, ports, codec, system] = ['core', 'base', 'ports', 'codec', 'system'].map(folder);
 const [storage, network, offline] = ['storage', 'network', 'offline'].map(folder);
-const middle = folder('(apply|snapshot|engine|rpc|cluster|client|node|telemetry)');
+const middle = folder('(app|apply|snapshot|engine|rpc|cluster|client|node|telemetry)');
 
 const layers = [
   { name: 'core', from: core, mayImport: [core] },

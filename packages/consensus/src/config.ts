@@ -64,6 +64,10 @@ export interface ConsensusConfig {
    */
   readonly storageTimeoutMs: number;
   /**
+   * How long a leadership transfer, drain or shutdown waits for running effects and `whileLeader` tasks. Default 5,000.
+   */
+  readonly handoverTimeoutMs: number;
+  /**
    * Writes fail with `NO_SPACE` unless a majority of the voters has this much free disk space. Reads are unaffected. 0
    * disables the check, so that a node stops when its disk is full. Default 256 MiB.
    */
@@ -115,6 +119,7 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   rpcTimeoutMs: 5000,
   snapshotTimeoutMs: 60_000,
   storageTimeoutMs: 30_000,
+  handoverTimeoutMs: 5000,
   minFreeDiskBytes: 256 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   proposeTimeoutMs: 10_000,
@@ -150,6 +155,7 @@ const RULES: OptionRules<ConsensusConfig> = {
   rpcTimeoutMs: POSITIVE,
   snapshotTimeoutMs: POSITIVE,
   storageTimeoutMs: POSITIVE,
+  handoverTimeoutMs: COUNT,
   minFreeDiskBytes: COUNT,
   snapshotChunkBytes: POSITIVE,
   proposeTimeoutMs: POSITIVE,

@@ -6,6 +6,7 @@
  * @internal
  */
 
+export { ApplyGuard } from './apply/apply-guard.ts';
 export { CheckedCodec } from './apply/checked-codec.ts';
 export { ReplicatedState } from './apply/replicated-state.ts';
 export type { AppliedSnapshot } from './apply/session-storage.ts';

@@ -1,5 +1,6 @@
 /** `startNode` and `createNode`: assemble and start a typical node, with storage, HTTP transport and monitoring. */
 
+import type { ApplyGuard } from './apply/apply-guard.ts';
 import { ConfigError, ConsensusError } from './base/errors.ts';
 import {
   BOOLEAN,
@@ -7,6 +8,7 @@ import {
   FUNCTION,
   type OptionRules,
   required,
+  rule,
   SIGNAL,
   STRING,
   SYNC_FUNCTION,
@@ -22,6 +24,7 @@ import { startNodeServer } from './network/http/raft-service.ts';
 import { TlsRotation, type TlsSource } from './network/http/tls.ts';
 import type { ConsensusNode } from './node/consensus-node.ts';
 import { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
+import type { AppInstance, AppOptions } from './node/node-app.ts';
 import type { NodeStorage } from './ports/node-storage.ts';
 import type { StateMachine } from './ports/state-machine.ts';
 import type { Logger, TextLogger } from './ports/telemetry.ts';
@@ -35,9 +38,13 @@ import { reportExpiry } from './telemetry/certificate-expiry.ts';
 import { mountedWith, operationsService } from './telemetry/operations-service.ts';
 import { ProbeServer } from './telemetry/probe-server.ts';
 
-/** The options of `startNode`. Define the state either with `initialState` and `apply`, or with a `stateMachine`. */
-export type NodeOptions<State, Request, Response> = CommonNodeOptions &
-  (MemoryStateOptions<State, Request, Response> | CustomStateOptions<State, Request, Response>);
+/** The options of `startNode`. Define the state with an `app`, with `initialState` and `apply`, or with a `stateMachine`. */
+export type NodeOptions<State, Request, Response, Api = unknown> = CommonNodeOptions &
+  (
+    | MemoryStateOptions<State, Request, Response>
+    | CustomStateOptions<State, Request, Response>
+    | AppOptions<State, Api>
+  );
 
 /** Defines a state that is held in memory. The options are passed to `MemStateMachine`. */
 export interface MemoryStateOptions<State, Request, Response>
@@ -162,6 +169,10 @@ const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, 
   ...COMMON,
   stateMachine: true,
 };
+const APP: OptionRules<CommonNodeOptions & AppOptions<unknown, unknown>> = {
+  ...COMMON,
+  app: required(rule('the result of define or lmdbApp', (value) => typeof Object(value).instantiate === 'function')),
+};
 
 /**
  * Starts a node of a replicated state machine. Run the same program on every node, and start them in any order. On the
@@ -195,9 +206,9 @@ const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, 
  * @throws IdentityError (`IDENTITY`) if the cluster knows this node with a different store; replace the node
  * @throws StorageError (`STORAGE`), CorruptionError (`CORRUPTION`) if the data directory cannot be loaded
  */
-export async function startNode<State, Request, Response>(
-  options: NodeOptions<State, Request, Response>,
-): Promise<ConsensusNode<Request, Response, State>> {
+export async function startNode<State, Request, Response, Api = unknown>(
+  options: NodeOptions<State, Request, Response, Api>,
+): Promise<ConsensusNode<Request, Response, State> & NoInfer<Api>> {
   const { node, ready } = await launch('startNode', options);
   await ready;
   bindToProcess(node, options);
@@ -226,9 +237,9 @@ export async function startNode<State, Request, Response>(
  * @returns The running node. It forms or joins its cluster in the background; see `ready`.
  * @throws the errors of `startNode`, except those with which `ready` rejects
  */
-export async function createNode<State, Request, Response>(
-  options: NodeOptions<State, Request, Response>,
-): Promise<CreatedNode<Request, Response, State>> {
+export async function createNode<State, Request, Response, Api = unknown>(
+  options: NodeOptions<State, Request, Response, Api>,
+): Promise<CreatedNode<Request, Response, State> & NoInfer<Api>> {
   const { node, ready } = await launch('createNode', options);
   bindToProcess(node, options);
   ready.catch((error: unknown) => {
@@ -242,11 +253,12 @@ export async function createNode<State, Request, Response>(
 }
 
 /** Starts the node and its servers, and begins to form or join the cluster. A failure releases everything. */
-async function launch<State, Request, Response>(
+async function launch<State, Request, Response, Api>(
   caller: string,
-  options: NodeOptions<State, Request, Response>,
-): Promise<{ readonly node: ConsensusNode<Request, Response, State>; readonly ready: Promise<void> }> {
-  checkOptions(caller, options, Object.hasOwn(Object(options), 'stateMachine') ? CUSTOM_STATE : IN_MEMORY);
+  options: NodeOptions<State, Request, Response, Api>,
+): Promise<{ readonly node: ConsensusNode<Request, Response, State> & Api; readonly ready: Promise<void> }> {
+  const has = (name: string): boolean => Object.hasOwn(Object(options), name);
+  checkOptions(caller, options, has('app') ? APP : has('stateMachine') ? CUSTOM_STATE : IN_MEMORY);
   const { operationsAddress } = options;
   let started: ConsensusNode<Request, Response, State> | null = null;
   const operations = operationsService(() => started, { ...accessOptionsOf(options), metricsOnly: true });
@@ -303,24 +315,26 @@ async function openStorage(options: CommonNodeOptions): Promise<NodeStorage> {
   return new MemStorage();
 }
 
-async function buildNode<State, Request, Response>(
-  options: NodeOptions<State, Request, Response>,
+async function buildNode<State, Request, Response, Api>(
+  options: NodeOptions<State, Request, Response, Api>,
   storage: NodeStorage,
   tls: TlsRotation | null,
-): Promise<ConsensusNode<Request, Response, State>> {
+): Promise<ConsensusNode<Request, Response, State> & Api> {
   const { id, address, directory, config = {}, logger = consoleLogger } = options;
   const network = new HttpNetwork({ ...credentialsOf(options), ...(tls && { tls: () => tls.current }) });
-  const stateMachine = await stateMachineOf(options);
+  const { stateMachine, attach } = await stateOf(options);
   if (directory === undefined) {
     adaptLogger(logger).warn(
       {},
       `node ${id} has no data directory; its data will be lost on shutdown, and it must then be replaced`,
     );
   }
-  return await new ConsensusNodeBuilder(id, address)
+  const node = await new ConsensusNodeBuilder(id, address)
     .withConfig(config)
     .withLogger(logger)
     .buildWith(storage, stateMachine, network);
+  // Safe: the state machine was made from these options, and `Api` is `unknown` unless they have an `app`.
+  return attach(node) as ConsensusNode<Request, Response, State> & Api;
 }
 
 /** Starts serving peers, clients and monitoring requests. */
@@ -421,13 +435,37 @@ function tlsOf({
   return tls === undefined ? null : new TlsRotation({ source: tls, needsCa: true, logger: guardLogger(logger) });
 }
 
-async function stateMachineOf<State, Request, Response>(
+/** Creates the state machine. A program loads the modules only of the kind of state that it uses. */
+async function stateOf<State, Request, Response>(
   options: NodeOptions<State, Request, Response>,
-): Promise<StateMachine<Request, Response, State>> {
+): Promise<AppInstance<State, unknown>> {
   if ('stateMachine' in options) {
-    return options.stateMachine;
+    return { stateMachine: options.stateMachine, attach: (node) => node };
   }
-  const { initialState, apply, validate, versions } = options;
+  const { NodeGuard } = await import('./node/node-guard.ts');
+  const checks = new NodeGuard(options.id, options.directory, guardLogger(options.logger ?? consoleLogger));
+  const { guard } = checks;
+  const { stateMachine, attach } =
+    'app' in options ? options.app.instantiate({ guard }) : await memoryStateOf(options, guard);
+  return {
+    stateMachine,
+    attach: (node) => {
+      checks.connect(node.raft.runtime);
+      return attach(node);
+    },
+  };
+}
+
+async function memoryStateOf<State, Request, Response>(
+  { initialState, apply, validate, versions }: MemoryStateOptions<State, Request, Response>,
+  guard: ApplyGuard,
+): Promise<AppInstance<State, unknown>> {
   const { MemStateMachine } = await import('./storage/memory/mem-state-machine.ts');
-  return new MemStateMachine({ initialState, apply, versions, ...(validate && { validate }) });
+  const options = {
+    initialState,
+    apply: guard.wrap(apply, { isInMemory: true }),
+    versions,
+    ...(validate && { validate }),
+  };
+  return { stateMachine: new MemStateMachine<State, Request, Response>(options), attach: (node) => node };
 }

@@ -57,16 +57,19 @@ export class ChangeLayer {
     this.#sizeBytes += (value?.byteLength ?? 0) - (before?.byteLength ?? 0);
   }
 
-  /** Runs a function that changes rows, and rolls its changes back if it throws. */
+  /** Runs a function that changes rows, and rolls its changes back if it throws. Calls may be nested. */
   atomically<T>(change: () => T): T {
-    this.#undo = [];
+    const outer = this.#undo;
+    const undo = outer ?? [];
+    const start = undo.length;
+    this.#undo = undo;
     try {
       return change();
     } catch (error) {
-      this.#rollBack(this.#undo);
+      this.#rollBack(undo.splice(start));
       throw error;
     } finally {
-      this.#undo = null;
+      this.#undo = outer;
     }
   }
 

@@ -4,6 +4,8 @@
  * @module zlayer-consensus-lmdb
  */
 
+export type { LmdbAppOptions } from './lmdb-app.ts';
+export { lmdbApp } from './lmdb-app.ts';
 export type { LmdbStateMachineOptions } from './lmdb-state-machine.ts';
 export { LmdbStateMachine } from './lmdb-state-machine.ts';
 export type { KeyRange, StateKey } from './state-key.ts';

@@ -462,7 +462,7 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
   readonly onWrite?: ((durationMs: number) => void) | undefined;
 }
 
-const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
+export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
   directory: required(STRING),
   ...LOCK_OPTIONS,
   apply: required(SYNC_FUNCTION),

@@ -66,6 +66,8 @@ export interface StateReadTransaction {
 export interface StateTransaction {
   /** Returns the table with this non-empty name. Tables need not be created, and their types are not checked. */
   table<Key extends StateKey, Value>(name: string): StateTable<Key, Value>;
+  /** Calls `change`. If it throws, its changes are rolled back, earlier ones are kept, and the error is rethrown. */
+  atomically<T>(change: () => T): T;
 }
 
 /** The rows that a transaction's changes are layered over. */
@@ -278,7 +280,11 @@ export function runRead<T>(rows: StateRows, read: (transaction: StateReadTransac
 export function runWrite<T>(rows: StateRows, changes: ChangeLayer, write: (transaction: StateTransaction) => T): T {
   const scope = new TransactionScope(rows, changes);
   const table = <Key extends StateKey, Value>(name: string) => new WriteTable<Key, Value>(scope, name);
-  return runIn(scope, write, { table });
+  const atomically = <Result>(change: () => Result): Result => {
+    scope.check();
+    return changes.atomically(change);
+  };
+  return runIn(scope, write, { table, atomically });
 }
 
 function runIn<Transaction, T>(scope: TransactionScope, run: (transaction: Transaction) => T, over: Transaction): T {

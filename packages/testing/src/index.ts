@@ -4,7 +4,7 @@
  *
  * @module zlayer-consensus-testing
  */
-export type { TestCluster, TestClusterOptions } from './cluster/test-cluster.ts';
+export type { TestCluster, TestClusterOptions, TestClusterSettings } from './cluster/test-cluster.ts';
 export { startTestCluster } from './cluster/test-cluster.ts';
 export type { ConformanceCase, ConformanceSuite, NotCovered } from './conformance/conformance-suite.ts';
 export { runSuite } from './conformance/conformance-suite.ts';

@@ -30,7 +30,7 @@ import type { Codec } from '../ports/codec.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 
 type Encode = (codec: Codec<unknown, unknown>, request: unknown, defaultCodec: ValueCodec | null) => Uint8Array;
-type Validator = Pick<StateMachine<unknown, unknown>, 'validate'>;
+type Validator = Pick<StateMachine<unknown, unknown>, 'validate' | 'isValidateReadOnly'>;
 
 export class CheckedCodec implements Codec<unknown, unknown> {
   readonly id: string;
@@ -77,12 +77,12 @@ export class CheckedCodec implements Codec<unknown, unknown> {
       const message = `the request was not appended: codec '${this.id}' cannot decode its ${bytes} bytes`;
       throw new SerializationError(message, error);
     }
-    // `validate` could modify the value, so it is reused for `apply` only if there is no validator.
     if (this.#validator.validate === undefined) {
       return request;
     }
     validateRequest(this.#validator, request);
-    return undefined;
+    // A value that `validate` may have modified must not be reused for `apply`.
+    return this.#validator.isValidateReadOnly === true ? request : undefined;
   }
 
   /**

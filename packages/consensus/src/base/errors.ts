@@ -161,7 +161,7 @@ export class BusyError extends ConsensusError {
    * - `'session'`: unacknowledged requests of one client session;
    * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
    * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
-   * - `'version'`: a new cluster has not agreed on a request version yet.
+   * - `'version'`: the cluster has not agreed on the request version that the request needs.
    */
   readonly limit:
     | 'maxQueueDelayMs'
@@ -170,6 +170,8 @@ export class BusyError extends ConsensusError {
     | 'maxQueueBytes'
     | 'maxPendingRequests'
     | 'maxStreams'
+    | 'maxTimers'
+    | 'maxEffects'
     | 'requests'
     | 'pending-entries'
     | 'delayed-entries'

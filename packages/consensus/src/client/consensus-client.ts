@@ -1,5 +1,6 @@
 /** The client for processes that are not members of the cluster. */
 
+import { remoteCalls } from '../app/calls.ts';
 import { type AppliedBatch, type AppliedRequest, appliedRequests, type ChangesOptions } from '../apply/change-feed.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { fixedPause, retry } from '../base/retry.ts';
@@ -88,6 +89,16 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   propose(request: Request, options?: CallOptions): Promise<Response> {
     this.#hasProposed = true;
     return this.#session.propose(request, options);
+  }
+
+  /**
+   * Returns the typed commands and queries of the cluster's application, from its type alone:
+   * `const { commands, queries } = client.app<typeof app>()`. The nodes parse the inputs. Commands use the session of
+   * `propose`, so each is applied at most once.
+   */
+  app<App extends { readonly calls?: object }>(): NonNullable<App['calls']> {
+    // The caller states the application's type.
+    return remoteCalls(this) as NonNullable<App['calls']>;
   }
 
   /**

@@ -12,6 +12,7 @@ import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import { BackgroundTask } from './background-task.ts';
 import { type ClusterView, type MemberView, ViewTracker } from './cluster-view.ts';
+import type { LeaderWork } from './leader-work.ts';
 import type { NodeReport, ReportResponse } from './node-report.ts';
 import {
   canGrantDrain,
@@ -43,6 +44,7 @@ export interface CoordinatorDeps {
   readonly waiters: ConditionWaiters;
   readonly reporter: Reporter;
   readonly stateCheck: StateCheck;
+  readonly leaderWork: Pick<LeaderWork, 'handOver'>;
   /** The request version that the cluster currently applies. */
   readonly activeVersion: () => number;
 }
@@ -215,8 +217,8 @@ export class Coordinator {
   }
 
   #transferTo(successor: NodeId): Promise<void> {
-    const { config, group } = this.#deps;
-    return group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs });
+    const { config, group, leaderWork } = this.#deps;
+    return leaderWork.handOver(() => group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs }));
   }
 
   #upgradeVersion(view: ClusterView): void {

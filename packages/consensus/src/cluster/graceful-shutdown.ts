@@ -8,11 +8,17 @@ import { Wait } from '../node/wait.ts';
 import { isLiveLeader } from '../rpc/leadership.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
+/** Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, and then leaves the cluster in good order. */
+export function prepareShutdown(runtime: Runtime): Promise<void> {
+  runtime.leaderWork.close();
+  return runtime.leaderWork.handOver(() => leave(runtime));
+}
+
 /**
  * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election. Takes
  * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
  */
-export async function prepareShutdown(runtime: Runtime): Promise<void> {
+async function leave(runtime: Runtime): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.context;
   const deadline = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {

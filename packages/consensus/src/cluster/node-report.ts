@@ -40,6 +40,16 @@ export interface NodeReport {
   readonly divergedFrom: StateChecksum | null;
   /** Added when the report is sent. A change of these does not cause a report. */
   readonly details?: NodeDetails | undefined;
+  /** Some recent results, if the node samples them (`apply/result-samples.ts`). Also added when the report is sent. */
+  readonly results?: readonly ResultSample[] | undefined;
+}
+
+/** A checksum of the result of one request. */
+export interface ResultSample {
+  readonly index: LogIndex;
+  /** Covers the term and the time of the entry, which may differ at the same index after a restore. */
+  readonly entry: number;
+  readonly result: number;
 }
 
 /** The facts about a member that only the status and the dashboard use. No policy depends on them. */
@@ -72,6 +82,10 @@ const details = is.object<NodeDetails>({
   latencyCounts: is.array(is.counter, BUCKET_ENDS_MS.length + 1),
 });
 
+export const resultSamplesSchema: is.Schema<readonly ResultSample[]> = is.array(
+  is.object<ResultSample>({ index: is.counter, entry: is.number, result: is.number }),
+);
+
 export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   term: is.counter,
   hasDiskSpace: is.boolean,
@@ -86,6 +100,7 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   checksum,
   divergedFrom: checksum,
   details: is.optional(details),
+  results: is.optional(resultSamplesSchema),
 });
 
 export const reportResponseSchema: is.Schema<ReportResponse> = is.object({

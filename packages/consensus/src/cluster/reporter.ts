@@ -6,6 +6,7 @@ import { Lag } from '../base/lag.ts';
 import { type ConsensusConfig, DEFAULT_CONFIG } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
+import type { NodeHooks } from '../engine/node-hooks.ts';
 import type { Switches } from '../engine/switches.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { PeerConnection } from '../ports/network.ts';
@@ -36,6 +37,7 @@ export interface ReporterDeps {
   readonly switches: Switches;
   readonly diskSpace: DiskSpace;
   readonly stateCheck: StateCheck;
+  readonly hooks: Pick<NodeHooks, 'results'>;
   readonly maxVersion: number;
   /** The total time that this process has spent applying entries. */
   readonly applyTimeMs: () => number;
@@ -159,11 +161,16 @@ export class Reporter {
   }
 
   async #send(connection: PeerConnection, report: NodeReport): Promise<void> {
-    const { config, clock, timers, stopSignal } = this.#deps;
+    const { config, clock, timers, hooks, stopSignal } = this.#deps;
     const timeoutMs = config.rpcTimeoutMs;
     const sentMs = clock.nowMs();
     const response = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
-      callPeer(connection, 'report', { ...report, details: this.details() }, { signal, timeoutMs }),
+      callPeer(
+        connection,
+        'report',
+        { ...report, details: this.details(), results: hooks.results?.latest() },
+        { signal, timeoutMs },
+      ),
     );
     this.#onResponse(report, response, clock.nowMs() - sentMs);
   }

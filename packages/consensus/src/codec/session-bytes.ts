@@ -161,6 +161,14 @@ export function withOwner(payload: Uint8Array, credentialName: string): Uint8Arr
   return copy;
 }
 
+/** Returns the header of a payload that contains a request of the application; `null` for any other payload. */
+export function requestHeaderOf(payload: Uint8Array): Uint8Array | null {
+  if (payload[0] === PLAIN) {
+    return payload.subarray(0, PLAIN_HEADER_BYTES);
+  }
+  return isInSession(payload) ? payload.subarray(0, SESSION_HEADER_BYTES) : null;
+}
+
 export function encodeActivation(version: number): Uint8Array {
   const bytes = Uint8Array.of(ACTIVATION, 0, 0, 0, 0);
   putU32(bytes, 1, version);

@@ -168,13 +168,6 @@ export class BatchTracker {
     }
   }
 
-  /** Called when there has been no leader for too long. A future leader may or may not commit the batches. */
-  abandonAll(): void {
-    for (const batch of this.#batches.splice(0)) {
-      batch.onUnknown('the cluster has no leader');
-    }
-  }
-
   /** Releases the batches whose callers have all timed out or aborted. */
   prune(): void {
     this.#batches = this.#batches.filter((batch) => batch.isAwaited);

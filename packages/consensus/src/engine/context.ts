@@ -23,6 +23,7 @@ import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { ConditionWaiters } from './condition-waiters.ts';
 import type { Group } from './group.ts';
 import type { LogCache } from './log-cache.ts';
+import type { NodeHooks } from './node-hooks.ts';
 import type { Switches } from './switches.ts';
 
 /** The part of a node that belongs to its process, independent of any Raft group. */
@@ -58,6 +59,7 @@ interface GroupContext {
   readonly cache: LogCache;
   readonly responses: ResultCodec;
   readonly switches: Switches;
+  readonly hooks: NodeHooks;
   readonly waiters: ConditionWaiters;
   readonly metrics: () => RaftMetrics;
   /** Queues an input for the group's next step. */

@@ -1,6 +1,7 @@
 /**
  * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
  */
+
 import { CheckedCodec } from '../apply/checked-codec.ts';
 import { ReplicatedState } from '../apply/replicated-state.ts';
 import { ResultCodec } from '../apply/result-codec.ts';
@@ -8,6 +9,7 @@ import { callAll } from '../base/call-all.ts';
 import { type ConsensusError, fatalError, StoppedError } from '../base/errors.ts';
 import type { Coordinator } from '../cluster/coordinator.ts';
 import { Identity } from '../cluster/identity.ts';
+import type { LeaderWork } from '../cluster/leader-work.ts';
 import type { MovedMembers } from '../cluster/moved-members.ts';
 import type { Reporter } from '../cluster/reporter.ts';
 import { gracePeriodMs } from '../config.ts';
@@ -48,6 +50,7 @@ export class Runtime {
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
+  readonly leaderWork: LeaderWork;
   readonly #components: Components;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
@@ -89,6 +92,7 @@ export class Runtime {
     this.reporter = components.reporter;
     this.coordinator = components.coordinator;
     this.activity = components.activity;
+    this.leaderWork = components.leaderWork;
   }
 
   /** The error that stopped this node, or `null` while it is running. */
@@ -185,6 +189,7 @@ export class Runtime {
       responses: new ResultCodec(codec),
       identity: new Identity({ logStore, random }, identity, fail),
       switches: new Switches(post, config),
+      hooks: {},
       health: new Health({ nodeId, config, clock, events, group, stopped }),
       waiters: new ConditionWaiters({ clock, timers, metrics, onFailure: fail }),
     };

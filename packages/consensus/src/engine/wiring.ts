@@ -13,6 +13,7 @@
  *
  * `StepScheduler` decides when the group processes its inputs. `Watchdog` runs the periodic checks.
  */
+
 import { Applier } from '../apply/applier.ts';
 import { callAll } from '../base/call-all.ts';
 import { BackgroundTask } from '../cluster/background-task.ts';
@@ -20,6 +21,7 @@ import { Coordinator } from '../cluster/coordinator.ts';
 import { CopiedStore } from '../cluster/copied-store.ts';
 import { DiskSpace } from '../cluster/disk-space.ts';
 import { HealthChecks } from '../cluster/health-checks.ts';
+import { LeaderWork } from '../cluster/leader-work.ts';
 import { MovedMembers } from '../cluster/moved-members.ts';
 import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
@@ -64,6 +66,7 @@ export interface Components {
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
+  readonly leaderWork: LeaderWork;
 }
 
 /** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
@@ -83,19 +86,11 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   const healthChecks = createHealthChecks(context, { peers, persister });
   const router: EffectRouter = createRouter(context, healthChecks, { peers, persister, applier, snapshots, forwarder });
   const copiedStore = createCopiedStore(context);
-  const { diskSpace, reporter, coordinator, activity } = createReporting(context, snapshots, connection);
+  const { diskSpace, reporter, coordinator, activity, leaderWork } = createReporting(context, snapshots, connection);
   const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder, activity });
   const inbound = createInbound(context, { movedMembers, copiedStore, server });
-  const checks = createChecks(context, [
-    healthChecks,
-    forwarder,
-    movedMembers,
-    copiedStore,
-    diskSpace,
-    reporter,
-    coordinator,
-    activity,
-  ]);
+  const ticked = [healthChecks, forwarder, movedMembers, copiedStore, diskSpace, reporter, coordinator, activity];
+  const checks = createChecks(context, [...ticked, leaderWork]);
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
   const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
   const scheduler = createScheduler(context, { router, ticker, applier });
@@ -118,6 +113,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
     reporter,
     coordinator,
     activity,
+    leaderWork,
   };
 }
 
@@ -267,13 +263,12 @@ function createForwarder(
   connection: ConnectionLookup,
   syncPeers: () => void,
 ): Forwarder {
-  const { core, proposals, batches } = group;
+  const { core, proposals } = group;
   return new Forwarder({
     config,
     clock,
     timers,
     proposals,
-    batches,
     connection,
     hint: () => movedMembers.locateLeader(group.status),
     contactMs: () => {
@@ -305,7 +300,7 @@ function createBatchSender(
 }
 
 function createServer(
-  { config, clock, codec, events, group, responses, stateMachine }: NodeContext,
+  { config, clock, codec, events, group, responses, stateMachine, hooks }: NodeContext,
   components: Pick<Components, 'movedMembers' | 'snapshots' | 'coordinator' | 'forwarder' | 'activity'>,
 ): RpcServer {
   const { movedMembers, snapshots, coordinator, forwarder, activity } = components;
@@ -321,11 +316,14 @@ function createServer(
         clock,
         group,
         responses,
+        codec,
+        hooks,
         supportsSessions: stateMachine.supportsSessions,
         tracing: () => forwarder.tracing,
       }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
       report: (report, { from }) => {
+        hooks.results?.compare(from, report.results ?? []);
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
         return coordinator.handleReport(from, report);
       },
@@ -416,9 +414,10 @@ function createReporting(
   context: NodeContext,
   { stateCheck }: Snapshots,
   connection: ConnectionLookup,
-): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator' | 'activity'> {
+): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator' | 'activity' | 'leaderWork'> {
   const { nodeId, config, clock, timers, logger, observer, logStore, events, health, stopSignal } = context;
-  const { group, stateMachine, snapshotStore, switches, waiters } = context;
+  const { group, stateMachine, snapshotStore, switches, waiters, hooks, stopped, fail } = context;
+  const leaderWork = new LeaderWork({ nodeId, config, clock, logger, events, group, waiters, stopped, fail });
   const diskSpace = new DiskSpace({ nodeId, config, clock, logger, logStore, snapshotStore });
   const latencyCounts = (): readonly number[] => [...(observer.durations.get('propose.ms')?.counts ?? [])];
   const reporter = new Reporter({
@@ -432,6 +431,7 @@ function createReporting(
     switches,
     diskSpace,
     stateCheck,
+    hooks,
     maxVersion: stateMachine.versions.max,
     applyTimeMs: () => observer.durations.get('apply.ms')?.sumMs ?? 0,
     latencyCounts,
@@ -449,9 +449,16 @@ function createReporting(
     waiters,
     reporter,
     stateCheck,
+    leaderWork,
     activeVersion: () => stateMachine.version,
   });
-  return { diskSpace, reporter, coordinator, activity: new Activity({ nodeId, clock, group, latencyCounts }) };
+  return {
+    diskSpace,
+    reporter,
+    coordinator,
+    leaderWork,
+    activity: new Activity({ nodeId, clock, group, latencyCounts }),
+  };
 }
 
 /** Returns the checks that the watchdog runs once per heartbeat interval, in order. */

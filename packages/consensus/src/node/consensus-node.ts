@@ -109,8 +109,8 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * Replicates a request and applies it on every node (§5.3). A follower forwards it to the leader. While there is no
-   * leader, the call is retried until its deadline, but only if the request was certainly not appended.
+   * Replicates a request and applies it on every node (§5.3). A follower forwards it to the leader. The call survives
+   * leader changes: the request is sent again only if it was certainly lost, so it is applied at most once.
    *
    * ```ts
    * const response = await node.propose({ type: 'set', key: 'a', value: 1 }, { timeoutMs: 2000 });
@@ -120,14 +120,14 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @param options - The timeout in ms, the abort signal, and whether to forward and to wait for the local apply.
    * @returns The state machine's response, once the request is committed and applied on this node. Every later read on
    * this node sees the write.
-   * @throws IndeterminateError (`INDETERMINATE`) if the request may or may not be applied. Retry only idempotent
-   * requests, or use a `session`.
+   * @throws IndeterminateError (`INDETERMINATE`) if the request may or may not be applied: the deadline passed, the
+   * node stopped, or a snapshot replaced the entry before this node applied it. Retry only idempotent requests.
    * @throws ApplyFailedError (`APPLY_FAILED`) if the request was committed and `apply` threw
    * @throws ConsensusError with `SERIALIZATION`, `INVALID_REQUEST`, `PAYLOAD_TOO_LARGE`, `BUSY`, `NO_SPACE`,
    * `NOT_LEADER` or `TIMEOUT` if the request was not applied
    */
   propose(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<Response> {
-    return this.#write(request, options, asResponse as ResultMapper<Response>);
+    return this.write(request, options, asResponse as ResultMapper<Response>);
   }
 
   /**
@@ -145,10 +145,11 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    * @throws the same errors as `propose`
    */
   clientWrite(request: Request, options: ProposeOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    return this.#write(request, options, asWritten as ResultMapper<ClientWriteResponse<Response>>);
+    return this.write(request, options, asWritten as ResultMapper<ClientWriteResponse<Response>>);
   }
 
-  #write<T>(request: Request, options: ProposeOptions, mapResult: ResultMapper<T>): Promise<T> {
+  /** @internal Like `propose`, with a function that converts the response. */
+  write<T>(request: Request, options: ProposeOptions, mapResult: ResultMapper<T>): Promise<T> {
     const { group, context } = this.#runtime;
     try {
       this.#assertMember();
@@ -314,6 +315,11 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    */
   async query<Result = unknown>(query: unknown, options: ReadOptions = NO_OPTIONS): Promise<Result> {
     const handler = this.#queryHandler;
+    const { hooks } = this.#runtime.context;
+    if (handler === null && hooks.query !== undefined) {
+      // Safe: the caller states the result type of the application's query.
+      return (await hooks.query(query, options)) as Result;
+    }
     if (handler === null) {
       throw new ProtocolError('this node has no query handler; register one with onQuery on every node');
     }
@@ -328,6 +334,27 @@ export class ConsensusNode<Request, Response, out View = unknown> {
    */
   isLeader(): boolean {
     return this.#closing === null && isLiveLeader(this.#runtime);
+  }
+
+  /**
+   * Runs `task` whenever this node leads, once it has applied everything that earlier leaders committed. The signal
+   * aborts when the node loses its leadership or its quorum, begins a handover, or stops. A handover waits for the task
+   * to end, for at most `handoverTimeoutMs`. As with `isLeader`, two nodes can briefly both run it.
+   *
+   * ```ts
+   * node.whileLeader(async (signal) => {
+   *   for await (const { request } of node.changes({ signal })) console.log(request.key);
+   * });
+   * ```
+   *
+   * @param task - If it returns, it runs again the next time that this node leads. If it throws, the error is logged and
+   * it is restarted after `electionTimeoutMaxMs`. It is never started while its previous run is still in progress.
+   * @returns A function that aborts the task and unregisters it.
+   */
+  whileLeader(task: (signal: AbortSignal) => unknown): () => void {
+    checkFunction('the task', task);
+    this.#assertOpen();
+    return this.#runtime.leaderWork.addTask(task);
   }
 
   /** Returns the ID of the leader that this node knows of, or `null`. The information may be out of date. */
@@ -604,9 +631,9 @@ export class ConsensusNode<Request, Response, out View = unknown> {
   }
 
   /**
-   * Shuts the node down gracefully. It rejects new calls, transfers leadership if it is the leader (waiting for at most
-   * an election timeout), settles the calls in flight, and closes the network and the stores. Repeated calls return the
-   * same promise.
+   * Shuts the node down gracefully. It rejects new calls, lets effects and `whileLeader` tasks finish (for at most
+   * `handoverTimeoutMs`), transfers leadership if it is the leader (for at most an election timeout), settles the calls
+   * in flight, and closes the network and the stores. Repeated calls return the same promise.
    */
   shutdown(): Promise<void> {
     this.#closing ??= this.#close();

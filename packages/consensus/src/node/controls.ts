@@ -1,5 +1,5 @@
 /** Manual control of a running node, for tests and maintenance: openraft's `Trigger` and `RuntimeConfigHandle`. */
-import { type CallOptions, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
+import { type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { ConsensusError, describeValue, SnapshotError } from '../base/errors.ts';
 import { checkIndex, checkNodeId } from '../base/validation.ts';
 import { frozen } from '../core/frozen.ts';
@@ -78,10 +78,12 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, context, coordinator } = this.#runtime;
-    await group.changes.transfer(
-      to ?? coordinator.preferredSuccessor(),
-      timeLimit(options, context.config.proposeTimeoutMs),
+    const { group, context, coordinator, leaderWork } = this.#runtime;
+    const deadline = new Deadline(context.clock, options, context.config.proposeTimeoutMs);
+    // Running effects may use half of the time.
+    await leaderWork.handOver(
+      () => group.changes.transfer(to ?? coordinator.preferredSuccessor(), deadline),
+      deadline.timeoutMs / 2,
     );
   }
 }

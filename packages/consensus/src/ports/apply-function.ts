@@ -104,7 +104,8 @@ export function entryFailure({ term, index }: LogId, cause: unknown): ConsensusE
 /** Limits the walk along `cause`, which may be cyclic. */
 const CAUSES_MAX = 16;
 
-function isLocalFailure(error: unknown): boolean {
+/** True for an error that may not occur on other nodes. */
+export function isLocalFailure(error: unknown): boolean {
   try {
     let cause = error;
     for (let depth = 0; depth < CAUSES_MAX && isError(cause); depth += 1) {

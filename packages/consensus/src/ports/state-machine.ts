@@ -154,6 +154,8 @@ export interface StateMachine<Request, Response, View = unknown> {
    * not return its result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
    */
   validate?(request: Request): unknown;
+  /** Set this if `validate` neither modifies nor retains the request. The leader then decodes it once, not twice. */
+  readonly isValidateReadOnly?: boolean;
   /**
    * Implement this if the state has counters that external systems remember, such as revisions or fencing tokens. After
    * `restoreBackup` or `recoverQuorum`, the returned request is applied before any new request. It should raise those

@@ -4,7 +4,6 @@ import { type TimeLimit, withTimeout } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, NotLeaderError, TimeoutError, UnreachableError } from '../base/errors.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { BatchTracker } from '../engine/batch-tracker.ts';
 import type { Proposals } from '../engine/proposals.ts';
 import type { LeaderHint } from '../engine/rejection-error.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
@@ -24,8 +23,7 @@ export interface ForwarderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly proposals: Pick<Proposals, 'tick'>;
-  readonly batches: Pick<BatchTracker, 'abandonAll'>;
-  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs' | 'heartbeatIntervalMs'>;
+  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'heartbeatIntervalMs'>;
   readonly hint: () => LeaderHint;
   readonly connection: (peer: NodeId) => PeerConnection | null;
   /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
@@ -53,7 +51,6 @@ export class Forwarder {
   readonly #clientCalls = new Map<(error: Error) => void, number>();
   /** The leader at the last tick. */
   #leaderId: NodeId | null = null;
-  #leaderlessSinceMs: number | null = null;
   #lastContactMs: number;
   #lastTickMs: number;
 
@@ -123,7 +120,7 @@ export class Forwarder {
   /**
    * Settles like `work`, or rejects with `INDETERMINATE` once this node has had no contact with a leader or a quorum for
    * the minimum election timeout during the call. From then on the other nodes may have a new leader, where a client can
-   * retry. Local callers have no such alternative, so their proposals wait longer.
+   * retry. Local callers have no such alternative, so their proposals wait until their deadline.
    */
   untilIsolated<T>(work: T | Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -137,7 +134,7 @@ export class Forwarder {
 
   /** Call once per heartbeat interval. */
   tick(): void {
-    const { clock, config, proposals, batches, hint, contactMs } = this.#deps;
+    const { clock, config, proposals, hint, contactMs } = this.#deps;
     const { nodeId, leaderId } = hint();
     const nowMs = clock.nowMs();
     this.#lastContactMs = contactMs() ?? this.#lastContactMs;
@@ -150,11 +147,6 @@ export class Forwarder {
       }
     }
     this.#lastTickMs = nowMs;
-    // Two elections without a leader suggest that this node is partitioned and will not learn any outcome soon.
-    this.#leaderlessSinceMs = leaderId === null ? (this.#leaderlessSinceMs ?? nowMs) : null;
-    if (nowMs - (this.#leaderlessSinceMs ?? nowMs) >= 2 * config.electionTimeoutMaxMs) {
-      batches.abandonAll();
-    }
     proposals.tick();
     if (leaderId !== null && leaderId === this.#leaderId) {
       this.#abortCallsToOthers(leaderId);

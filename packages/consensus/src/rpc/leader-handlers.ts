@@ -1,11 +1,13 @@
 /** The handlers of the methods that members call on each other. */
 
+import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { ResultCodec } from '../apply/result-codec.ts';
 import { PayloadTooLargeError, ProtocolError } from '../base/errors.ts';
-import { isActivation, needsSessions } from '../codec/session-bytes.ts';
+import { isActivation, needsSessions, requestHeaderOf } from '../codec/session-bytes.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { LogId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
+import type { NodeHooks } from '../engine/node-hooks.ts';
 import { LEADER_ONLY, type Route } from '../engine/proposals.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { TraceCarrier, Tracing } from '../ports/telemetry.ts';
@@ -18,6 +20,8 @@ export interface LeaderHandlersDeps {
   readonly config: ConsensusConfig;
   readonly group: Group;
   readonly responses: ResultCodec;
+  readonly codec: CheckedCodec;
+  readonly hooks: Pick<NodeHooks, 'prepareRequest'>;
   readonly supportsSessions: boolean;
   readonly tracing: () => Tracing | null;
 }
@@ -39,12 +43,31 @@ export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | '
   return {
     propose: ({ payload, trace }, context) =>
       traced(trace, () => {
-        checkPayload(deps, payload);
-        return group.proposals.add(payload, context, toResponse, FOR_CLIENT);
+        const add = (ready: Uint8Array): Promise<ResponseOf<'propose'>> => {
+          checkPayload(deps, ready);
+          return group.proposals.add(ready, context, toResponse, FOR_CLIENT);
+        };
+        const { prepareRequest } = deps.hooks;
+        return prepareRequest === undefined ? add(payload) : prepared(deps, prepareRequest, payload).then(add);
       }),
     forward: (request, context) => traced(request.trace, () => forwarded.handle(request, context)),
     readIndex: async (_request, context) => (await group.reads.positionFor(context.from, context)).readLogId,
   };
+}
+
+/** Replaces the request in a client's payload, and keeps its session header. */
+async function prepared(
+  deps: LeaderHandlersDeps,
+  prepare: (request: unknown) => Promise<unknown>,
+  payload: Uint8Array,
+): Promise<Uint8Array> {
+  checkPayload(deps, payload);
+  const header = requestHeaderOf(payload);
+  if (header === null) {
+    return payload;
+  }
+  const request = await prepare(deps.codec.decodeAt(payload, header.byteLength, payload.byteLength));
+  return Buffer.concat([header, deps.codec.encode(request)]);
 }
 
 function toResponse(logId: LogId, encoded: unknown): ResponseOf<'propose'> {

@@ -1,5 +1,4 @@
 /** One node's view of the cluster, as JSON-serializable data. */
-
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import type { ClusterView, MemberHealth } from '../cluster/cluster-view.ts';
 import type { NodeReport } from '../cluster/node-report.ts';
@@ -91,6 +90,8 @@ export interface ClusterStatus {
   readonly faultTolerance: number | null;
   readonly members: readonly MemberStatus[];
   readonly durations: Durations;
+  /** The timers and effects; `null` unless the node runs an application. */
+  readonly app: RaftMetrics['app'];
 }
 
 const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.late.ms'] as const;
@@ -119,6 +120,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
     requestVersion: stateMachine.version,
     health: raft.health(),
     faultTolerance: view && faultTolerance(view),
+    app: metrics.app,
     members: membersOf(metrics, view, { ...runtime.reporter.report(), details: runtime.reporter.details() }),
     durations: {
       bucketEndsMs: BUCKET_ENDS_MS,

@@ -117,6 +117,24 @@ const LINES: {
     const message = `apply threw for the request of entry ${term}:${index}; ${rest}, identically on every node`;
     return { level: isUndone ? 'info' : 'warn', subject: 'apply', message, fields: { error } };
   },
+  'effect-failed': ({ effect, key, attempt, isDead, error }) => ({
+    level: isDead ? 'error' : 'warn',
+    subject: `${isDead ? 'dead' : 'failed'} effect ${effect}`,
+    message: `attempt ${attempt} of the effect '${effect}' failed; ${isDead ? 'it is now a dead letter' : 'it will be retried'}`,
+    fields: { effect, key, attempt, error },
+  }),
+  'effect-unhandled': ({ effect }) => ({
+    level: 'error',
+    subject: `unhandled effect ${effect}`,
+    message: `this leader has no effect '${effect}'; those that were emitted wait for a leader that defines it`,
+    fields: { effect },
+  }),
+  'timer-delayed': ({ key, error }) => ({
+    level: 'warn',
+    subject: 'timer',
+    message: 'a timer is due but cannot fire; it stays pending, and is tried again',
+    fields: { key, error },
+  }),
   'log-purged': () => null,
   'peer-reachable': ({ peer }) => ({
     level: 'info',

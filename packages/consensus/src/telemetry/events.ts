@@ -41,6 +41,19 @@ export type NodeEvent =
   | { readonly type: 'snapshot-failed'; readonly peer: NodeId | null; readonly error: Error }
   /** `apply` threw `error`. Emitted by every running node that applies the entry, but not during replay at startup. */
   | { readonly type: 'request-failed'; readonly logId: LogId; readonly isUndone: boolean; readonly error: unknown }
+  /** An attempt to run an effect failed on this leader. With `isDead`, it was the last one. */
+  | {
+      readonly type: 'effect-failed';
+      readonly effect: string;
+      readonly key: string;
+      readonly attempt: number;
+      readonly isDead: boolean;
+      readonly error: unknown;
+    }
+  /** Effects with this name are pending, but this leader's release does not define it. */
+  | { readonly type: 'effect-unhandled'; readonly effect: string }
+  /** This leader could not fire a timer that is due, and will try again. */
+  | { readonly type: 'timer-delayed'; readonly key: string; readonly error: unknown }
   | { readonly type: 'log-purged'; readonly upTo: LogId }
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId; readonly error: Error }
   | { readonly type: 'peer-reachable'; readonly peer: NodeId }

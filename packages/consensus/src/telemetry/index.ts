@@ -10,7 +10,7 @@ export type { ActivitySample } from './activity.ts';
 export type { ClusterStatus, Durations, MemberDetails, MemberRole, MemberStatus } from './cluster-status.ts';
 export type { HealthCode, HealthReason } from './health-reason.ts';
 export { HEALTH_CODES, HEALTH_WARNINGS } from './health-reason.ts';
-export type { ReplicationStatus } from './metrics.ts';
+export type { AppStatus, EffectStatus, ReplicationStatus } from './metrics.ts';
 export type { HistoryLine } from './metrics-registry.ts';
 export type { OpenTelemetryMeter } from './open-telemetry.ts';
 export { reportMetrics } from './open-telemetry.ts';

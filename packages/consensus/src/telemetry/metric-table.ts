@@ -179,6 +179,37 @@ const GAUGES: readonly GaugeSpec[] = [
     description: 'The size of the log and the snapshots on disk.',
     read: ({ metrics }) => one(metrics.usedDiskBytes),
   },
+  {
+    name: 'timers.pending',
+    type: 'gauge',
+    unit: '{timer}',
+    description: 'The pending timers of the application.',
+    read: ({ metrics }) => one(metrics.app?.pendingTimers ?? null),
+  },
+  {
+    name: 'effects.pending',
+    type: 'gauge',
+    unit: '{effect}',
+    description: 'The effects that are waiting or running, and have not failed.',
+    attribute: 'effect',
+    read: ({ metrics }) => metrics.app?.effects.map(({ name, pending }) => [name, pending]) ?? [],
+  },
+  {
+    name: 'effects.failing',
+    type: 'gauge',
+    unit: '{effect}',
+    description: 'The effects that have failed and will be retried.',
+    attribute: 'effect',
+    read: ({ metrics }) => metrics.app?.effects.map(({ name, failing }) => [name, failing]) ?? [],
+  },
+  {
+    name: 'effects.dead',
+    type: 'gauge',
+    unit: '{effect}',
+    description: 'The effects that have used up their attempts.',
+    attribute: 'effect',
+    read: ({ metrics }) => metrics.app?.effects.map(({ name, dead }) => [name, dead]) ?? [],
+  },
 ];
 
 const COUNTERS: readonly MeasuredSpec[] = [

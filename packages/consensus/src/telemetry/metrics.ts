@@ -18,6 +18,26 @@ export interface ReplicationStatus {
   readonly isRecovering: boolean;
 }
 
+/** The timers and effects of an application (`zlayer-consensus/app`), as of the last entry that the node has applied. */
+export interface AppStatus {
+  readonly pendingTimers: number;
+  /** When the earliest timer is due, in ms since 1970 by the log's time; `null` if there is none. */
+  readonly nextTimerMs: number | null;
+  /** Every effect that is defined or has been emitted, sorted by name. */
+  readonly effects: readonly EffectStatus[];
+}
+
+/** The number of effects with one name, by stage. */
+export interface EffectStatus {
+  readonly name: string;
+  /** Waiting or running, without a failed attempt. */
+  readonly pending: number;
+  /** Failed at least once, and will be retried. */
+  readonly failing: number;
+  /** Dead letters, which wait for an operator. */
+  readonly dead: number;
+}
+
 /** The status of a node at one moment: openraft's `RaftMetrics`, with additional fields. */
 export interface RaftMetrics {
   /** The reason why the node stopped, or `null` while it runs. */
@@ -59,4 +79,6 @@ export interface RaftMetrics {
   readonly freeDiskBytes: number | null;
   /** The size of log and snapshots on disk, up to ten seconds old; `null` as above, and right after startup. */
   readonly usedDiskBytes: number | null;
+  /** `null` unless the node runs an application of `zlayer-consensus/app`. */
+  readonly app: AppStatus | null;
 }

@@ -40,6 +40,7 @@ export function readMetrics(context: NodeContext, { peers, coordinator, diskSpac
     logCacheBytes: cache.bytes,
     freeDiskBytes: diskSpace.freeBytes,
     usedDiskBytes: diskSpace.usedBytes,
+    app: context.hooks.appStatus?.() ?? null,
   };
 }
 

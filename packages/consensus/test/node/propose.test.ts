@@ -78,7 +78,7 @@ describe('proposals', () => {
     for (const [call, reason] of [
       [short, /not decided within 50 ms/],
       [aborted, /the caller stopped waiting/],
-      [long, /the cluster has no leader/],
+      [long, /not decided within \d{4,} ms/],
     ] as const) {
       const error = await call;
       assert.ok(error instanceof IndeterminateError, String(error));

@@ -2,7 +2,9 @@
  * A cluster for testing an application's `apply` function: complete nodes in one process, on a simulated network,
  * simulated disks and a virtual clock.
  */
+
 import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
+import type { AppOptions } from 'zlayer-consensus/app';
 import {
   BOOLEAN,
   COUNT,
@@ -20,9 +22,15 @@ import { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { TestMachine } from './test-machine.ts';
 import { VirtualTime } from './virtual-time.ts';
 
-/** Options of {@link startTestCluster}. `initialState`, `apply` and `validate` are the same as for `startNode`. */
-export interface TestClusterOptions<State, Request, Response>
-  extends Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate'> {
+/** Options of {@link startTestCluster}: an `app`, or `initialState`, `apply` and `validate`, as for `startNode`. */
+export type TestClusterOptions<State, Request, Response, Api = unknown> = TestClusterSettings &
+  (
+    | Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate'>
+    | AppOptions<State, Api>
+  );
+
+/** The options of {@link startTestCluster} that do not depend on the kind of state. */
+export interface TestClusterSettings {
   /** Number of nodes. All are voters, with IDs 1, 2, and so on. Default 3. */
   readonly nodes?: number | undefined;
   /** Overrides of `DEFAULT_CONFIG`. */
@@ -31,14 +39,14 @@ export interface TestClusterOptions<State, Request, Response>
   readonly seed?: number | undefined;
 }
 
-const OPTIONS: OptionRules<TestClusterOptions<unknown, unknown, unknown>> = {
+const SETTINGS: OptionRules<TestClusterSettings> = { nodes: POSITIVE, config: true, seed: COUNT };
+const OPTIONS = {
   initialState: required(SYNC_FUNCTION),
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
-  nodes: POSITIVE,
-  config: true,
-  seed: COUNT,
+  ...SETTINGS,
 };
+const APP_OPTIONS = { app: true, ...SETTINGS } as const;
 
 /** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */
 const WAIT_TIMEOUT_MS = 60_000;
@@ -63,10 +71,10 @@ const DETECTION_MAX_MS = 100;
  * @returns The cluster, once every node has joined.
  * @throws TypeError or ConfigError if an option is invalid.
  */
-export async function startTestCluster<State, Request, Response>(
-  options: TestClusterOptions<State, Request, Response>,
-): Promise<TestCluster<State, Request, Response>> {
-  checkOptions('startTestCluster', options, OPTIONS);
+export async function startTestCluster<State, Request, Response, Api = unknown>(
+  options: TestClusterOptions<State, Request, Response, Api>,
+): Promise<TestCluster<State, Request, Response, Api>> {
+  checkOptions<object>('startTestCluster', options, Object.hasOwn(Object(options), 'app') ? APP_OPTIONS : OPTIONS);
   const cluster = new TestCluster(options);
   await Promise.all(cluster.ids.map((id) => cluster.restart(id)));
   return cluster;
@@ -79,14 +87,16 @@ export async function startTestCluster<State, Request, Response>(
  * `restart` or `agreedState` is being awaited. A method that is still waiting after one minute of virtual time rejects
  * with an error that describes the state of each node.
  */
-export class TestCluster<State, Request, Response> {
+export class TestCluster<State, Request, Response, Api = unknown> {
   readonly #time = new VirtualTime();
   readonly #network: VirtualNetwork;
-  readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response>>;
+  readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response, Api>>;
+  /** The first mistake that the determinism guard found. */
+  #violation: Error | null = null;
 
   /** @internal Use `startTestCluster`. */
-  constructor(options: TestClusterOptions<State, Request, Response>) {
-    const { initialState, apply, validate, nodes = 3, config = {}, seed = 1 } = options;
+  constructor(options: TestClusterOptions<State, Request, Response, Api>) {
+    const { nodes = 3, config = {}, seed = 1, ...state } = options;
     const random = new SeededRandom(`test-cluster-${seed}`);
     const ignore = (): void => undefined;
     this.#network = new VirtualNetwork({
@@ -101,7 +111,10 @@ export class TestCluster<State, Request, Response> {
     const deps = {
       network: this.#network,
       config,
-      stateMachine: { initialState, apply, ...(validate && { validate }) },
+      state,
+      onViolation: (error: Error) => {
+        this.#violation ??= error;
+      },
       onSettled: () => this.#time.checkWaits(),
     };
     const ids = Array.from({ length: nodes }, (_, position) => position + 1);
@@ -120,7 +133,7 @@ export class TestCluster<State, Request, Response> {
    *
    * @throws Error if the node is not running.
    */
-  node(id: NodeId): ConsensusNode<Request, Response, State> {
+  node(id: NodeId): ConsensusNode<Request, Response, State> & Api {
     const { node } = this.#machine(id);
     if (node === null) {
       throw new Error(`node ${id} is not running`);
@@ -134,18 +147,19 @@ export class TestCluster<State, Request, Response> {
    * @throws Error if the node is not running.
    */
   state(id: NodeId): State {
-    const { stateMachine } = this.#machine(id);
-    if (stateMachine === null) {
+    const { hasProcess, state } = this.#machine(id);
+    if (!hasProcess) {
       throw new Error(`node ${id} is not running`);
     }
-    return stateMachine.state;
+    // Safe: a machine with a process has a state.
+    return state as State;
   }
 
   /** Advances time until there is a leader that can reach a majority, and resolves with that node. */
-  async leader(): Promise<ConsensusNode<Request, Response, State>> {
+  async leader(): Promise<ConsensusNode<Request, Response, State> & Api> {
     await this.until(() => this.#leader() !== undefined);
     // Safe: the wait ended because there is a leader, and time has not advanced since.
-    return this.#leader() as ConsensusNode<Request, Response, State>;
+    return this.#leader() as ConsensusNode<Request, Response, State> & Api;
   }
 
   /**
@@ -210,7 +224,7 @@ export class TestCluster<State, Request, Response> {
    *
    * @throws Error if the node is already running.
    */
-  async restart(id: NodeId): Promise<ConsensusNode<Request, Response, State>> {
+  async restart(id: NodeId): Promise<ConsensusNode<Request, Response, State> & Api> {
     const machine = this.#machine(id);
     if (machine.hasProcess) {
       throw new Error(`node ${id} is already running; crash it first`);
@@ -245,6 +259,7 @@ export class TestCluster<State, Request, Response> {
    * Advances time until all running nodes have applied every committed entry, and resolves with their common state.
    *
    * @throws Error with a diff if the states differ, which means that `apply` is not deterministic.
+   * @throws TypeError if the determinism guard has failed a request, even one without a caller, such as a timer's.
    */
   async agreedState(): Promise<State> {
     const leader = await this.leader();
@@ -252,6 +267,9 @@ export class TestCluster<State, Request, Response> {
     const running = [...this.#machines.values()].filter(({ hasProcess }) => hasProcess);
     const applied = (): number[] => running.map(({ node }) => node?.metrics().lastApplied?.index ?? 0);
     await this.until(() => Math.min(...applied()) >= index && new Set(applied()).size === 1);
+    if (this.#violation !== null) {
+      throw this.#violation;
+    }
     const state = this.state(leader.nodeId);
     for (const { id } of running) {
       const difference = differenceOf(this.state(id), state);
@@ -297,7 +315,7 @@ export class TestCluster<State, Request, Response> {
     return 2 * reached.length > voters.length;
   }
 
-  #machine(id: NodeId): TestMachine<State, Request, Response> {
+  #machine(id: NodeId): TestMachine<State, Request, Response, Api> {
     const machine = this.#machines.get(id);
     if (machine === undefined) {
       throw new RangeError(`unknown node ${describeValue(id)}; the node IDs are ${this.ids.join(', ')}`);

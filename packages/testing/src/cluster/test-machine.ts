@@ -1,5 +1,9 @@
 /** One machine of a test cluster: a disk and, unless it has crashed, a process that runs a node. */
+
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
+import type { AppInstance, AppOptions } from 'zlayer-consensus/app';
+import { ApplyGuard } from 'zlayer-consensus/internal';
+import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import type { SeededRandom } from '../seeded-random.ts';
 import { SimDisk } from '../simulated/disk/sim-disk.ts';
@@ -8,38 +12,40 @@ import type { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { addressOf } from '../simulated/network/virtual-network.ts';
 import { SimProcess } from '../simulated/time/sim-process.ts';
 
-export interface TestMachineDeps<State, Request, Response> {
+export interface TestMachineDeps<State, Request, Response, Api> {
   readonly network: VirtualNetwork;
   readonly random: SeededRandom;
   readonly config: Partial<ConsensusConfig>;
-  readonly stateMachine: MemStateMachineOptions<State, Request, Response>;
+  readonly state: MemStateMachineOptions<State, Request, Response> | AppOptions<State, Api>;
+  /** Receives what the determinism guard finds. */
+  readonly onViolation: (error: Error) => void;
   /** Called after each callback of the process. */
   readonly onSettled: () => void;
 }
 
 /** The state that is lost when the process dies. */
-interface Incarnation<State, Request, Response> {
+interface Incarnation<State, Request, Response, Api> {
   readonly process: SimProcess;
   readonly transport: SimTransport;
-  readonly stateMachine: MemStateMachine<State, Request, Response>;
+  readonly stateMachine: StateMachine<unknown, unknown, State>;
   /** `null` while the node is starting. */
-  node: ConsensusNode<Request, Response, State> | null;
+  node: (ConsensusNode<Request, Response, State> & Api) | null;
 }
 
 const SYNC_MAX_MS = 2;
 const IN_FLIGHT_MAX = 1000;
 
-export class TestMachine<State, Request, Response> {
+export class TestMachine<State, Request, Response, Api> {
   readonly id: NodeId;
-  readonly #deps: TestMachineDeps<State, Request, Response>;
+  readonly #deps: TestMachineDeps<State, Request, Response, Api>;
   #disk: SimDisk;
   #hasLostData = false;
   #startCount = 0;
   #skippedMs = 0;
   #isAccepting = false;
-  #incarnation: Incarnation<State, Request, Response> | null = null;
+  #incarnation: Incarnation<State, Request, Response, Api> | null = null;
 
-  constructor(id: NodeId, deps: TestMachineDeps<State, Request, Response>) {
+  constructor(id: NodeId, deps: TestMachineDeps<State, Request, Response, Api>) {
     this.id = id;
     this.#deps = deps;
     this.#disk = this.#newDisk();
@@ -59,17 +65,18 @@ export class TestMachine<State, Request, Response> {
   }
 
   /** `null` if no process is running, or if the node has not opened its stores yet. */
-  get node(): ConsensusNode<Request, Response, State> | null {
+  get node(): (ConsensusNode<Request, Response, State> & Api) | null {
     return this.#incarnation?.node ?? null;
   }
 
-  get stateMachine(): MemStateMachine<State, Request, Response> | null {
-    return this.#incarnation?.stateMachine ?? null;
+  /** The live state; `undefined` if no process is running. */
+  get state(): State | undefined {
+    return this.#incarnation?.stateMachine.read?.((state) => state);
   }
 
   /** Starts a process from the data on disk. The promise never settles if the process crashes during startup. */
-  async start(): Promise<ConsensusNode<Request, Response, State>> {
-    const { network, random, config, stateMachine: options, onSettled } = this.#deps;
+  async start(): Promise<ConsensusNode<Request, Response, State> & Api> {
+    const { network, random, config, onSettled } = this.#deps;
     this.#startCount += 1;
     this.#hasLostData = false;
     const process = new SimProcess({
@@ -84,13 +91,15 @@ export class TestMachine<State, Request, Response> {
     });
     const identity = { nodeId: this.id, addr: this.address };
     const transport = new SimTransport({ network, process, ...identity, maxInFlight: IN_FLIGHT_MAX });
-    const stateMachine = new MemStateMachine({ ...options, guardsQueries: true, clock: process, timers: process });
-    const incarnation: Incarnation<State, Request, Response> = { process, transport, stateMachine, node: null };
+    const { stateMachine, attach } = this.#instantiate(process);
+    const incarnation: Incarnation<State, Request, Response, Api> = { process, transport, stateMachine, node: null };
     this.#incarnation = incarnation;
-    incarnation.node = await new ConsensusNodeBuilder(this.id, this.address)
+    const node = await new ConsensusNodeBuilder(this.id, this.address)
       .withConfig(config)
       .withPorts({ clock: process, timers: process, random: random.fork(`life-${this.#startCount}`) })
       .buildWith(this.#disk.openStores(process), stateMachine, transport);
+    // Safe: the state machine was made from the options, which have these types.
+    incarnation.node = attach(node) as ConsensusNode<Request, Response, State> & Api;
     return incarnation.node;
   }
 
@@ -113,6 +122,20 @@ export class TestMachine<State, Request, Response> {
   loseDisk(): void {
     this.#disk = this.#newDisk();
     this.#hasLostData = true;
+  }
+
+  #instantiate(process: SimProcess): AppInstance<State, unknown> {
+    const { state, onViolation } = this.#deps;
+    const guard = new ApplyGuard({ mode: 'strict', clock: process, onViolation });
+    const host = { guardsQueries: true, clock: process, timers: process };
+    if ('app' in state) {
+      return state.app.instantiate({ ...host, guard });
+    }
+    const apply = guard.wrap(state.apply, { isInMemory: true });
+    return {
+      stateMachine: new MemStateMachine<State, Request, Response>({ ...state, ...host, apply }),
+      attach: (node) => node,
+    };
   }
 
   /** A leader delays a wall clock jump until an operator accepts it. Every jump here is intended, so accept it. */

@@ -1,0 +1,177 @@
+/** Work that runs only on the leader: the tasks of `whileLeader`, and the timers and effects of an application. */
+
+import type { ConsensusError } from '../base/errors.ts';
+import type { ConsensusConfig } from '../config.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { ConditionWaiters } from '../engine/condition-waiters.ts';
+import type { Group } from '../engine/group.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Logger } from '../ports/telemetry.ts';
+import type { Events } from '../telemetry/events.ts';
+
+/**
+ * - `leading`: work may start. This leader has applied everything that earlier leaders committed.
+ * - `pausing`: work may finish, but none may start. The leader is new, is handing over, or has no contact with a quorum.
+ * - `following`: this node is not the leader, or has stopped.
+ */
+export type LeaderPhase = 'leading' | 'pausing' | 'following';
+
+export interface LeaderJob {
+  /** Called when the phase may have changed, and once per heartbeat interval. */
+  update(phase: LeaderPhase): void;
+  /** A handover waits while this is true. The job must notify the node's waiters when it becomes false. */
+  readonly isBusy: boolean;
+}
+
+export interface LeaderWorkDeps {
+  readonly nodeId: NodeId;
+  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs' | 'handoverTimeoutMs'>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly events: Events;
+  readonly group: Group;
+  readonly waiters: ConditionWaiters;
+  readonly stopped: () => ConsensusError | null;
+  readonly fail: (error: unknown) => void;
+}
+
+export class LeaderWork {
+  readonly #deps: LeaderWorkDeps;
+  readonly #jobs = new Set<LeaderJob>();
+  #handovers = 0;
+
+  constructor(deps: LeaderWorkDeps) {
+    this.#deps = deps;
+    deps.events.listen(({ type }) => {
+      if (this.#jobs.size > 0 && (type === 'role-changed' || type === 'stopped')) {
+        this.#followChange().catch(deps.fail);
+      }
+    });
+  }
+
+  get phase(): LeaderPhase {
+    const { config, clock, group, stopped } = this.#deps;
+    const { core } = group;
+    if (stopped() !== null || !core.isLeader) {
+      return 'following';
+    }
+    const nowMs = clock.nowMs();
+    const hasContact = nowMs - (core.quorumContactMs(nowMs) ?? -Infinity) < config.electionTimeoutMinMs;
+    const isCurrent = group.applyQueue.applied.term === core.term;
+    return hasContact && isCurrent && this.#handovers === 0 && core.transferTarget === null ? 'leading' : 'pausing';
+  }
+
+  add(job: LeaderJob): void {
+    this.#jobs.add(job);
+    this.#followChange().catch(this.#deps.fail);
+  }
+
+  /** See `ConsensusNode.whileLeader`. */
+  addTask(run: (signal: AbortSignal) => unknown): () => void {
+    const task: LeaderTask = new LeaderTask(this.#deps, run, () => this.#jobs.delete(task));
+    this.add(task);
+    return () => task.stop();
+  }
+
+  /** Starts no more work, because the node is shutting down. */
+  close(): void {
+    this.#handovers += 1;
+  }
+
+  tick(): void {
+    for (const job of this.#jobs) {
+      job.update(this.phase);
+    }
+  }
+
+  /**
+   * Lets the running work finish, for at most `handoverTimeoutMs` and `maxWaitMs`, and then calls `transfer`. No work
+   * starts until that has settled.
+   */
+  handOver<T>(transfer: () => Promise<T>, maxWaitMs: number = Number.POSITIVE_INFINITY): Promise<T> {
+    return this.#jobs.size === 0 ? transfer() : this.#finishThen(transfer, maxWaitMs);
+  }
+
+  async #finishThen<T>(transfer: () => Promise<T>, maxWaitMs: number): Promise<T> {
+    const { nodeId, config, logger, waiters } = this.#deps;
+    const isIdle = (): boolean => this.phase === 'following' || ![...this.#jobs].some(({ isBusy }) => isBusy);
+    const waitMs = Math.min(config.handoverTimeoutMs, maxWaitMs);
+    this.#handovers += 1;
+    try {
+      this.tick();
+      if (!isIdle() && !(await waiters.until(isIdle, waitMs))) {
+        logger.warn({ nodeId }, `handing over although effects or tasks are still running after ${waitMs} ms`);
+      }
+      return await transfer();
+    } finally {
+      this.#handovers -= 1;
+      this.tick();
+    }
+  }
+
+  /** Updates the jobs outside the current step, and again as soon as a new leader can start them. */
+  async #followChange(): Promise<void> {
+    const { config, waiters } = this.#deps;
+    await undefined;
+    this.tick();
+    if (this.phase === 'pausing') {
+      // If this wait times out or is refused, the periodic tick continues.
+      await waiters.until(() => this.phase !== 'pausing', config.electionTimeoutMaxMs).catch(() => false);
+      this.tick();
+    }
+  }
+}
+
+/** A task of `whileLeader`. Its runs never overlap. */
+class LeaderTask implements LeaderJob {
+  readonly #deps: LeaderWorkDeps;
+  readonly #run: (signal: AbortSignal) => unknown;
+  readonly #remove: () => void;
+  /** Of the run in the current period of leadership, even if that run has returned. */
+  #controller: AbortController | null = null;
+  #notBeforeMs = Number.NEGATIVE_INFINITY;
+  isBusy = false;
+
+  constructor(deps: LeaderWorkDeps, run: (signal: AbortSignal) => unknown, remove: () => void) {
+    this.#deps = deps;
+    this.#run = run;
+    this.#remove = remove;
+  }
+
+  update(phase: LeaderPhase): void {
+    const { clock, fail } = this.#deps;
+    if (phase !== 'leading') {
+      this.#abort();
+    } else if (this.#controller === null && !this.isBusy && clock.nowMs() >= this.#notBeforeMs) {
+      this.#controller = new AbortController();
+      this.#start(this.#controller.signal).catch(fail);
+    }
+  }
+
+  stop(): void {
+    this.#remove();
+    this.#abort();
+  }
+
+  #abort(): void {
+    const controller = this.#controller;
+    this.#controller = null;
+    controller?.abort();
+  }
+
+  async #start(signal: AbortSignal): Promise<void> {
+    const { nodeId, config, clock, logger, waiters } = this.#deps;
+    this.isBusy = true;
+    try {
+      await this.#run(signal);
+    } catch (error) {
+      if (!(signal.aborted && Object(error).name === 'AbortError')) {
+        logger.error({ nodeId, error }, 'a task of whileLeader failed; it is started again while this node leads');
+        this.#notBeforeMs = clock.nowMs() + config.electionTimeoutMaxMs;
+      }
+      this.#abort();
+    }
+    this.isBusy = false;
+    waiters.onChange();
+  }
+}

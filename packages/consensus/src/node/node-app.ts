@@ -1,0 +1,35 @@
+/** How a node runs an application of `zlayer-consensus/app`. These are only types, so a plain node loads none of it. */
+
+import type { ApplyGuard } from '../apply/apply-guard.ts';
+import type { Clock, Timers } from '../ports/clock.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
+import type { ConsensusNode } from './consensus-node.ts';
+
+/** Defines the state of a node with an application. */
+export interface AppOptions<View, Api> {
+  /** The result of `define` (see `appBuilder`) or of `lmdbApp`. It replaces `initialState` and `apply`. */
+  readonly app: NodeApp<View, Api>;
+}
+
+/** An application with its kind of storage. */
+export interface NodeApp<View, Api> {
+  /** Creates one replica. `startNode` calls it; call it yourself only to use `ConsensusNodeBuilder`. */
+  instantiate(host?: AppHost): AppInstance<View, Api>;
+}
+
+/** The settings of a replica. See `MemStateMachineOptions` for each. */
+export interface AppHost {
+  readonly clock?: Clock | undefined;
+  readonly timers?: Timers | undefined;
+  readonly guardsQueries?: boolean | undefined;
+  /** Set by `startNode` and the test kit. @internal */
+  readonly guard?: ApplyGuard | undefined;
+}
+
+/** One replica of an application. */
+export interface AppInstance<View, Api> {
+  /** The state machine with which to build the node. */
+  readonly stateMachine: StateMachine<unknown, unknown, View>;
+  /** Starts the timers and effects, and returns the node with the calls added. Call it once, before serving clients. */
+  attach<Node extends ConsensusNode<unknown, unknown>>(node: Node): Node & Api;
+}

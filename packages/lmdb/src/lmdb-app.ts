@@ -1,0 +1,131 @@
+/**
+ * Stores an application of `zlayer-consensus/app` in LMDB. Each of the library's tables is two LMDB tables, one by key
+ * and one by time, which are written in the same transaction as the application's own.
+ */
+
+import type { App, AppApi, AppTransaction, NodeApp, ReadTables, Row, TableName } from 'zlayer-consensus/app';
+import { checkOptions } from 'zlayer-consensus/internal';
+import { LMDB_STATE_MACHINE_OPTIONS, LmdbStateMachine, type LmdbStateMachineOptions } from './lmdb-state-machine.ts';
+import type { StateReadTransaction, StateTransaction } from './state-transaction.ts';
+
+/** The options of `lmdbApp`: those of `LmdbStateMachine` that the application does not define. */
+export interface LmdbAppOptions
+  extends Omit<LmdbStateMachineOptions<unknown, unknown>, 'apply' | 'validate' | 'versions' | 'fatalApplyErrors'> {}
+
+/**
+ * Returns an application that keeps its state, timers and effects in LMDB, for the option `app` of `startNode`. A
+ * command that rejects or throws is rolled back. Table names that start with `zlayer/` are reserved.
+ *
+ * @param app - An application from `appBuilder<StateTransaction, StateReadTransaction>()`.
+ * @param options - The directory of this node's state.
+ * @throws TypeError if an option is invalid, or the application has an in-memory state
+ */
+export function lmdbApp<Commands, Queries>(
+  app: App<StateReadTransaction, Commands, Queries>,
+  options: LmdbAppOptions,
+): NodeApp<StateReadTransaction, AppApi<Commands, Queries>> {
+  const { apply: _a, validate: _b, versions: _c, fatalApplyErrors: _d, ...rules } = LMDB_STATE_MACHINE_OPTIONS;
+  checkOptions('lmdbApp', options, rules);
+  return app.storedIn(({ apply, validate, versions }) => {
+    const machine = new LmdbStateMachine<unknown, unknown>({
+      ...options,
+      apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
+      validate,
+      versions,
+    });
+    return {
+      stateMachine: Object.assign(machine, { isValidateReadOnly: true }),
+      readTables: (read) => machine.read((transaction) => read(new LmdbTables(transaction))),
+    };
+  });
+}
+
+const SIZES = 'zlayer/sizes';
+const byKey = (table: string): string => `zlayer/rows/${table}`;
+const byTime = (table: string): string => `zlayer/times/${table}`;
+
+type TimeKey = readonly [dueMs: number, key: string];
+
+class LmdbTables implements ReadTables {
+  readonly #transaction: StateReadTransaction;
+
+  constructor(transaction: StateReadTransaction) {
+    this.#transaction = transaction;
+  }
+
+  names(): Iterable<string> {
+    return Array.from(this.#transaction.table<string, number>(SIZES).range(), ([name]) => name);
+  }
+
+  size(table: string): number {
+    return this.#transaction.table<string, number>(SIZES).get(table) ?? 0;
+  }
+
+  get<Of extends Row>(table: TableName<Of>, key: string): Of | undefined {
+    return this.#transaction.table<string, Of>(byKey(table)).get(key);
+  }
+
+  *earliest(table: string): Generator<Row, void> {
+    for (const [[dueMs, key]] of this.#transaction.table<TimeKey, true>(byTime(table)).range()) {
+      yield { key, dueMs };
+    }
+  }
+}
+
+/** Thrown to roll back a command that has rejected. */
+const UNDO = new Error('the command is rolled back');
+
+class LmdbTransaction extends LmdbTables implements AppTransaction {
+  readonly state: StateTransaction;
+
+  constructor(transaction: StateTransaction) {
+    super(transaction);
+    this.state = transaction;
+  }
+
+  put<Of extends Row>(table: TableName<Of>, row: Of): void {
+    if (!this.#removeTime(table, row.key)) {
+      this.state.table(SIZES).put(table, this.size(table) + 1);
+    }
+    this.state.table(byKey(table)).put(row.key, row);
+    this.state.table(byTime(table)).put([row.dueMs, row.key], true);
+  }
+
+  remove(table: string, key: string): boolean {
+    const exists = this.#removeTime(table, key);
+    if (exists) {
+      this.state.table(byKey(table)).remove(key);
+      this.state.table(SIZES).put(table, this.size(table) - 1);
+    }
+    return exists;
+  }
+
+  attempt<T>(run: () => T, isUndone: (result: T) => boolean): T {
+    let undone: T | undefined;
+    try {
+      return this.state.atomically(() => {
+        const result = run();
+        if (isUndone(result)) {
+          undone = result;
+          throw UNDO;
+        }
+        return result;
+      });
+    } catch (error) {
+      if (error !== UNDO) {
+        throw error;
+      }
+      // Safe: it was assigned before the throw.
+      return undone as T;
+    }
+  }
+
+  /** Returns false if there is no such row. */
+  #removeTime(table: string, key: string): boolean {
+    const row = this.get(table, key);
+    if (row !== undefined) {
+      this.state.table(byTime(table)).remove([row.dueMs, key]);
+    }
+    return row !== undefined;
+  }
+}

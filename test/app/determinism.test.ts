@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { appBuilder, reject, seededRandom } from 'zlayer-consensus/app';
+import { startTestCluster } from 'zlayer-consensus-testing';
+import { failureOf } from './support.ts';
+
+const { command, define } = appBuilder(() => new Map<string, unknown>());
+
+const MISTAKES: readonly (readonly [run: (state: Map<string, unknown>) => unknown, message: RegExp])[] = [
+  [() => Date.now(), /Date\.now\(\).*context\.timeMs/],
+  [() => new Date(), /new Date\(\).*context\.timeMs/],
+  [() => performance.now(), /performance\.now\(\).*context\.timeMs/],
+  [() => Math.random(), /Math\.random\(\).*context\.random\(\)/],
+  [() => crypto.randomUUID(), /randomUUID\(\).*context\.uuid\(\)/],
+  [() => void setTimeout(() => undefined), /setTimeout\(\).*context\.schedule\(\)/],
+  [
+    (state) => state.set('a', { links: [new URL('http://a')] }).size,
+    /instance of URL in the state at state\.get\('a'\)\.links\.0/,
+  ],
+];
+
+describe('the test kit', () => {
+  test('fails a command or a plain apply that is not deterministic, and names the remedy', async () => {
+    const globals = () => [Date, Date.now, Math.random, setTimeout, performance.now, crypto.randomUUID];
+    const before = globals();
+    const apply = (state: Map<string, unknown>, number: number) => MISTAKES[number]?.[0](state);
+    const plain = await startTestCluster({ initialState: () => new Map<string, unknown>(), apply, nodes: 1 });
+    const typed = await startTestCluster({ app: define({ commands: { run: command({ run: apply }) } }), nodes: 1 });
+    for (const [number, [, message]] of MISTAKES.entries()) {
+      assert.match((await plain.run(failureOf(plain.node(1).propose(number)))).message, message);
+      assert.match((await typed.run(failureOf(typed.node(1).commands.run(number)))).message, message);
+    }
+    assert.deepEqual(globals(), before);
+    await assert.rejects(typed.agreedState(), /Date\.now\(\)/);
+  });
+
+  test('reports a command that changes the state before it rejects', async () => {
+    const late = command({ run: (state) => reject({ code: 'LATE', size: state.set('a', 1).size }) });
+    const cluster = await startTestCluster({ app: define({ commands: { late } }), nodes: 1 });
+    assert.match(
+      (await cluster.run(failureOf(cluster.node(1).commands.late()))).message,
+      /changed the state and then rejected/,
+    );
+  });
+
+  test('accepts the replacements, which are the same on every node and differ between calls', async () => {
+    const draw = command({
+      run: (state, _input, { uuid, random, timeMs }) => state.set(uuid(), [random(), random(), new Date(timeMs)]).size,
+    });
+    const cluster = await startTestCluster({ app: define({ commands: { draw } }) });
+    await cluster.run(Promise.all([1, 1, 2].map((id) => cluster.node(id).commands.draw())));
+    assert.equal(
+      new Set([...(await cluster.agreedState()).values()].flat().filter((value) => typeof value === 'number')).size,
+      6,
+    );
+  });
+});
+
+test('seeded randomness is the same in every release', () => {
+  const { random, uuid } = seededRandom({ logId: { term: 1, index: 2 }, timeMs: 3, version: 1 });
+  assert.deepEqual([random(), uuid()], [0.12410274604751592, 'a9d32675-c6f7-4b93-89f6-44914eb67114']);
+});

@@ -1,0 +1,239 @@
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { type AppLimits, appBuilder, type EffectContext, type EffectOptions } from 'zlayer-consensus/app';
+import { startTestCluster } from 'zlayer-consensus-testing';
+import { eventsOf, failureOf } from './support.ts';
+
+const { command, effect, define } = appBuilder((): string[] => []);
+
+interface Attempt extends EffectContext {
+  readonly resolve: (result: unknown) => void;
+  readonly reject: (error: Error) => void;
+}
+
+type Settings = Pick<EffectOptions<never, never, never>, 'concurrency' | 'timeoutMs' | 'maxAttempts' | 'backoffMs'>;
+
+/** An application whose effect runs until the test settles it. */
+function outbox(settings: Settings = {}, limits: AppLimits = {}) {
+  const attempts: Attempt[] = [];
+  const sent = command({
+    run: (log, { input, result }: { input: string; result: unknown }) => log.push(`${input}: ${result}`),
+  });
+  const dead = command({
+    run: (log, { input, error }: { input: string; error: string }) => log.push(`${input}: ${error}`),
+  });
+  const mail = effect({
+    run: (_to: string, context) => new Promise((resolve, reject) => attempts.push({ ...context, resolve, reject })),
+    onResult: sent,
+    onDead: dead,
+    ...settings,
+  });
+  const send = command({ run: (_log, to: string, { emit }) => emit(mail, to) });
+  return {
+    attempts,
+    app: define({ commands: { send }, internalCommands: { sent, dead }, effects: { mail }, ...limits }),
+  };
+}
+
+async function start({ app, attempts }: ReturnType<typeof outbox>, nodes = 3) {
+  const cluster = await startTestCluster({ app, nodes });
+  const node = await cluster.leader();
+  const send = async (to: string) => (await cluster.run(node.commands.send(to))).value;
+  const attempt = async (number: number): Promise<Attempt> => {
+    await cluster.until(() => attempts.length >= number);
+    return attempts[number - 1] ?? assert.fail();
+  };
+  return { cluster, node, attempts, send, attempt };
+}
+
+describe('an effect', () => {
+  test('runs once, within its concurrency, and its result comes back as a command', async () => {
+    const { cluster, attempts, send, attempt } = await start(outbox({ concurrency: 2 }));
+    const keys = [await send('a'), await send('b'), await send('c')];
+    await cluster.advance(1000);
+    assert.equal(attempts.length, 2);
+    for (const number of [1, 2, 3]) {
+      (await attempt(number)).resolve(number);
+    }
+    await cluster.advance(1000);
+    assert.deepEqual(
+      attempts.map(({ key }) => key),
+      keys,
+    );
+    assert.deepEqual(await cluster.agreedState(), ['a: 1', 'b: 2', 'c: 3']);
+  });
+
+  test('that always throws backs off and becomes a dead letter, which can be retried and discarded', async () => {
+    const { cluster, node, attempts, send, attempt } = await start(outbox({ maxAttempts: 3 }), 1);
+    const events = eventsOf(node, 'effect-failed');
+    const key = await send('a');
+    for (const [number, pauseMs] of [
+      [1, 490],
+      [2, 990],
+      [3, 10_000],
+    ] as const) {
+      (await attempt(number)).reject(new Error('refused'));
+      await cluster.advance(pauseMs);
+      assert.equal(attempts.length, number);
+      assert.deepEqual(node.metrics().app?.effects, [
+        { name: 'mail', pending: 0, failing: Number(number < 3), dead: Number(number === 3) },
+      ]);
+    }
+    assert.deepEqual(
+      events.map(({ attempt, isDead }) => [attempt, isDead]),
+      [
+        [1, false],
+        [2, false],
+        [3, true],
+      ],
+    );
+    const letters = await cluster.run(node.deadLetters.list());
+    assert.deepEqual(
+      letters.map(({ failedAtMs: _, ...rest }) => rest),
+      [{ key, effect: 'mail', input: 'a', attempts: 3, error: 'refused' }],
+    );
+    assert.equal(await cluster.run(node.deadLetters.retry(key)), true);
+    const again = await attempt(4);
+    assert.deepEqual([again.key, again.attempt], [key, 1]);
+    // A result that is not plain data would fail in every attempt.
+    again.resolve(() => undefined);
+    await cluster.until(() => cluster.state(1).length === 2);
+    assert.match(cluster.state(1).join(), /^a: refused,a: the effect succeeded, but its result cannot be recorded/);
+    assert.equal(await cluster.run(node.deadLetters.discard(key)), true);
+    assert.equal(await cluster.run(node.deadLetters.retry(key)), false);
+  });
+
+  test('that never returns is aborted at its timeout, and frees its slot', async () => {
+    const { cluster, send, attempt } = await start(outbox({ concurrency: 1, timeoutMs: 1000, maxAttempts: 1 }), 1);
+    await send('a');
+    await send('b');
+    await attempt(2);
+    assert.equal((await attempt(1)).signal.reason.code, 'TIMEOUT');
+    assert.match(cluster.state(1).join(), /^a: the effect 'mail' did not finish within 1000 ms/);
+  });
+
+  test('runs again after a crash only if its completion was not committed, with the same key', async () => {
+    const { cluster, node, attempts, send, attempt } = await start(outbox());
+    const keys = [await send('a'), await send('b')];
+    (await attempt(1)).resolve('first');
+    await cluster.until(() => cluster.state(node.nodeId).length === 1);
+    cluster.crash(node.nodeId);
+    (await attempt(3)).resolve('second');
+    await cluster.advance(1000);
+    assert.deepEqual(
+      attempts.map(({ key }) => key),
+      [...keys, keys[1]],
+    );
+    assert.deepEqual(await cluster.agreedState(), ['a: first', 'b: second']);
+  });
+
+  test('is aborted on a deposed leader, and counts once if both leaders succeed', async () => {
+    const { cluster, node, send, attempt } = await start(outbox());
+    await send('a');
+    const old = await attempt(1);
+    cluster.partition([node.nodeId]);
+    (await attempt(2)).resolve('new');
+    await cluster.until(() => old.signal.aborted);
+    old.resolve('old');
+    await cluster.advance(100);
+    cluster.heal();
+    await cluster.advance(5000);
+    assert.deepEqual(await cluster.agreedState(), ['a: new']);
+  });
+
+  for (const how of ['transferLeadership', 'drain', 'shutdown'] as const) {
+    test(`finishes before ${how} hands over, and no new one starts meanwhile`, async () => {
+      const { cluster, node, attempts, send, attempt } = await start(outbox());
+      const follower = cluster.node((node.nodeId % 3) + 1);
+      await send('a');
+      const running = await attempt(1);
+      const handover = node[how]();
+      await cluster.advance(1000);
+      await cluster.run(follower.commands.send('b'));
+      await cluster.advance(3000);
+      assert.deepEqual([attempts.length, running.signal.aborted, follower.leaderId()], [1, false, node.nodeId]);
+      running.resolve('done');
+      await cluster.run(handover);
+      await cluster.advance(2000);
+      assert.equal(new Set(attempts.map(({ key }) => key)).size, 2);
+      assert.deepEqual([attempts.length, cluster.state(follower.nodeId)], [2, ['a: done']]);
+    });
+  }
+
+  test('delays a handover for at most handoverTimeoutMs, and its abort is not a failed attempt', async () => {
+    const { cluster, node, send, attempt } = await start(outbox({ maxAttempts: 1 }));
+    await send('a');
+    const first = await attempt(1);
+    first.signal.addEventListener('abort', () => first.reject(new Error('aborted')));
+    await cluster.run(node.transferLeadership(null, { timeoutMs: 20_000 }));
+    const second = await attempt(2);
+    await cluster.advance(1000);
+    assert.deepEqual([first.signal.aborted, second.key, second.attempt], [true, first.key, 1]);
+    assert.deepEqual(await cluster.agreedState(), []);
+  });
+
+  test('without a handler on the leader stays pending, and is reported', async () => {
+    const { app, attempts } = outbox();
+    const releases = [app, define({ commands: {} }), app];
+    const cluster = await startTestCluster({
+      app: { instantiate: (host) => (releases.shift() ?? app).instantiate(host) },
+      nodes: 1,
+    });
+    await cluster.run(cluster.node(1).propose({ command: 'send', input: 'a' }));
+    await cluster.run(cluster.node(1).raft.trigger().snapshot());
+    cluster.crash(1);
+    const events = eventsOf(await cluster.restart(1), 'effect-unhandled');
+    await cluster.advance(5000);
+    assert.deepEqual(events, [{ type: 'effect-unhandled', effect: 'mail' }]);
+    assert.deepEqual(cluster.node(1).metrics().app?.effects, [{ name: 'mail', pending: 1, failing: 0, dead: 0 }]);
+    cluster.crash(1);
+    await cluster.restart(1);
+    await cluster.until(() => attempts.length === 2);
+  });
+
+  test('beyond maxEffects is refused with BUSY', async () => {
+    const { cluster, send, attempt } = await start(outbox({}, { maxEffects: 1 }), 1);
+    await send('a');
+    assert.equal((await failureOf(send('b'))).code, 'BUSY');
+    (await attempt(1)).resolve('done');
+    await cluster.until(() => cluster.state(1).length === 1);
+    await send('b');
+  });
+});
+
+describe('whileLeader', () => {
+  const startPlain = (nodes: number) => startTestCluster({ initialState: () => [], apply: () => undefined, nodes });
+
+  test('follows the leadership, and a handover waits for the task', async () => {
+    const cluster = await startPlain(3);
+    const runs: { id: number; signal: AbortSignal; end: (value: null) => void }[] = [];
+    const stops = cluster.ids.map((id) =>
+      cluster.node(id).whileLeader((signal) => new Promise((end) => runs.push({ id, signal, end }))),
+    );
+    const first = await cluster.leader();
+    const next = (first.nodeId % 3) + 1;
+    await cluster.until(() => runs.length === 1);
+    const transfer = first.transferLeadership(next);
+    await cluster.advance(1000);
+    assert.deepEqual([runs.length, runs[0]?.signal.aborted, first.isLeader()], [1, true, true]);
+    runs[0]?.end(null);
+    await cluster.run(transfer);
+    await cluster.until(() => runs.length === 2);
+    cluster.partition([next]);
+    await cluster.until(() => runs.length === 3 && runs[1]?.signal.aborted === true);
+    for (const stop of stops) {
+      stop();
+    }
+    assert.deepEqual([runs[0]?.id, runs[1]?.id, runs[2]?.signal.aborted], [first.nodeId, next, true]);
+  });
+
+  test('restarts a task that throws after a pause, but not one that returns', async () => {
+    const cluster = await startPlain(1);
+    let runs = 0;
+    cluster.node(1).whileLeader(() => assert.ok(++runs > 1));
+    await cluster.advance(1000);
+    assert.equal(runs, 1);
+    await cluster.advance(20_000);
+    assert.equal(runs, 2);
+  });
+});
