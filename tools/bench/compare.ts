@@ -1,14 +1,26 @@
 /**
- * `npm run bench:compare -- BEFORE AFTER`: runs the same load on two commits alternately, and prints the ratios. BEFORE
- * runs twice in each round. The ratio of those two runs is the noise that a real difference must exceed.
+ * `npm run bench:compare -- BEFORE AFTER`: runs the same loads on two commits alternately, and prints the ratios.
+ *
+ * By default it runs the loads of `support/standard-loads.ts`. With `--only`, each commit runs its own scenario of that
+ * name instead. BEFORE then runs twice in each round, and the ratio of those runs is the noise.
  */
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { createCommand, integer, repeatable, runCommand } from '../shared/command.ts';
+import { createCommand, decimal, integer, repeatable, runCommand } from '../shared/command.ts';
 import { compareRounds, comparisonHeading, comparisonRow, perSecond, type Round } from './support/comparison.ts';
+import { makeScratch } from './support/disk.ts';
+import { compareStandardLoads } from './support/standard-loads.ts';
+
+interface Options {
+  readonly only: string[];
+  readonly inFlight: number[];
+  readonly case: string[];
+  readonly seconds: number;
+  readonly rounds: number;
+}
 
 const scratch = mkdtempSync(join(tmpdir(), 'compare-'));
 const worktrees: string[] = [];
@@ -17,15 +29,21 @@ await runCommand(async (argv) => {
   const command = createCommand('bench:compare', 'Benchmarks two commits alternately, and prints the ratios.')
     .argument('<before>', 'a commit, or a checkout with its dependencies installed')
     .argument('<after>', 'the commit or checkout to compare with it')
-    .addOption(repeatable('--only <scenario>', 'a scenario of npm run bench', String, ['memory-writes']))
-    .addOption(repeatable('--in-flight <n>', 'a concurrency level', integer({ min: 1 }), [1, 256]))
-    .option('--rounds <n>', 'number of rounds', integer({ min: 1 }), 5)
+    .addOption(repeatable('--only <scenario>', 'a scenario of npm run bench, instead of the standard loads', String))
+    .addOption(repeatable('--in-flight <n>', 'a concurrency level of that scenario', integer({ min: 1 }), [1, 256]))
+    .addOption(repeatable('--case <text>', 'run only the standard loads whose name contains this', String))
+    .option('--seconds <n>', 'duration of each standard load', decimal({ min: 0.1 }), 2)
+    .option('--rounds <n>', 'number of rounds', integer({ min: 1 }), 7)
     .parse(argv, { from: 'user' });
-  const { only, inFlight, rounds } = command.opts<{ only: string[]; inFlight: number[]; rounds: number }>();
+  const { only, inFlight, rounds, seconds, case: cases } = command.opts<Options>();
   const [before = '', after = ''] = command.args;
   const levels = inFlight.flatMap((level) => ['--in-flight', String(level)]);
   try {
     const folders = [checkout(before), checkout(after)] as const;
+    if (only.length === 0) {
+      const { directory, remove } = await makeScratch();
+      await compareStandardLoads(folders, { rounds, seconds, cases, directory }).finally(remove);
+    }
     for (const scenario of only) {
       compare(folders, ['--only', scenario, ...levels], rounds);
     }

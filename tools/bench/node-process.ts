@@ -20,6 +20,7 @@ import {
 } from './support/key-value.ts';
 import { offer, runLoad } from './support/load.ts';
 import { anonymousMemoryBytes, liveBytes } from './support/machine.ts';
+import { MemCluster } from './support/mem-cluster.ts';
 import type { NodeMethods, NodeStatus } from './support/node-methods.ts';
 
 /** The timeout for catching up, longer than any scenario needs. */
@@ -29,6 +30,7 @@ let kv = kvInMemory();
 const server = createServer();
 let stopService = async (): Promise<void> => undefined;
 let started: ConsensusNode<KvRequest, KvResponse> | null = null;
+let memCluster: MemCluster | null = null;
 let stopCounting = (): Allocations => ({ heapBytes: 0, fullCollections: 0, cpuUs: 0 });
 
 /** The server listens first, because the node needs its address. */
@@ -90,6 +92,7 @@ function status(): NodeStatus {
 
 async function stop(): Promise<null> {
   await started?.shutdown();
+  await memCluster?.close();
   await stopService();
   server.close();
   server.closeAllConnections();
@@ -111,9 +114,16 @@ serveRpc<NodeMethods>({
     await node().addLearner(nodeId, address, { blocking: true, timeoutMs: CATCH_UP_TIMEOUT_MS });
     return null;
   },
-  async propose({ bytes, keys, load }) {
+  async propose({ bytes, keys, load, isInSession = false }) {
     const nextRequest = requestSource(bytes, keys);
-    return await runLoad(() => node().propose(nextRequest()), load);
+    const proposer = isInSession ? node().session() : node();
+    return await runLoad(() => proposer.propose(nextRequest()), load);
+  },
+  async 'propose-in-memory'({ bytes, keys, load }) {
+    memCluster ??= await MemCluster.open({ size: 3, config: node().raft.config() });
+    const nextRequest = requestSource(bytes, keys);
+    const leader = memCluster.leader().node;
+    return await runLoad(() => leader.propose(nextRequest()), load);
   },
   async offer({ bytes, keys, load }) {
     const nextRequest = requestSource(bytes, keys);

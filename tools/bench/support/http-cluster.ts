@@ -6,7 +6,7 @@ import { RpcClient } from '../../shared/rpc.ts';
 import type { LoadResult } from './load.ts';
 import type { NodeMethods, NodeSetup, NodeStatus } from './node-methods.ts';
 
-const NODE_PROCESS = new URL('../node-process.ts', import.meta.url);
+export const NODE_PROCESS: URL = new URL('../node-process.ts', import.meta.url);
 
 /** Longer than any load. It only ensures that a hung node fails its scenario. */
 const CALL_TIMEOUT_MS = 3_600_000;
@@ -77,11 +77,15 @@ export class HttpCluster {
   readonly nodes: readonly NodeHandle[];
 
   /** Resolves when all nodes are voters. If `directory` is set, each node stores its data in a subdirectory of it. */
-  static async open(size: number, { directory, ...setup }: NodeSetup = {}): Promise<HttpCluster> {
+  static async open(
+    size: number,
+    { directory, ...setup }: NodeSetup = {},
+    spawn?: () => ChildProcess,
+  ): Promise<HttpCluster> {
     const nodes: NodeHandle[] = [];
     for (let nodeId = 1; nodeId <= size; nodeId += 1) {
       const storage = directory === undefined ? {} : { directory: join(directory, `node-${nodeId}`) };
-      nodes.push(await NodeHandle.start(nodeId, { ...setup, ...storage }));
+      nodes.push(await NodeHandle.start(nodeId, { ...setup, ...storage }, spawn?.()));
     }
     const cluster = new HttpCluster(nodes);
     await cluster.leader.call('bootstrap', null);

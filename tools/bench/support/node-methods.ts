@@ -42,6 +42,12 @@ interface Member {
   readonly address: string;
 }
 
+interface WriteLoad {
+  readonly bytes: number;
+  readonly keys: number;
+  readonly load: LoadOptions;
+}
+
 export type NodeMethods = {
   /** `startMs` is the startup time of the node, excluding that of its process. */
   readonly start: {
@@ -54,9 +60,11 @@ export type NodeMethods = {
   readonly 'add-learner': VoidMethod<Member>;
   /** Runs a closed-loop load of proposals of `bytes` bytes that cycle through `keys` keys. */
   readonly propose: {
-    readonly params: { readonly bytes: number; readonly keys: number; readonly load: LoadOptions };
+    readonly params: WriteLoad & { readonly isInSession?: boolean };
     readonly result: LoadResult;
   };
+  /** Like `propose`, but on three other nodes, which run in this process and keep everything in memory. */
+  readonly 'propose-in-memory': { readonly params: WriteLoad; readonly result: LoadResult };
   /** Like `propose`, but with an open-loop load. */
   readonly offer: {
     readonly params: { readonly bytes: number; readonly keys: number; readonly load: OfferOptions };
