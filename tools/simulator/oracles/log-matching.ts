@@ -1,8 +1,8 @@
 /**
  * Log matching (§5.3, figure 3): if two logs contain an entry with the same index and term, then the logs are identical
- * up to and including that entry.
+ * up to and including that entry. That also requires an entry to be truncated whole.
  */
-import type { Entry } from '../../../packages/consensus/src/core/entry.ts';
+import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { KnownEntries } from '../observation/entries.ts';
@@ -29,6 +29,16 @@ export class LogMatching implements Oracle {
 
   /** The view's log already includes the entries. Their predecessor is an entry or the last purged LogId. */
   issued({ id, log }: NodeView, write: LogWrite): void {
+    if (write.type === 'truncate') {
+      const { fromIndex } = write;
+      const kept = log.at(fromIndex - 1);
+      const isWhole = kept === undefined || lastIndexOf(kept) < fromIndex;
+      check(
+        isWhole,
+        PROPERTY,
+        () => `node ${id} truncates from ${fromIndex}, within the entry at ${kept?.logId.index}`,
+      );
+    }
     if (write.type !== 'append') {
       return;
     }

@@ -77,6 +77,11 @@ export class LogSizes {
     return this.#knows(index, index + 1) && this.#lastIndexAt(this.#positionBefore(index)) !== index - 1;
   }
 
+  /** Rounds `index` down to the end of an entry. Returns it unchanged if the entry's boundaries are unknown. */
+  roundDown(index: LogIndex): LogIndex {
+    return this.#knows(index, index + 1) ? this.#lastIndexAt(this.#positionBefore(index + 1)) : index;
+  }
+
   /** Returns the total size of `[fromIndex, toIndexExclusive)`; `null` if any of the sizes is unknown. */
   bytesBetween(fromIndex: LogIndex, toIndexExclusive: LogIndex): number | null {
     if (fromIndex >= toIndexExclusive) {

@@ -28,9 +28,13 @@ export function commitAcknowledged(core: Core, leader: Leader): boolean {
   return commitTo(core, index);
 }
 
-/** Advances the commit index to `index` and emits the resulting effects. Returns true if it advanced. */
-export function commitTo(core: Core, index: LogIndex): boolean {
+/**
+ * Advances the commit index and emits the resulting effects. Returns true if it advanced. An entry is committed whole,
+ * so an index within one, which a faulty peer may have sent, commits only the entries before it.
+ */
+export function commitTo(core: Core, upTo: LogIndex): boolean {
   const { state } = core;
+  const index = upTo <= state.commitIndex ? upTo : state.sizes.roundDown(upTo);
   if (index <= state.commitIndex) {
     return false;
   }

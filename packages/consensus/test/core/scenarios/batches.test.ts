@@ -56,6 +56,18 @@ describe('a leader', () => {
     ]);
   });
 
+  test('commits only the whole batches up to an acknowledgement that lies within one', () => {
+    const node = new SoloCore({ voters: VOTERS });
+    node.becomeSettledLeader();
+    node.step(proposal('a', 2), proposal('b', 5));
+    node.flushDisk();
+    const commitIndexes = [2, 5, 7, 8].map((index) => {
+      node.acknowledge(2, index);
+      return node.core.state.commitIndex;
+    });
+    assert.deepEqual(commitIndexes, [1, 3, 3, 8]);
+  });
+
   test('fails on a count that no record can hold', () => {
     for (const count of [0, 1.5, MAX_ENTRY_COUNT + 1]) {
       assert.throws(() => new SoloCore({ voters: VOTERS }).step(proposal('a', count)), RangeError);
@@ -67,6 +79,12 @@ describe('a follower', () => {
   test('replaces a conflicting batch whole, and acknowledges the last index of the new one', () => {
     const entries = [batch(3, 2, 3)];
     assert.deepEqual(append(follower(), logId(1, 1), entries), { truncateFrom: 2, entries, matchIndex: 4 });
+  });
+
+  test('does not commit a part of a batch', () => {
+    const node = follower();
+    node.receive(2, appendRequest(9, { prevLogId: logId(2, 6), commitIndex: 4 }));
+    assert.equal(node.core.state.commitIndex, 1);
   });
 
   test('keeps a batch within which a probe fails', () => {
