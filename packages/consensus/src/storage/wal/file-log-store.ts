@@ -59,6 +59,8 @@ export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions
  */
 export class FileLogStore implements LogStore {
   readonly isDurable = true;
+  /** False for a subclass, which may keep the entries. */
+  readonly copiesEntries: boolean = this.constructor === FileLogStore;
   readonly #directory: string;
   readonly #segmentBytes: number;
   readonly #fileSystem: FileSystem;
@@ -123,6 +125,12 @@ export class FileLogStore implements LogStore {
       const deps = { fileSystem: this.#fileSystem, directory: this.#directory, segmentBytes: this.#segmentBytes };
       const log = await openLog(deps, options);
       this.#log = log;
+      log.writer.listener = {
+        onWritten: () => this.#scheduleLazyWrites(),
+        onFailure: (error) => {
+          this.#failure ??= error;
+        },
+      };
       this.#bounds = log.image.bounds.copy();
       this.#identity = log.identity;
       const warnings = [this.#lock?.warning, log.warning].filter((warning) => warning !== undefined);
@@ -143,7 +151,7 @@ export class FileLogStore implements LogStore {
   }
 
   async saveIdentity(identity: StoreIdentity): Promise<void> {
-    const log = this.#writable('saveIdentity');
+    const { writer } = this.#writable('saveIdentity');
     try {
       checkAdoption(this.#identity ?? identity, identity);
     } catch (error) {
@@ -151,11 +159,11 @@ export class FileLogStore implements LogStore {
       throw error;
     }
     this.#identity = identity;
-    await this.#write(log, { type: 'identity', identity });
+    await writer.write({ type: 'identity', identity });
   }
 
   async saveHardState(hardState: HardState): Promise<void> {
-    await this.#write(this.#writable('saveHardState'), { type: 'hard-state', hardState });
+    await this.#writable('saveHardState').writer.write({ type: 'hard-state', hardState });
   }
 
   async saveCommitted(committed: LogId): Promise<void> {
@@ -163,36 +171,34 @@ export class FileLogStore implements LogStore {
     this.#scheduleLazyWrites();
   }
 
-  async append(entries: readonly Entry[]): Promise<void> {
-    const log = this.#writable('append');
-    // Encode first, so that an entry that cannot be encoded throws before the bounds change.
-    for (const entry of entries) {
-      recordOf(entry);
+  /** @throws StorageError (`STORAGE`) if the indexes are not consecutive or a term decreases. Nothing is appended. */
+  append(entries: readonly Entry[]): Promise<void> {
+    try {
+      const { writer } = this.#writable('append');
+      // Encode first, so that an entry that cannot be encoded throws before the bounds change.
+      entries.forEach(recordOf);
+      this.#extendBounds(entries);
+      return writer.write(entries.length === 0 ? null : { type: 'append', entries });
+    } catch (error) {
+      return Promise.reject(error);
     }
-    for (const entry of entries) {
-      const { term, index } = this.#bounds.last;
-      if (!this.#bounds.tryAdd(entry)) {
-        this.#failure = new StorageError(
-          `cannot append ${entry.logId.term}:${entry.logId.index} to a log that ends with ${term}:${index}`,
-        );
-        throw this.#failure;
-      }
-    }
-    await this.#write(log, entries.length === 0 ? null : { type: 'append', entries });
   }
 
+  /** @throws StorageError (`STORAGE`) if `fromIndex` lies within an entry. Nothing is removed. */
   async truncate(fromIndex: LogIndex): Promise<void> {
     const log = this.#writable('truncate');
     const hasEntries = fromIndex <= this.#bounds.last.index;
     this.#bounds.truncate(fromIndex);
-    await this.#write(log, hasEntries ? { type: 'truncate', fromIndex } : null);
+    await (hasEntries
+      ? log.writer.write({ type: 'truncate', fromIndex }, () => log.requireEntryStart(fromIndex))
+      : log.writer.write(null));
   }
 
   async purge(upTo: LogId): Promise<void> {
     const log = this.#writable('purge');
     const isAdvancing = upTo.index > this.#bounds.lastPurged.index;
     this.#bounds.purge(upTo);
-    await this.#write(log, isAdvancing ? { type: 'purge', upTo } : null);
+    await log.writer.write(isAdvancing ? { type: 'purge', upTo } : null);
     if (isAdvancing) {
       log.dropPurged();
     }
@@ -227,15 +233,16 @@ export class FileLogStore implements LogStore {
     return this.#closing;
   }
 
-  /** Queues a write. After a write has failed, all later writes are rejected. */
-  async #write({ writer }: OpenedLog, write: LogWrite): Promise<void> {
-    try {
-      await writer.write(write);
-    } catch (error) {
-      this.#failure ??= error;
-      throw error;
+  #extendBounds(entries: readonly Entry[]): void {
+    for (const entry of entries) {
+      const { term, index } = this.#bounds.last;
+      if (!this.#bounds.tryAdd(entry)) {
+        this.#failure = new StorageError(
+          `cannot append ${entry.logId.term}:${entry.logId.index} to a log that ends with ${term}:${index}`,
+        );
+        throw this.#failure;
+      }
     }
-    this.#scheduleLazyWrites();
   }
 
   #writable(action: string): OpenedLog {

@@ -23,13 +23,25 @@ interface QueuedWrite {
   readonly write: LogWrite;
   /** Empty for a barrier. */
   readonly frames: readonly Uint8Array[];
+  /** See `LogWriter.write`. */
+  readonly precondition: (() => Promise<void>) | null;
   /** A change that was submitted after this write, and must not become durable before it. */
   piggybacked: LogChange | null;
   readonly resolve: () => void;
   readonly reject: (error: unknown) => void;
 }
 
+export interface LogWriterListener {
+  /** Called when a batch has become durable. */
+  onWritten(): void;
+  /** Called for each batch that has failed, before its writes are rejected. */
+  onFailure(error: unknown): void;
+}
+
+const RESOLVED = Promise.resolve();
+
 export class LogWriter {
+  listener: LogWriterListener | null = null;
   readonly #image: LogImage;
   readonly #segments: SegmentWriter;
   readonly #highWater: HighWaterFile;
@@ -50,17 +62,18 @@ export class LogWriter {
     this.#written = { batchNumber: segments.lastBatchNumber, hardState: image.hardState };
   }
 
-  /** Resolves when the write is durable. Writes complete in call order. After one has failed, all later writes fail. */
-  write(write: LogWrite): Promise<void> {
+  /**
+   * Resolves when the write is durable. Writes complete in call order. After one has failed, all later writes fail.
+   * @param precondition Called when all earlier writes are durable. If it rejects, the write fails.
+   */
+  write(write: LogWrite, precondition: QueuedWrite['precondition'] = null): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#queue.push({ write, frames: framesOf(write), piggybacked: null, resolve, reject });
+      this.#queue.push({ write, frames: framesOf(write), precondition, piggybacked: null, resolve, reject });
       if (!this.#isRunning) {
         this.#isRunning = true;
         // Defer by two microtasks. Writes from the same tick then share a batch, and that tick's messages are sent
         // first, so that peers can start their own writes while this thread assembles the batch.
-        void Promise.resolve()
-          .then()
-          .then(() => this.#run());
+        void RESOLVED.then().then(this.#run);
       }
     });
   }
@@ -112,34 +125,55 @@ export class LogWriter {
     this.#written = { batchNumber: this.#segments.lastBatchNumber, hardState: this.#image.hardState };
   }
 
-  async #run(): Promise<void> {
+  /** Writes batches until the queue is empty. Each costs one `await`, unless it needs a rare extra step. */
+  readonly #run = async (): Promise<void> => {
     while (this.#queue.length > 0) {
-      this.#inFlight = this.#takeBatch();
+      const batch = this.#takeBatch();
+      this.#inFlight = batch;
       try {
         if (this.#failure !== null) {
           throw this.#failure.error;
         }
-        await this.#writeBatch(this.#inFlight);
-        for (const { resolve } of this.#inFlight) {
+        if (batch[0]?.precondition) {
+          await batch[0].precondition();
+        }
+        const piggybacked = this.#takePiggybacked(batch);
+        const frames = framesOfBatch(piggybacked, batch);
+        if (frames.length > 0) {
+          if (!this.#segments.hasSpaceFor(frames)) {
+            await this.begin(batchBytes(frames));
+          }
+          const { hardState, bounds } = this.#image;
+          const framesAt = await this.#segments.write(
+            frames,
+            batch.reduce((highest, { write }) => highestLogId(highest, write), bounds.last),
+          );
+          this.#onDurable(piggybacked, batch, framesAt + (piggybacked === null ? 0 : (frames[0]?.length ?? 0)));
+          if (this.#image.hardState !== hardState) {
+            await this.#highWater.save(this.#written);
+          }
+        }
+        for (const { resolve } of batch) {
           resolve();
         }
       } catch (error) {
         this.#failure ??= { error };
-        for (const { reject } of this.#inFlight) {
+        this.listener?.onFailure(error);
+        for (const { reject } of batch) {
           reject(error);
         }
       }
-      this.#inFlight = [];
     }
+    this.#inFlight = [];
     this.#isRunning = false;
-  }
+  };
 
   #takeBatch(): readonly QueuedWrite[] {
     let count = 0;
     let bytes = 0;
-    for (const { frames } of this.#queue) {
+    for (const { frames, precondition } of this.#queue) {
       bytes += bytesOf(frames);
-      if (count > 0 && bytes > BATCH_BYTES) {
+      if (count > 0 && (bytes > BATCH_BYTES || precondition !== null)) {
         break;
       }
       count += 1;
@@ -152,37 +186,24 @@ export class LogWriter {
     return this.#queue.splice(0, count);
   }
 
-  async #writeBatch(batch: readonly QueuedWrite[]): Promise<void> {
-    const piggybacked = batch.findLast((each) => each.piggybacked !== null)?.piggybacked ?? this.#piggybacked;
+  #takePiggybacked(batch: readonly QueuedWrite[]): LogChange | null {
+    const change = batch.findLast(({ piggybacked }) => piggybacked !== null)?.piggybacked ?? this.#piggybacked;
     this.#piggybacked = null;
-    const frames = piggybacked === null ? [] : [encodeChange(piggybacked)];
-    const piggybackedBytes = bytesOf(frames);
-    let upTo = this.#image.bounds.last;
-    for (const each of batch) {
-      upTo = highestLogId(upTo, each.write);
-      for (const frame of each.frames) {
-        frames.push(frame);
-      }
-    }
-    if (frames.length === 0) {
-      return;
-    }
-    if (!this.#segments.hasSpaceFor(frames)) {
-      await this.begin(batchBytes(frames));
-    }
-    const { hardState } = this.#image;
-    let offset = piggybackedBytes + (await this.#segments.write(frames, upTo));
+    return change;
+  }
+
+  /** Updates the image with a batch. The frames of its writes begin at `offset`. */
+  #onDurable(piggybacked: LogChange | null, batch: readonly QueuedWrite[], offset: number): void {
     if (piggybacked !== null) {
       this.#image.apply(piggybacked);
     }
-    for (const each of batch) {
-      this.#apply(each.write, offset);
-      offset += bytesOf(each.frames);
+    let at = offset;
+    for (const { write, frames } of batch) {
+      this.#apply(write, at);
+      at += bytesOf(frames);
     }
     this.#recordWritten();
-    if (this.#image.hardState !== hardState) {
-      await this.#highWater.save(this.#written);
-    }
+    this.listener?.onWritten();
   }
 
   /** Updates the image with a write whose frames begin at `offset`. */
@@ -208,6 +229,16 @@ export class LogWriter {
 
 function bytesOf(frames: readonly Uint8Array[]): number {
   return frames.reduce((sum, { byteLength }) => sum + byteLength, 0);
+}
+
+function framesOfBatch(piggybacked: LogChange | null, batch: readonly QueuedWrite[]): Uint8Array[] {
+  const all = piggybacked === null ? [] : [encodeChange(piggybacked)];
+  for (const { frames } of batch) {
+    for (const frame of frames) {
+      all.push(frame);
+    }
+  }
+  return all;
 }
 
 function framesOf(write: LogWrite): readonly Uint8Array[] {

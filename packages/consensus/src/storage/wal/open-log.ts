@@ -1,5 +1,6 @@
 /** Opens a log for reading and writing: creates a new log, or recovers and repairs an existing one. */
 import { join } from 'node:path';
+import { CorruptionError, StorageError } from '../../base/errors.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../../ports/log-store.ts';
@@ -87,6 +88,29 @@ export class OpenedLog {
     }
     // The entries may have been removed and overwritten during the read.
     return await this.read({ fromIndex, toIndex }, maxBytes);
+  }
+
+  /**
+   * The index of the log is sparse, so this reads the entry. No write may be in progress.
+   * @throws StorageError if `index` lies within a durable entry, and is not the first index of the log
+   */
+  async requireEntryStart(index: LogIndex): Promise<void> {
+    const { bounds, positions } = this.image;
+    if (index <= bounds.lastPurged.index + 1) {
+      return;
+    }
+    const [entry] = await this.#reader
+      .read(positions, { fromIndex: index, toIndex: index + 1 }, 0)
+      .catch((error: unknown) => {
+        // A corrupt entry must remain removable.
+        if (error instanceof CorruptionError) {
+          return [];
+        }
+        throw error;
+      });
+    if (entry !== undefined && entry.logId.index < index) {
+      throw new StorageError(`cannot truncate from ${index}, within the entry at ${entry.logId.index}`);
+    }
   }
 
   /** False if the segment that is being written was removed or replaced. */

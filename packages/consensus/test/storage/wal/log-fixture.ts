@@ -8,6 +8,7 @@ import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-s
 import type { Entry } from '../../../src/core/entry.ts';
 import type { LogStoreState } from '../../../src/ports/log-store.ts';
 import { FileLogStore } from '../../../src/storage/index.ts';
+import { PREALLOCATED_NAME } from '../../../src/storage/wal/log-format.ts';
 import { DIRECTORY, IMMEDIATE_TIMERS } from './conformance-fixtures.ts';
 
 /** Segments of 4 KiB, so that a few entries fill several. */
@@ -16,7 +17,7 @@ const SEGMENT_BYTES = 4096;
 export class LogFixture {
   /** The disk operations so far. Tests reset this list. */
   operations: DiskOperation[] = [];
-  /** If true, the next sync fails. */
+  /** If true, the next sync fails, other than one of the preallocation in the background. */
   isSyncFailing = false;
   /** The errors that the store passed to `onCleanupFailure`. */
   readonly cleanupFailures: unknown[] = [];
@@ -27,7 +28,7 @@ export class LogFixture {
     const faults: DiskFaults = {
       before: (operation) => {
         this.operations.push(operation);
-        if (!this.isSyncFailing || !operation.type.startsWith('sync')) {
+        if (!this.isSyncFailing || !operation.type.startsWith('sync') || operation.path.endsWith(PREALLOCATED_NAME)) {
           return null;
         }
         this.isSyncFailing = false;
