@@ -34,7 +34,7 @@ export { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from './codec/bytes
 export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
 export { splitFrames } from './codec/frame-stream.ts';
-export { encodeMessage } from './codec/message-bytes.ts';
+export { decodePooledMessage, encodeMessage } from './codec/message-bytes.ts';
 export { ValueCodec } from './codec/msgpack-codec.ts';
 export { encodeFrame } from './codec/peer-frame.ts';
 export { toRemoteFailure } from './codec/remote-error.ts';

@@ -1,7 +1,6 @@
 /** Fuzzes the decoders with mutations of recorded messages, log records and frame streams. */
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
-import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
 import {
   encodeFrame,
   FRAME_TYPES,
@@ -47,10 +46,6 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
       for (const { type, id, body } of reader.push(bytes.slice(at, end))) {
         const written = Buffer.concat(encodeFrame({ type, id, body: [body] }));
         if (written.compare(bytes, writtenBytes, writtenBytes + written.byteLength) !== 0) {
-          if (type === 'message') {
-            // The frame checksum excludes the payloads of large records; the message decoder verifies them.
-            decodeMessage(body);
-          }
           throw new Finding(`stream: the frame at byte ${writtenBytes} re-encodes to different bytes`, bytes);
         }
         writtenBytes += written.byteLength;

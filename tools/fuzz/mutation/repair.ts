@@ -1,6 +1,7 @@
 /** Recomputes checksums in place, so that mutated bytes reach the code behind the checksum test. */
 import { crc32 } from 'node:zlib';
 import { CHECKSUM_HEADER_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
+import { FRAME_TYPES } from '../../../packages/consensus/src/codec/peer-frame.ts';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 
 const CRC_BYTES = 4;
@@ -19,7 +20,8 @@ export function repairMessage(bytes: Uint8Array): void {
     repairChecksummed(bytes);
     return;
   }
-  repairRecords(bytes.subarray(APPEND_HEADER_BYTES));
+  const checksums = repairRecords(bytes.subarray(APPEND_HEADER_BYTES));
+  putCrc(bytes, APPEND_HEADER_BYTES - CRC_BYTES, Buffer.concat(checksums));
   repairChecksummed(bytes.subarray(0, APPEND_HEADER_BYTES));
 }
 
@@ -46,14 +48,17 @@ export function repairRequest(bytes: Uint8Array): void {
   repairChecksummed(bytes);
 }
 
-/** Repairs consecutive log records, as far as their length fields allow. */
-export function repairRecords(bytes: Uint8Array): void {
+/** Repairs consecutive log records, as far as their length fields allow. Returns their checksums. */
+export function repairRecords(bytes: Uint8Array): Uint8Array[] {
+  const checksums: Uint8Array[] = [];
   let at = 0;
   while (at + RECORD_HEADER_BYTES <= bytes.byteLength) {
     const end = at + RECORD_HEADER_BYTES + readU32(bytes, at + 8);
     putCrc(bytes, at, bytes.subarray(at + CRC_BYTES, end));
+    checksums.push(bytes.subarray(at, at + CRC_BYTES));
     at = end;
   }
+  return checksums;
 }
 
 const FRAME_HEADER_BYTES = 20;
@@ -67,7 +72,13 @@ export function repairFrames(bytes: Uint8Array): void {
     const checkAt = at + FRAME_CRC_AT - 2;
     new DataView(bytes.buffer, bytes.byteOffset).setUint16(checkAt, crc32(bytes.subarray(at, checkAt)) & 0xffff, true);
     const headCrc = crc32(bytes.subarray(at, at + FRAME_CRC_AT));
-    putCrc(bytes, at + FRAME_CRC_AT, bytes.subarray(at + FRAME_HEADER_BYTES, end), headCrc);
+    const body = bytes.subarray(at + FRAME_HEADER_BYTES, end);
+    putCrc(
+      bytes,
+      at + FRAME_CRC_AT,
+      bytes[at + 2] === FRAME_TYPES.message ? body.subarray(0, CRC_BYTES) : body,
+      headCrc,
+    );
     at = end;
   }
 }

@@ -88,8 +88,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/runtime.ts',
-        search: 'codec.check(peers.requireFitting(payload));',
-        replace: 'void [codec, peers.requireFitting(payload)];',
+        search: 'codec.check(bytes, start, end);',
+        replace: 'undefined;',
       },
     ],
     options: { faults: ['hostile'] },

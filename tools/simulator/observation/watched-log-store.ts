@@ -22,12 +22,14 @@ export interface LogStoreWatcher {
 
 export class WatchedLogStore implements LogStore {
   readonly isDurable: boolean;
+  readonly copiesEntries: boolean;
   readonly #inner: LogStore;
   readonly #watcher: LogStoreWatcher;
 
   constructor(inner: LogStore, watcher: LogStoreWatcher) {
     this.#inner = inner;
     this.isDurable = inner.isDurable;
+    this.copiesEntries = inner.copiesEntries === true;
     this.#watcher = watcher;
   }
 
@@ -51,7 +53,9 @@ export class WatchedLogStore implements LogStore {
   }
 
   append(entries: readonly Entry[]): Promise<void> {
-    return this.#write({ type: 'append', entries }, () => this.#inner.append(entries));
+    // The watcher keeps the entries, so it gets copies, as `copiesEntries` requires.
+    const copies = entries.map((entry) => ({ ...entry, payload: entry.payload.slice() }));
+    return this.#write({ type: 'append', entries: copies }, () => this.#inner.append(entries));
   }
 
   truncate(fromIndex: LogIndex): Promise<void> {

@@ -36,7 +36,7 @@ export interface ApplierDeps {
   readonly stateMachine: Pick<ReplicatedState, 'apply'>;
   readonly codec: Codec<unknown, unknown>;
   readonly logStore: Pick<LogStore, 'read'>;
-  readonly cache: Pick<LogCache, 'slice'>;
+  readonly cache: Pick<LogCache, 'borrow'>;
   readonly clock: Clock;
   readonly timers: Timers;
   /** Records the duration of `apply` calls. Absent while the log is replayed at startup. */
@@ -139,6 +139,7 @@ export class Applier {
     if (applied.index !== this.queue.applied.index) {
       this.#unfinished = null;
     }
+    this.#committed.clear();
     this.queue.applied = applied;
     this.#report(applied.index);
     this.commit(applied.index);
@@ -324,13 +325,13 @@ const READ_BYTES = 1024 * 1024;
 
 /** Supplies committed entries from the cache or, if they were evicted, from the log store. */
 class CommittedEntries {
-  readonly #cache: Pick<LogCache, 'slice'>;
+  readonly #cache: Pick<LogCache, 'borrow'>;
   readonly #logStore: Pick<LogStore, 'read'>;
   /** These entries are committed, so a truncation cannot invalidate them. */
   #entries: readonly Entry[] = [];
   #offset = 0;
 
-  constructor(cache: Pick<LogCache, 'slice'>, logStore: Pick<LogStore, 'read'>) {
+  constructor(cache: Pick<LogCache, 'borrow'>, logStore: Pick<LogStore, 'read'>) {
     this.#cache = cache;
     this.#logStore = logStore;
   }
@@ -343,14 +344,18 @@ class CommittedEntries {
   shift(): void {
     this.#offset += 1;
     if (this.#offset === this.#entries.length) {
-      this.#hold([]);
+      this.clear();
     }
+  }
+
+  clear(): void {
+    this.#hold([]);
   }
 
   /** Makes the entry that contains `fromIndex` the first. Returns false if `load` must be called instead. */
   seek(fromIndex: LogIndex, toIndex: LogIndex): boolean {
     if (!contains(this.first, fromIndex)) {
-      this.#hold(this.#cache.slice(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
+      this.#hold(this.#cache.borrow(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
     }
     return contains(this.first, fromIndex);
   }

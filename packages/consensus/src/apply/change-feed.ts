@@ -85,7 +85,7 @@ const ENTRIES_MAX = 256;
 const BYTES_MAX = 1024 * 1024;
 
 export interface AppliedRequestsDeps {
-  readonly cache: Pick<LogCache, 'slice'>;
+  readonly cache: Pick<LogCache, 'borrow'>;
   readonly logStore: Pick<LogStore, 'read'>;
   readonly reads: Pick<Reads, 'whenApplied'>;
   readonly skipped: Pick<SkippedEntries, 'has' | 'forgottenUpTo'>;
@@ -118,7 +118,7 @@ export class AppliedRequests {
     await reads.whenApplied(fromIndex, options);
     this.#requireRetained(fromIndex);
     const toIndex = Math.min(appliedIndex() + 1, fromIndex + ENTRIES_MAX);
-    const entries = cache.slice(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, BYTES_MAX));
+    const entries = cache.borrow(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, BYTES_MAX));
     // The entries may have been purged during the read.
     this.#requireRetained(fromIndex);
     const requests: Entry[] = [];

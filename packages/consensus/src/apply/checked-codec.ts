@@ -15,7 +15,9 @@ import {
   SerializationError,
 } from '../base/errors.ts';
 import { isError, prototypeOf } from '../base/realm.ts';
+import type { RequestRange } from '../codec/batch.ts';
 import { requestCodecOf, type ValueCodec } from '../codec/msgpack-codec.ts';
+import type { RequestBuffer } from '../codec/request-buffer.ts';
 import {
   encodeForSession,
   encodePlain,
@@ -49,32 +51,32 @@ export class CheckedCodec implements Codec<unknown, unknown> {
   }
 
   /**
-   * Checks a payload before it is appended. It may come from another node, so it is not trusted.
+   * Checks the payload between `start` and `end` before it is appended. It may come from another node, so it is not
+   * trusted.
    * @returns The decoded request if `apply` may use it (see `BatchReceiver.decoded`), otherwise `undefined`.
    * @throws SerializationError if it cannot be decoded
    * @throws InvalidRequestError if the state machine's `validate` rejects it
    */
-  check(payload: Uint8Array): unknown {
-    if (payload[0] === PLAIN) {
-      return this.#check(payload, PLAIN_HEADER_BYTES);
+  check(bytes: Uint8Array, start: number = 0, end: number = bytes.byteLength): unknown {
+    if (start < end && bytes[start] === PLAIN) {
+      return this.#check(bytes, start + PLAIN_HEADER_BYTES, end);
     }
-    if (isInSession(payload)) {
-      return this.#check(payload, SESSION_HEADER_BYTES);
+    if (isInSession(bytes, start, end)) {
+      return this.#check(bytes, start + SESSION_HEADER_BYTES, end);
     }
-    const { type } = unwrap(payload);
+    const { type } = unwrap(bytes.subarray(start, end));
     if (type === 'recovery' || type === 'discarded') {
       throw new SerializationError(`the request was not appended: only an offline recovery writes a ${type} entry`);
     }
     return undefined;
   }
 
-  #check(payload: Uint8Array, headerBytes: number): unknown {
+  #check(bytes: Uint8Array, start: number, end: number): unknown {
     let request: unknown;
     try {
-      request = this.decodeAt(payload, headerBytes, payload.byteLength);
+      request = this.decodeAt(bytes, start, end);
     } catch (error) {
-      const bytes = payload.byteLength - headerBytes;
-      const message = `the request was not appended: codec '${this.id}' cannot decode its ${bytes} bytes`;
+      const message = `the request was not appended: codec '${this.id}' cannot decode its ${end - start} bytes`;
       throw new SerializationError(message, error);
     }
     if (this.#validator.validate === undefined) {
@@ -113,6 +115,18 @@ export class CheckedCodec implements Codec<unknown, unknown> {
     return this.#encode(request, encodePlain);
   }
 
+  /** Like `encodeRequest`, but sets `range` to the payload. The default codec writes it into `buffer`. */
+  encodeInto(buffer: RequestBuffer, request: unknown, range: RequestRange): void {
+    if (this.#defaultCodec === null) {
+      range.bytes = this.encodeRequest(request);
+      range.start = 0;
+      range.byteLength = range.bytes.byteLength;
+    } else {
+      buffer.encode(this.#defaultCodec, request, range);
+      this.#requireSize(range.byteLength);
+    }
+  }
+
   /** Like `encodeRequest`, but leaves space for a session header. */
   encodeForSession(request: unknown): Uint8Array {
     return this.#encode(request, encodeForSession);
@@ -128,10 +142,14 @@ export class CheckedCodec implements Codec<unknown, unknown> {
       }
       throw new SerializationError('cannot encode the request', error);
     }
-    if (payload.byteLength > this.#maxRequestBytes) {
-      throw new PayloadTooLargeError(payload.byteLength, this.#maxRequestBytes);
-    }
+    this.#requireSize(payload.byteLength);
     return payload;
+  }
+
+  #requireSize(sizeBytes: number): void {
+    if (sizeBytes > this.#maxRequestBytes) {
+      throw new PayloadTooLargeError(sizeBytes, this.#maxRequestBytes);
+    }
   }
 
   /** The result never refers to `response`, which may be a part of the state. */

@@ -206,7 +206,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   }
 
   /** Moves past the next index, whose request ends at the offset `end`. */
-  #consume({ entry, to }: EntryPart, end: number): void {
+  #consume({ entry, from, to }: EntryPart, end: number): void {
     const { term, index } = entry.logId;
     // Only a blank entry may skip indexes, which happens after a recovery.
     const isSkip = entry.kind === 'blank' && index > this.#index;
@@ -214,9 +214,11 @@ export class CommandCursor implements Commands<unknown, unknown> {
       const what = `entry ${term}:${index + this.#position}`;
       throw new StorageError(`${what} does not follow the last applied entry ${this.#term}:${this.#index}`);
     }
-    this.#term = term;
     this.#index = index + this.#position;
-    this.#timeMs = entry.timeMs;
+    if (this.#position === from) {
+      this.#term = term;
+      this.#timeMs = entry.timeMs;
+    }
     if (entry.membership !== null) {
       this.#membership = { logId: entry.logId, membership: entry.membership };
     }

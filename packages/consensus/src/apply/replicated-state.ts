@@ -155,9 +155,9 @@ export class ReplicatedState {
   }
 
   /** @throws BusyError if the active request version is older than this release supports; an upgrade is in progress */
-  checkVersionAccepted(payload: Uint8Array): void {
+  checkVersionAccepted(bytes: Uint8Array, start: number): void {
     const { min } = this.versions;
-    if (this.version < min && !isActivation(payload)) {
+    if (this.version < min && !isActivation(bytes, start)) {
       const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
       throw new BusyError('version', message);
     }

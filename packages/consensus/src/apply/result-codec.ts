@@ -40,7 +40,10 @@ export function captureResponse(codec: Codec<unknown, unknown>, response: unknow
   }
 }
 
-/** Like `ResultMapper`, but also receives the payload, so that one function can serve many requests. */
+/**
+ * Like `ResultMapper`, but also receives the payload that was passed to `Proposals.add`,
+ * so that one function can serve many requests.
+ */
 export type PayloadResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
 export class ResultCodec {

@@ -36,21 +36,49 @@ export const REQUEST_PREFIX_BYTES = 4;
 
 const corruption = corruptionErrorIn('batch of requests');
 
+/** The location of one request. Unlike a view, it can be part of an object that exists anyway. */
+export interface RequestRange {
+  bytes: Uint8Array;
+  start: number;
+  byteLength: number;
+}
+
 /** Copies the requests into a new batch. */
 export function encodeBatch(tag: BatchTag, requests: readonly Uint8Array[]): Uint8Array {
+  return batchOfRanges(
+    tag,
+    requests.map((bytes) => ({ bytes, start: 0, byteLength: bytes.byteLength })),
+  );
+}
+
+/** Like `encodeBatch`. Requests that already lie as they will in the batch are copied together. */
+export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]): Uint8Array {
   let size = BATCH_HEADER_BYTES;
-  for (const request of requests) {
-    size += REQUEST_PREFIX_BYTES + request.byteLength;
+  for (const { byteLength } of requests) {
+    size += REQUEST_PREFIX_BYTES + byteLength;
   }
   const batch = allocatePayload(size);
   putCounter(batch, 0, tag.nodeId);
   putCounter(batch, 8, tag.startId);
   putCounter(batch, 16, tag.sequence);
-  let offset = BATCH_HEADER_BYTES;
-  for (const request of requests) {
-    putU32(batch, offset, request.byteLength);
-    batch.set(request, offset + REQUEST_PREFIX_BYTES);
-    offset += REQUEST_PREFIX_BYTES + request.byteLength;
+  let offset = BATCH_HEADER_BYTES + REQUEST_PREFIX_BYTES;
+  let position = 0;
+  let runStart: number | null = null;
+  for (const { bytes, start, byteLength } of requests) {
+    const end = start + byteLength;
+    position += 1;
+    const next = position < requests.length ? requests[position] : undefined;
+    runStart ??= start;
+    if (next?.bytes !== bytes || next.start !== end + REQUEST_PREFIX_BYTES) {
+      batch.set(end - runStart === bytes.length ? bytes : bytes.subarray(runStart, end), offset);
+      offset += end - runStart + REQUEST_PREFIX_BYTES;
+      runStart = null;
+    }
+  }
+  offset = BATCH_HEADER_BYTES;
+  for (const { byteLength } of requests) {
+    putU32(batch, offset, byteLength);
+    offset += REQUEST_PREFIX_BYTES + byteLength;
   }
   return batch;
 }

@@ -10,7 +10,7 @@
  */
 
 import { ByteReader, ByteWriter, type MakeError, putU32 } from './bytes.ts';
-import { crcIn, crcOf } from './crc.ts';
+import { CRC_BYTES, crcIn, crcOf } from './crc.ts';
 
 /** The number and current version of each format. A number is never reused. */
 export const CHECKSUMMED_FORMATS = {
@@ -33,7 +33,6 @@ export const CHECKSUMMED_FORMATS = {
 
 export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;
 
-const CRC_BYTES = 4;
 export const CHECKSUM_HEADER_BYTES = 6;
 
 /** Returns a writer that contains the header. Write the content, then call `finishChecksummed`. */

@@ -1,15 +1,15 @@
 /**
  * The encoding of Raft messages: a checksummed header (see `checksummed-bytes.ts`), the message type, and the fields in
  * a fixed order. The entries of an append use the log's record format. Each record has its own checksum, so the message
- * checksum does not cover the entries.
+ * holds only a checksum of those checksums.
  */
 import { canFollow, type Entry, lastLogIdOf } from '../core/entry.ts';
 import { COUNTER_MAX, type LogId } from '../core/ids.ts';
 import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteResponse } from '../core/message.ts';
-import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn, u32At } from './bytes.ts';
+import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn } from './bytes.ts';
 import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
-import { crcIn } from './crc.ts';
-import { crcOfRecords, decodeEntries, recordOf } from './record.ts';
+import { crcOfChecksums } from './crc.ts';
+import { decodeEntries, decodePooledEntries, recordOf } from './record.ts';
 
 /** The wire number of each message type. A number is never reused. */
 export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
@@ -25,7 +25,7 @@ export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
   'snapshot-response': 10,
 };
 
-/** The size of an append request without its entries: header, type, six counters, entry count and entry bytes. */
+/** The size of an append request without its entries: header, type, six counters, entry count and their checksum. */
 const APPEND_HEADER_BYTES = CHECKSUM_HEADER_BYTES + 1 + 6 * 8 + 4 + 4;
 
 /** The initial buffer size for a message, excluding its entries. */
@@ -51,22 +51,25 @@ export function encodeMessage(message: Message): Uint8Array[] {
  * @throws ProtocolError if the message is truncated or corrupt, or its fields are inconsistent
  */
 export function decodeMessage(bytes: Uint8Array): Message {
+  return readMessage(bytes, decodeEntries);
+}
+
+/**
+ * Like `decodeMessage`, but the result does not refer to `bytes`. The caller must pass it to one node and not keep it,
+ * because that node reuses the memory of the entries (see `decodePooledEntries`).
+ */
+export function decodePooledMessage(bytes: Uint8Array): Message {
+  return readMessage(bytes, decodePooledEntries);
+}
+
+function readMessage(bytes: Uint8Array, decode: typeof decodeEntries): Message {
   const isAppend = bytes[CHECKSUM_HEADER_BYTES] === MESSAGE_TYPES['append-request'];
   const checksummed = isAppend ? bytes.subarray(0, APPEND_HEADER_BYTES) : bytes;
   const reader = openChecksummed('message', checksummed, invalid, COUNTER_MAX);
   const type = reader.u8();
-  const message = isAppend ? readAppendRequest(reader, bytes) : readOther(type, reader);
+  const message = isAppend ? readAppendRequest(reader, bytes, decode) : readOther(type, reader);
   reader.end();
   return message;
-}
-
-/** Equals `crcIn` over a valid message, but reuses the checksums of its records. */
-export function crcOfMessage(bytes: Uint8Array, previous: number): number {
-  if (bytes[CHECKSUM_HEADER_BYTES] !== MESSAGE_TYPES['append-request'] || bytes.length <= APPEND_HEADER_BYTES) {
-    return crcIn(bytes, 0, bytes.length, previous);
-  }
-  const crc = crcIn(bytes, 0, APPEND_HEADER_BYTES, previous);
-  return crcOfRecords(bytes.subarray(APPEND_HEADER_BYTES), u32At(bytes, APPEND_HEADER_BYTES - 8), crc);
 }
 
 /** Writes the fields that follow the term. */
@@ -202,28 +205,22 @@ function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
   writer.logId(message.prevLogId);
   writer.counter(message.commitIndex);
   writer.u32(message.entries.length);
-  writer.u32(message.entries.reduce((sum, entry) => sum + recordOf(entry).byteLength, 0));
+  writer.u32(crcOfChecksums(message.entries.map(recordOf)));
 }
 
-function readAppendRequest(reader: ByteReader, bytes: Uint8Array): AppendRequest {
+function readAppendRequest(reader: ByteReader, bytes: Uint8Array, decode: typeof decodeEntries): AppendRequest {
   const term = reader.counter();
   const { epoch, round } = readStream(reader);
   const prevLogId = reader.logId();
   const commitIndex = reader.counter();
   const count = reader.u32();
-  const entriesBytes = reader.u32();
-  const entries = readEntries(bytes, count, entriesBytes);
+  const expectedCrc = reader.u32();
+  const entries = decode(bytes.subarray(APPEND_HEADER_BYTES), count, invalidEntries);
+  if (crcOfChecksums(entries.map(recordOf)) !== expectedCrc) {
+    throw invalidEntries('the records do not belong to this message');
+  }
   requireContiguous(term, prevLogId, entries);
   return { type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex };
-}
-
-function readEntries(bytes: Uint8Array, count: number, entriesBytes: number): readonly Entry[] {
-  const found = bytes.byteLength - APPEND_HEADER_BYTES;
-  if (found !== entriesBytes) {
-    throw invalid(`the header declares ${entriesBytes} bytes of entries, but ${found} follow`);
-  }
-  const view = new Uint8Array(bytes.buffer, bytes.byteOffset + APPEND_HEADER_BYTES, entriesBytes);
-  return decodeEntries(view, count, invalidEntries);
 }
 
 const invalidEntries: MakeError = protocolErrorIn('entries in append request');

@@ -79,38 +79,39 @@ export class ValueCodec {
   readonly #rules: ValueRules;
   readonly #reader: ValueReader;
   /** `null` during `encode`, which must be reentrant because a getter in the value may encode another value. */
-  #writer: ValueWriter | null;
+  #writer: ValueWriter | null = null;
   readonly #slabs = new ByteSlabs();
 
   constructor(what: string, rules: ValueRules = VALUE_RULES) {
     this.#what = what;
     this.#rules = rules;
     this.#reader = new ValueReader(rules);
-    this.#writer = new ValueWriter(rules);
   }
 
   /** Encodes `value`, and reserves `headBytes` before it for the caller to fill in. */
   encode(value: unknown, headBytes: number = 0): Uint8Array {
-    let writer = this.#writer ?? new ValueWriter(this.#rules);
+    const writer = this.#writer ?? new ValueWriter(this.#rules);
     this.#writer = null;
+    const end = this.encodeAt(writer, 0, value);
+    // Copy the result, because the writer reuses its buffer.
+    const copy = this.#slabs.take(headBytes + end);
+    copy.set(new Uint8Array(writer.output.buffer, 0, end), headBytes);
+    this.#writer = end > REUSED_BYTES_MAX ? null : writer;
+    return copy;
+  }
+
+  /** Encodes `value` at the offset `start` of the writer's output, and returns its end. */
+  encodeAt(writer: ValueWriter, start: number, value: unknown): number {
     try {
-      const written = writer.encode(value, 1);
-      written[0] = FORMAT;
-      if (written.byteLength > REUSED_BYTES_MAX) {
-        writer = new ValueWriter(this.#rules);
-      }
-      // Copy the result, because the writer reuses its buffer.
-      const copy = this.#slabs.take(headBytes + written.byteLength);
-      copy.set(written, headBytes);
-      return copy;
+      const end = writer.encode(value, start + 1);
+      writer.output[start] = FORMAT;
+      return end;
     } catch (error) {
       if (!(error instanceof ValueFault)) {
         throw new SerializationError(`cannot encode the ${this.#what}`, error);
       }
       const { path, message } = error;
       throw new SerializationError(`cannot encode ${this.#what}${path}: ${message}; use plain data`);
-    } finally {
-      this.#writer = writer;
     }
   }
 

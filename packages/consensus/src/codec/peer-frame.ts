@@ -9,12 +9,13 @@
  *   16  CRC-32 of the bytes before and of the body : u32
  *   20  body
  * ```
+ *
+ * Of a `message`, the CRC covers only the first four bytes, which are the message's own checksum.
  */
 import { ProtocolError } from '../base/errors.ts';
 import { putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
-import { crcIn, crcOf } from './crc.ts';
-import { crcOfMessage } from './message-bytes.ts';
+import { CRC_BYTES, crcIn } from './crc.ts';
 
 /** The wire number of each frame type. A number is never reused. The network adapter defines who sends which type. */
 export const FRAME_TYPES = {
@@ -96,9 +97,19 @@ export function encodeFrame({ type, id, body }: OutgoingFrame): Uint8Array[] {
     head.set(chunk, offset);
     offset += chunk.byteLength;
   }
-  const rest = body.slice(joinedChunks);
-  putU32(head, CRC_AT, crcOf(rest, crcIn(head, FRAME_HEADER_BYTES, offset, crcIn(head, 0, CRC_AT))));
-  return [head, ...rest];
+  putU32(head, CRC_AT, crcOfBody(type, body, crcIn(head, 0, CRC_AT)));
+  return [head, ...body.slice(joinedChunks)];
+}
+
+function crcOfBody(type: FrameType | undefined, body: readonly Uint8Array[], headerCrc: number): number {
+  let crc = headerCrc;
+  let leftBytes = type === 'message' ? CRC_BYTES : U32_MAX;
+  for (const chunk of body) {
+    const bytes = Math.min(chunk.length, leftBytes);
+    crc = crcIn(chunk, 0, bytes, crc);
+    leftBytes -= bytes;
+  }
+  return crc;
 }
 
 /** Without this check, a corrupt length would make the reader wait for up to `maxFrameBytes` of body. */
@@ -123,8 +134,11 @@ function countJoined(body: readonly Uint8Array[]): { joinedChunks: number; joine
 export interface FrameReaderOptions {
   /** The maximum size of header and body. A longer frame is rejected as soon as its header arrives. */
   readonly maxFrameBytes: number;
-  /** Called with each chunk that was copied completely. The reader no longer refers to it, so it can be released. */
-  readonly onCopied?: (chunk: Uint8Array) => void;
+  /**
+   * Called with each chunk or buffer that no frame refers to any longer, so that it can be released. The body of a
+   * `message` is then valid only until the next call of `next`.
+   */
+  readonly onUnused?: (chunk: Uint8Array) => void;
 }
 
 /**
@@ -133,7 +147,7 @@ export interface FrameReaderOptions {
  */
 export class FrameReader {
   readonly #maxFrameBytes: number;
-  readonly #onCopied: FrameReaderOptions['onCopied'];
+  readonly #onUnused: FrameReaderOptions['onUnused'];
   /** The header of an incomplete frame. */
   readonly #header: Buffer = Buffer.alloc(FRAME_HEADER_BYTES);
   /** The received parts of the incomplete frame's body, and the free space in the last part. */
@@ -143,13 +157,15 @@ export class FrameReader {
   /** The latest chunk, and the read position in it. */
   #chunk = NO_BYTES;
   #offset = 0;
-  /** True if a frame body refers to the latest chunk instead of a copy. */
+  /** True if a frame that may be retained refers to the latest chunk instead of a copy. */
   #isViewed = false;
+  /** The body of the last frame, if that was a `message` that had to be reassembled. */
+  #messageBody: Uint8Array | null = null;
   #failure: Error | null = null;
 
-  constructor({ maxFrameBytes, onCopied }: FrameReaderOptions) {
+  constructor({ maxFrameBytes, onUnused }: FrameReaderOptions) {
     this.#maxFrameBytes = maxFrameBytes;
-    this.#onCopied = onCopied;
+    this.#onUnused = onUnused;
   }
 
   /** The full size of the incomplete frame once its body has begun; until then, the bytes received so far. */
@@ -194,6 +210,10 @@ export class FrameReader {
   }
 
   #next(): Frame | null {
+    if (this.#messageBody !== null) {
+      this.#onUnused?.(this.#messageBody);
+      this.#messageBody = null;
+    }
     const chunk = this.#chunk;
     while (this.#offset < chunk.length) {
       const at = this.#offset;
@@ -201,7 +221,7 @@ export class FrameReader {
       const size = this.#receivedBytes === 0 && left >= FRAME_HEADER_BYTES ? this.#frameBytes(chunk, at) : null;
       if (size !== null && size <= left) {
         this.#offset += size;
-        this.#isViewed = true;
+        this.#isViewed ||= chunk[at + 2] !== FRAME_TYPES.message;
         return toFrame(chunk, at, viewOf(chunk, at + FRAME_HEADER_BYTES, at + size));
       }
       const taken = this.#buffer(chunk.subarray(at));
@@ -212,7 +232,7 @@ export class FrameReader {
       }
     }
     if (!this.#isViewed && chunk.length > 0) {
-      this.#onCopied?.(chunk);
+      this.#onUnused?.(chunk);
     }
     this.add(NO_BYTES);
     return null;
@@ -247,7 +267,9 @@ export class FrameReader {
     const [first = Buffer.alloc(0), ...more] = this.#parts;
     this.#parts = [];
     this.#receivedBytes = 0;
-    return toFrame(this.#header, 0, viewOf(more.length === 0 ? first : Buffer.concat([first, ...more])));
+    const frame = toFrame(this.#header, 0, viewOf(more.length === 0 ? first : Buffer.concat([first, ...more])));
+    this.#messageBody = frame.type === 'message' ? frame.body : null;
+    return frame;
   }
 
   /** Validates the complete header at `at`, and returns the size of its frame. */
@@ -285,9 +307,7 @@ export class FrameReader {
 function toFrame(bytes: Uint8Array, at: number, body: Uint8Array): Frame {
   const expectedCrc = u32At(bytes, at + CRC_AT);
   const type = typesByNumber.get(bytes[at + 2] ?? 0);
-  const headCrc = crcIn(bytes, at, at + CRC_AT);
-  // Only this checksum binds the records of an append to its header and to each other.
-  const crc = type === 'message' ? crcOfMessage(body, headCrc) : crcIn(body, 0, body.length, headCrc);
+  const crc = crcOfBody(type, [body], crcIn(bytes, at, at + CRC_AT));
   if (crc !== expectedCrc || type === undefined) {
     throw new ProtocolError(`corrupt frame: checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
   }

@@ -12,6 +12,7 @@
  * The layout of the first five bytes must never change. The checksum comes first so that it covers one contiguous
  * range.
  */
+import { returnBuffer, takeBuffer } from '../base/buffer-pool.ts';
 import {
   blankEntry,
   type Entry,
@@ -23,7 +24,7 @@ import {
 import { logId } from '../core/ids.ts';
 import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
-import { cacheCrc, combineCrcs, crcIn } from './crc.ts';
+import { CRC_BYTES, crcIn } from './crc.ts';
 import { decodeMembership, encodeMembership } from './membership-bytes.ts';
 
 export const RECORD_HEADER_BYTES = 36;
@@ -36,10 +37,7 @@ const RECORD_FORMAT_VERSION = 1;
 /** The stored number of each entry kind. A number is never reused. */
 const KIND_NUMBERS: Readonly<Record<EntryKind, number>> = { normal: 1, membership: 2, blank: 3 };
 
-const CRC_BYTES = 4;
 const VERSION_AT = 4;
-/** Below this average record size, recomputing a checksum is faster than combining the records' checksums. */
-const JOINED_BYTES_MIN = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
 const HIGH_MAX = 0x1f_ffff;
 
@@ -48,10 +46,13 @@ const corruption = corruptionErrorIn('log record');
 /** Caches an entry's record. A `WeakMap` would keep the bytes alive for one more garbage collection. */
 const RECORD: unique symbol = Symbol('record');
 
+/** The pooled buffer that an entry owns; `null` once the entry is shared or released. */
+const POOLED: unique symbol = Symbol('pooled');
+
 /** Marks a payload that is preceded by space for a record header. */
 const HAS_HEADER_SPACE: unique symbol = Symbol('hasHeaderSpace');
 
-type CachingEntry = Entry & { readonly [RECORD]?: Uint8Array };
+type CachingEntry = Entry & { readonly [RECORD]?: Uint8Array; [POOLED]?: ArrayBuffer | null };
 type Payload = Uint8Array & { readonly [HAS_HEADER_SPACE]?: true };
 
 /** Allocates an uninitialized payload that `recordOf` can turn into a record without copying it. */
@@ -67,9 +68,33 @@ export function allocatePayload(size: number): Uint8Array {
 /**
  * Returns the record of an entry, which must not be modified. The log and all peers share it: an entry is encoded at
  * most once, and not at all if it comes from `decodeEntries`.
+ * @throws TypeError if the entry was released
  */
 export function recordOf(entry: CachingEntry): Uint8Array {
-  return entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
+  const record = entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
+  if (record.length === 0) {
+    throw new TypeError(`entry ${entry.logId.index} is used after its buffer was released`);
+  }
+  return record;
+}
+
+/** Ensures that the entry's memory is never reused, so that anyone may keep the entry. */
+export function shareEntry(entry: CachingEntry): void {
+  if (entry[POOLED] !== undefined) {
+    entry[POOLED] = null;
+  }
+}
+
+/**
+ * Returns the buffer of an entry from `decodePooledEntries` to the pool, which empties its payload. Does nothing if the
+ * entry was shared, or has another origin. Only `LogCache` calls this.
+ */
+export function releaseEntry(entry: CachingEntry): void {
+  const buffer = entry[POOLED] ?? null;
+  if (buffer !== null) {
+    entry[POOLED] = null;
+    returnBuffer(buffer);
+  }
 }
 
 /** Encodes one entry. The caller owns the result. */
@@ -86,9 +111,9 @@ export function encodeRecord(entry: Entry): Uint8Array {
  * @throws CorruptionError if the record is truncated or corrupt
  */
 export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry; nextOffset: number } {
-  const cursor = new RecordCursor(bytes, offset, corruption);
-  const entry = cursor.next();
-  return { entry, nextOffset: cursor.offset };
+  const problem: MakeError = (what, cause) => corruption(`at byte ${offset}: ${what}`, cause);
+  const record = recordAt(bytes, offset, problem);
+  return { entry: entryOf(record, problem), nextOffset: offset + record.length };
 }
 
 /** Encodes the entries as consecutive records. The caller owns the result. */
@@ -114,39 +139,34 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
  * @throws CorruptionError, or the error from `makeError`, if the records are truncated or corrupt
  */
 export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeError = corruption): readonly Entry[] {
+  return decodeEach(bytes, count, makeError, entryOf);
+}
+
+/** Like `decodeEntries`, but copies each record into a pooled buffer, which its entry owns until `releaseEntry`. */
+export function decodePooledEntries(
+  bytes: Uint8Array,
+  count: number,
+  makeError: MakeError = corruption,
+): readonly Entry[] {
+  return decodeEach(bytes, count, makeError, pooledEntryOf);
+}
+
+function decodeEach(bytes: Uint8Array, count: number, makeError: MakeError, decode: typeof entryOf): readonly Entry[] {
   if (count * RECORD_HEADER_BYTES > bytes.byteLength) {
     throw makeError(`${count} records do not fit in ${bytes.byteLength} bytes`);
   }
-  const cursor = new RecordCursor(bytes, 0, makeError);
   const entries: Entry[] = [];
-  for (let i = 0; i < count; i++) {
-    const start = cursor.offset;
-    const entry = cursor.next();
-    remember(entry, bytes.subarray(start, cursor.offset));
-    entries.push(entry);
+  let offset = 0;
+  const problem: MakeError = (what, cause) => makeError(`at byte ${offset}: ${what}`, cause);
+  while (entries.length < count) {
+    const record = recordAt(bytes, offset, problem);
+    entries.push(decode(record, problem));
+    offset += record.length;
   }
-  if (cursor.offset !== bytes.byteLength) {
-    throw makeError(`${bytes.byteLength - cursor.offset} unexpected bytes after the last of ${count} records`);
+  if (offset !== bytes.byteLength) {
+    throw makeError(`${bytes.byteLength - offset} unexpected bytes after the last of ${count} records`);
   }
   return entries;
-}
-
-/**
- * Equals `crcIn` over `count` valid records, but combines the stored checksums of large records instead of reading
- * them.
- */
-export function crcOfRecords(bytes: Uint8Array, count: number, previous = 0): number {
-  let crc = previous;
-  let at = 0;
-  for (let left = bytes.length < count * JOINED_BYTES_MIN ? 0 : count; left > 0; left -= 1) {
-    const size = RECORD_HEADER_BYTES + u32At(bytes, at + 8);
-    if (at + size > bytes.length) {
-      break;
-    }
-    crc = combineCrcs(crcIn(bytes, at, at + CRC_BYTES, crc), u32At(bytes, at), size - CRC_BYTES);
-    at += size;
-  }
-  return crcIn(bytes, at, bytes.length, crc);
 }
 
 /** Returns the `count` of the entry whose record starts at `offset`, without verifying the record. */
@@ -171,12 +191,7 @@ function encodeInPlace(entry: Entry): Uint8Array | null {
 
 function remember(entry: Entry, record: Uint8Array): Uint8Array {
   Reflect.defineProperty(entry, RECORD, { value: record });
-  cacheCrc(record, crcOfRecord);
   return record;
-}
-
-function crcOfRecord(record: Uint8Array): number {
-  return crcOfRecords(record, 1);
 }
 
 /** Allocates uninitialized memory for one batch. Small allocations come from the `Buffer` pool. */
@@ -228,81 +243,70 @@ function putHeader(bytes: Uint8Array, at: number, entry: Entry, payloadBytes: nu
   return end;
 }
 
-/** Decodes consecutive records. */
-class RecordCursor {
-  offset: number;
-  readonly #bytes: Uint8Array;
-  readonly #buffer: ArrayBufferLike;
-  readonly #problem: MakeError;
-
-  constructor(bytes: Uint8Array, offset: number, makeError: MakeError) {
-    this.offset = offset;
-    this.#bytes = bytes;
-    this.#buffer = bytes.buffer;
-    this.#problem = (problem, cause) => makeError(`at byte ${this.offset}: ${problem}`, cause);
+/** Returns a view of the record at `offset`, after checking its version and that it is complete. */
+function recordAt(bytes: Uint8Array, offset: number, problem: MakeError): Uint8Array {
+  const left = bytes.byteLength - offset;
+  if (left < RECORD_HEADER_BYTES) {
+    throw problem(`truncated header: ${RECORD_HEADER_BYTES} bytes needed, but only ${left} remain`);
   }
-
-  next(): Entry {
-    const at = this.offset;
-    const size = this.#checkedSize();
-    const expectedCrc = u32At(this.#bytes, at);
-    const crc = crcIn(this.#bytes, at + CRC_BYTES, at + size);
-    if (crc !== expectedCrc) {
-      throw this.#problem(`checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
-    }
-    const entry = this.#entry(size - RECORD_HEADER_BYTES);
-    this.offset = at + size;
-    return entry;
+  const version = bytes[offset + VERSION_AT];
+  if (version !== RECORD_FORMAT_VERSION) {
+    throw problem(`format version ${version}, but this release reads only version ${RECORD_FORMAT_VERSION}`);
   }
-
-  /** Returns the size of the next record, after checking its version and that it is complete. */
-  #checkedSize(): number {
-    const left = this.#bytes.byteLength - this.offset;
-    if (left < RECORD_HEADER_BYTES) {
-      throw this.#problem(`truncated header: ${RECORD_HEADER_BYTES} bytes needed, but only ${left} remain`);
-    }
-    const version = this.#bytes[this.offset + VERSION_AT];
-    if (version !== RECORD_FORMAT_VERSION) {
-      throw this.#problem(`format version ${version}, but this release reads only version ${RECORD_FORMAT_VERSION}`);
-    }
-    const size = RECORD_HEADER_BYTES + u32At(this.#bytes, this.offset + 8);
-    if (size > MAX_RECORD_BYTES) {
-      throw this.#problem(`record of ${size} bytes exceeds the limit of ${MAX_RECORD_BYTES} bytes`);
-    }
-    if (size > left) {
-      throw this.#problem(`truncated record: ${size} bytes needed, but only ${left} remain`);
-    }
-    return size;
+  const size = RECORD_HEADER_BYTES + u32At(bytes, offset + 8);
+  if (size > MAX_RECORD_BYTES) {
+    throw problem(`record of ${size} bytes exceeds the limit of ${MAX_RECORD_BYTES} bytes`);
   }
-
-  #entry(payloadBytes: number): Entry {
-    const at = this.offset;
-    const kind = this.#bytes[at + 5];
-    const count = entryCountAt(this.#bytes, at);
-    const id = logId(this.#counter(at + 12), this.#counter(at + 20));
-    const timeMs = this.#counter(at + 28);
-    const payload = new Uint8Array(this.#buffer, this.#bytes.byteOffset + at + RECORD_HEADER_BYTES, payloadBytes);
-    if (id.index > 0 && count - 1 <= Number.MAX_SAFE_INTEGER - id.index) {
-      if (kind === KIND_NUMBERS.normal) {
-        return normalEntry(id, timeMs, payload, count);
-      }
-      if (kind === KIND_NUMBERS.blank && count === 1 && payloadBytes === 0) {
-        return blankEntry(id, timeMs);
-      }
-      if (kind === KIND_NUMBERS.membership && count === 1) {
-        return membershipEntry(id, timeMs, decodeMembership(payload, this.#problem));
-      }
-    }
-    throw this.#problem(
-      `invalid header: kind ${kind}, count ${count}, index ${id.index}, ${payloadBytes} payload bytes`,
-    );
+  if (size > left) {
+    throw problem(`truncated record: ${size} bytes needed, but only ${left} remain`);
   }
+  return new Uint8Array(bytes.buffer, bytes.byteOffset + offset, size);
+}
 
-  #counter(at: number): number {
-    const high = u32At(this.#bytes, at + 4);
-    if (high > HIGH_MAX) {
-      throw this.#problem('an integer exceeds 2^53 - 1');
-    }
-    return high * TWO_TO_32 + u32At(this.#bytes, at);
+function pooledEntryOf(received: Uint8Array, problem: MakeError): Entry {
+  const buffer = takeBuffer(received.length);
+  const record = new Uint8Array(buffer, 0, received.length);
+  record.set(received);
+  return Object.defineProperty(entryOf(record, problem), POOLED, { value: buffer, writable: true });
+}
+
+/** Verifies and decodes a complete record. */
+function entryOf(record: Uint8Array, problem: MakeError): Entry {
+  const expectedCrc = u32At(record, 0);
+  const crc = crcIn(record, CRC_BYTES, record.length);
+  if (crc !== expectedCrc) {
+    throw problem(`checksum mismatch: computed ${hex(crc)}, expected ${hex(expectedCrc)}`);
   }
+  const entry = parseRecord(record, problem);
+  remember(entry, record);
+  return entry;
+}
+
+function parseRecord(record: Uint8Array, problem: MakeError): Entry {
+  const kind = record[5];
+  const count = entryCountAt(record, 0);
+  const id = logId(counterAt(record, 12, problem), counterAt(record, 20, problem));
+  const timeMs = counterAt(record, 28, problem);
+  const payload = record.subarray(RECORD_HEADER_BYTES);
+  if (id.index > 0 && count - 1 <= Number.MAX_SAFE_INTEGER - id.index) {
+    if (kind === KIND_NUMBERS.normal) {
+      return normalEntry(id, timeMs, payload, count);
+    }
+    if (kind === KIND_NUMBERS.blank && count === 1 && payload.length === 0) {
+      return blankEntry(id, timeMs);
+    }
+    if (kind === KIND_NUMBERS.membership && count === 1) {
+      return membershipEntry(id, timeMs, decodeMembership(payload, problem));
+    }
+  }
+  throw problem(`invalid header: kind ${kind}, count ${count}, index ${id.index}, ${payload.length} payload bytes`);
+}
+
+function counterAt(record: Uint8Array, at: number, problem: MakeError): number {
+  const high = u32At(record, at + 4);
+  if (high > HIGH_MAX) {
+    throw problem('an integer exceeds 2^53 - 1');
+  }
+  // Avoids the sum when possible, because V8 would treat it, and everything derived from it, as a double.
+  return high === 0 ? u32At(record, at) : high * TWO_TO_32 + u32At(record, at);
 }

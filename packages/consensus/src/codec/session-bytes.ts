@@ -176,8 +176,8 @@ export function encodeActivation(version: number): Uint8Array {
 }
 
 /** Only the leader creates activations; it accepts none from others. */
-export function isActivation(payload: Uint8Array): boolean {
-  return payload[0] === ACTIVATION;
+export function isActivation(bytes: Uint8Array, start: number = 0): boolean {
+  return bytes[start] === ACTIVATION;
 }
 
 /** Only the offline tools create this request, alone in its entry. */

@@ -39,8 +39,6 @@ export class ValueFault extends Error {
 
 export class ValueWriter {
   protected bytes: Buffer = Buffer.allocUnsafeSlow(4096);
-  /** Caches `bytes.buffer`, which is a native call. `bytes` starts at offset 0 of this buffer. */
-  #buffer = this.bytes.buffer;
   protected at = 0;
   protected readonly ids: ObjectIds = new ObjectIds();
   /**
@@ -54,12 +52,17 @@ export class ValueWriter {
     this.#rules = rules;
   }
 
-  /** Encodes one value after `startBytes` of reserved space. The result is valid only until the next call. */
-  encode(value: unknown, startBytes: number): Uint8Array {
-    this.at = startBytes;
+  /** The encoded values. When this buffer is full, the writer continues in a larger copy. */
+  get output(): Uint8Array {
+    return this.bytes;
+  }
+
+  /** Encodes one value at the offset `start` of `output`, and returns its end. The bytes before it do not change. */
+  encode(value: unknown, start: number): number {
+    this.at = start;
     try {
       this.write(value, 0);
-      return new Uint8Array(this.#buffer, 0, this.at);
+      return this.at;
     } finally {
       this.ids.clear();
     }
@@ -389,7 +392,6 @@ export class ValueWriter {
     const grown = Buffer.allocUnsafeSlow(Math.max(needed, 2 * this.bytes.length));
     this.bytes.copy(grown, 0, 0, this.at);
     this.bytes = grown;
-    this.#buffer = grown.buffer;
   }
 
   protected byte(value: number): void {

@@ -35,22 +35,21 @@ import type { LogIndex } from '../core/ids.ts';
 import type { Clock } from '../ports/clock.ts';
 import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } from './load-estimators.ts';
 
-/** A proposal's registration with admission control. */
+/** What admission control knows about a proposal. `Call` extends it, so that a proposal is a single object. */
 export class Ticket {
-  readonly bytes: number;
+  /** The size of the payload. It must not change while the ticket is admitted. */
+  byteLength: number;
   /** The number of requests: more than one for a forwarded batch. */
   readonly count: number;
-  readonly sinceMs: number;
+  /** `null` unless the ticket was admitted. */
+  caller: CallerLocation | null = null;
+  sinceMs = 0;
   /** The number of proposals that were pending when this one arrived. */
-  readonly ahead: number;
-  readonly isOwn: boolean;
+  ahead = 0;
 
-  constructor({ bytes, count, sinceMs, ahead, isOwn }: Ticket) {
+  constructor(byteLength: number, count: number = 1) {
+    this.byteLength = byteLength;
     this.count = count;
-    this.bytes = bytes;
-    this.sinceMs = sinceMs;
-    this.ahead = ahead;
-    this.isOwn = isOwn;
   }
 }
 
@@ -60,12 +59,6 @@ export class Ticket {
  * - `elsewhere`: the caller is on another node, whose own admission control keeps its queue short.
  */
 export type CallerLocation = 'here' | 'passing' | 'elsewhere';
-
-/** The size of one request, for which its payload suffices, or of the `count` requests of a forwarded batch. */
-export interface RequestSize {
-  readonly byteLength: number;
-  readonly count?: number;
-}
 
 export interface AdmissionControlDeps {
   readonly clock: Clock;
@@ -143,17 +136,18 @@ export class AdmissionControl {
   }
 
   /**
-   * Admits `count` requests, which are pending until `leave`. If nothing else is pending, they may exceed the byte limit.
+   * Admits the ticket's requests, which are pending until `leave`. If nothing else is pending, they may exceed the byte limit.
    * @throws BusyError if one of the three checks fails
    */
   enter(
-    { byteLength, count = 1 }: RequestSize,
+    ticket: Ticket,
     timeoutMs: number,
     nowMs: number = this.#deps.clock.nowMs(),
     caller: CallerLocation = 'here',
   ): Ticket {
     const isOwn = caller !== 'elsewhere';
-    const bytes = byteLength + count * OVERHEAD_BYTES;
+    const { count } = ticket;
+    const bytes = chargedBytes(ticket);
     const isSustained = this.#overload.isSustained(nowMs);
     const delayMs = this.#delayMs(nowMs, isSustained, caller);
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
@@ -173,7 +167,9 @@ export class AdmissionControl {
     }
     this.#overload.onChange(nowMs, this.#count);
     this.#throughput.onCall(nowMs, this.#count, count);
-    const ticket = new Ticket({ bytes, count, sinceMs: nowMs, ahead: this.#count, isOwn });
+    ticket.caller = caller;
+    ticket.sinceMs = nowMs;
+    ticket.ahead = this.#count;
     this.#bytes += bytes;
     this.#count += count;
     this.#ownCount += isOwn ? count : 0;
@@ -187,9 +183,9 @@ export class AdmissionControl {
       this.#overload.onChange(respondedMs, this.#count - ticket.count);
       this.#lastLatencyMs = respondedMs - ticket.sinceMs;
     }
-    this.#bytes -= ticket.bytes;
+    this.#bytes -= chargedBytes(ticket);
     this.#count -= ticket.count;
-    this.#ownCount -= ticket.isOwn ? ticket.count : 0;
+    this.#ownCount -= ticket.caller === 'elsewhere' ? 0 : ticket.count;
     if (this.#cachedRejection?.isFromLeader === false) {
       this.#cachedRejection = null;
     }
@@ -283,6 +279,10 @@ export class AdmissionControl {
     const message = `overloaded: ${entries} entries are waiting for a quorum, this node's disk or the state machine; retry later`;
     return new BusyError(isLate ? 'delayed-entries' : 'pending-entries', message, config.maxQueueDelayMs / 2);
   }
+}
+
+function chargedBytes({ byteLength, count }: Ticket): number {
+  return byteLength + count * OVERHEAD_BYTES;
 }
 
 function queueDelayError(delayMs: number): BusyError {

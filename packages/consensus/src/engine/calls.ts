@@ -14,7 +14,7 @@ import type { LogId, LogIndex } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import type { Observer } from '../ports/telemetry.ts';
-import type { AdmissionControl, CallerLocation, RequestSize, Ticket } from './admission.ts';
+import { type AdmissionControl, type CallerLocation, Ticket } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
 
 /** Describes what a call waits for. All calls of one kind share the same object. */
@@ -38,12 +38,10 @@ const ignore = (): void => undefined;
  * literal survive a collection, V8 allocates later ones in the old generation. There they keep their referents alive,
  * and collections take ten times as long.
  */
-export class Call {
+export class Call extends Ticket {
   /** Identifies the call in inputs to the core and in the effects that complete it. `Calls.open` assigns it. */
   id = 0;
   readonly kind: CallKind;
-  /** The number of requests that the call stands for: more than one for a forwarded batch. */
-  readonly count: number;
   readonly deadlineMs: number;
   readonly timeoutMs: number;
   resolve: (value: unknown) => void = ignore;
@@ -58,13 +56,12 @@ export class Call {
   isApplied = false;
   /** The last error that delayed the call. At the deadline it is reported instead of a `TimeoutError`. */
   lastError: Error | null = null;
-  ticket: Ticket | null = null;
   /** Removes the listener from the call's abort signal. */
   stopListening: (() => void) | null = null;
 
   constructor(kind: CallKind, limit: TimeLimit, nowMs: number, count: number = 1) {
+    super(0, count);
     this.kind = kind;
-    this.count = count;
     this.deadlineMs = limit.deadlineMs ?? nowMs + limit.timeoutMs;
     this.timeoutMs = limit.timeoutMs;
     this.mayHaveEffect = kind.mayHaveEffect === true;
@@ -132,10 +129,10 @@ export class Calls {
   }
 
   /**
-   * Registers a call. With a `size`, it is subject to admission control. Returns false if the
-   * call was rejected instead: with `BusyError`, the signal's reason, or the error that stopped the node.
+   * Registers a call. With a `caller`, it is subject to admission control, and its `byteLength` must be set. Returns
+   * false if the call was rejected instead: with `BusyError`, the signal's reason, or the error that stopped the node.
    */
-  open(call: Call, signal: AbortSignal | undefined, size: RequestSize | null = null, caller?: CallerLocation): boolean {
+  open(call: Call, signal: AbortSignal | undefined, caller?: CallerLocation): boolean {
     const { kind, count, deadlineMs, timeoutMs } = call;
     if (this.#stopped !== null || signal?.aborted === true) {
       call.isWaiting = false;
@@ -144,8 +141,8 @@ export class Calls {
     }
     try {
       this.#requireCapacity(kind);
-      if (size !== null) {
-        call.ticket = this.#deps.admission.enter(size, timeoutMs, deadlineMs - timeoutMs, caller);
+      if (caller !== undefined) {
+        this.#deps.admission.enter(call, timeoutMs, deadlineMs - timeoutMs, caller);
       }
     } catch (error) {
       this.#countFailure(call, error);
@@ -198,7 +195,7 @@ export class Calls {
     if (call === undefined) {
       return false;
     }
-    const rejection = call.ticket === null ? null : this.#deps.admission.overdue(call.ticket, nowMs);
+    const rejection = call.caller === null ? null : this.#deps.admission.overdue(call, nowMs);
     if (rejection !== null) {
       this.reject(id, rejection);
       return false;
@@ -328,8 +325,8 @@ export class Calls {
     if (respondedMs !== null) {
       observer.record('propose.ms', respondedMs - call.deadlineMs + call.timeoutMs);
     }
-    if (call.ticket !== null) {
-      admission.leave(call.ticket, respondedMs);
+    if (call.caller !== null) {
+      admission.leave(call, respondedMs);
     }
     call.stopListening?.();
     return call;

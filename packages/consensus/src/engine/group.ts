@@ -25,7 +25,7 @@ import type { LeaderHint } from './rejection-error.ts';
 
 /** The synchronous callbacks of a group. All other output leaves the group as effects. */
 interface GroupHooks
-  extends Pick<ProposalsDeps, 'notLeader' | 'check' | 'maxEntryBytes' | 'forward' | 'responses' | 'onInput'> {
+  extends Pick<ProposalsDeps, 'notLeader' | 'codec' | 'check' | 'maxEntryBytes' | 'forward' | 'responses' | 'onInput'> {
   /** Returns the current leader and its address. */
   readonly hint: () => LeaderHint;
 }
@@ -88,7 +88,7 @@ export class Group {
 
   constructor(deps: GroupDeps, initial: InitialState) {
     const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = deps;
-    const { hint, notLeader, check, maxEntryBytes, forward, responses, onInput } = deps;
+    const { hint, notLeader, codec, check, maxEntryBytes, forward, responses, onInput } = deps;
     const options = { ...config, nodeId, instanceId, random: () => random.next() };
     this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.core = this.#core;
@@ -115,6 +115,7 @@ export class Group {
       batches,
       responses,
       notLeader,
+      codec,
       check,
       maxEntryBytes,
       forward,

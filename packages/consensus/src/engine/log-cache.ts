@@ -1,5 +1,17 @@
-/** The newest log entries, held in memory for the replicators, the applier and change feeds. */
+/**
+ * The newest log entries, held in memory for the replicators, the applier and change feeds.
+ *
+ * The cache owns the pooled buffers of the entries that a follower receives. `releaseTo` is the only place that reuses
+ * one, and only if all of the following hold:
+ *
+ * - The entry is durable, and the log store has declared that it keeps no entries (`LogStore.copiesEntries`).
+ * - The entry is applied, so nobody has it from `borrow`.
+ * - `slice` never returned it.
+ *
+ * All other entries are left to the garbage collector, including all that this node has sent to a peer.
+ */
 import { EntryList } from '../base/entry-list.ts';
+import { releaseEntry, shareEntry } from '../codec/record.ts';
 import { type Entry, entryBytes, lastIndexOf } from '../core/entry.ts';
 import type { LogIndex } from '../core/ids.ts';
 
@@ -7,18 +19,21 @@ import type { LogIndex } from '../core/ids.ts';
 const OBJECTS_BYTES = 208;
 
 /**
- * This much is retained even when no component is known to need it, for change feeds and for the followers of a new
+ * Up to this much, and half of the cache, is retained even when no component is known to need it, for change feeds and for the followers of a new
  * leader. Retaining more lengthens garbage collection pauses, because surviving objects are copied twice.
  */
 const TAIL_BYTES = 256 * 1024;
 
 export class LogCache {
   readonly #maxBytes: number;
+  readonly #mayReuse: boolean;
   #entries = new EntryList();
   #lastIndex: LogIndex;
   #bytes = 0;
 
-  constructor(lastIndex: LogIndex, maxBytes: number) {
+  /** @param mayReuse `LogStore.copiesEntries` of the node's log store. */
+  constructor(lastIndex: LogIndex, maxBytes: number, mayReuse: boolean = false) {
+    this.#mayReuse = mayReuse;
     this.#lastIndex = lastIndex;
     this.#maxBytes = maxBytes;
   }
@@ -63,6 +78,13 @@ export class LogCache {
 
   /** Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
   slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
+    const entries = this.borrow(fromIndex, toIndex);
+    entries?.forEach(shareEntry);
+    return entries;
+  }
+
+  /** Like `slice`, but an entry that has been applied is valid only until the caller returns or awaits. */
+  borrow(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
     }
@@ -78,11 +100,11 @@ export class LogCache {
   }
 
   /**
-   * Evicts entries up to `index`, which the disk, the state machine and the peers already have, except for a short
-   * tail.
+   * Evicts entries up to `index`, except for a short tail, and reuses their buffers. They must be durable and applied,
+   * and should have been sent to the peers.
    */
   releaseTo(index: LogIndex): void {
-    this.#evict(index, TAIL_BYTES);
+    this.#evict(index, Math.min(TAIL_BYTES, this.#maxBytes / 2), this.#mayReuse);
   }
 
   /** Evicts all entries that end at or before `index`, which were purged from the log. */
@@ -90,13 +112,16 @@ export class LogCache {
     this.#evict(index, 0);
   }
 
-  #evict(index: LogIndex, maxBytes: number): void {
+  #evict(index: LogIndex, maxBytes: number, isReleased: boolean = false): void {
     while (this.#bytes > maxBytes) {
       const entry = this.#entries.shiftUpTo(index);
       if (entry === undefined) {
         return;
       }
       this.#bytes -= memoryBytes(entry);
+      if (isReleased) {
+        releaseEntry(entry);
+      }
     }
   }
 }

@@ -105,23 +105,24 @@ export class Peers {
   }
 
   /**
-   * Returns the payload if it fits the message limits of a quorum. Once appended, a larger one would block all later
+   * Checks that a request fits the message limits of a quorum. Once appended, a larger one would block all later
    * entries. Unreachable peers do not count towards the quorum; if there is no quorum without them, the check is
    * skipped.
    * @throws PayloadTooLargeError
    */
-  requireFitting(payload: Uint8Array): Uint8Array {
-    if (payload.byteLength <= ALWAYS_FITS_BYTES) {
-      return payload;
+  requireFitting(sizeBytes: number): void {
+    const limitBytes = sizeBytes <= ALWAYS_FITS_BYTES ? sizeBytes : this.#maxRequestBytes();
+    if (limitBytes >= 0 && sizeBytes > limitBytes) {
+      throw new PayloadTooLargeError(sizeBytes, limitBytes, 'the maxFrameBytes of a majority');
     }
+  }
+
+  #maxRequestBytes(): number {
     const takes = (id: NodeId): number =>
       this.isUnreachable(id) ? 0 : (this.connection(id)?.maxMessageBytes ?? Number.POSITIVE_INFINITY);
-    const limitBytes =
-      quorumValue(this.#deps.configs(), takes) - MESSAGE_OVERHEAD_BYTES - BATCH_HEADER_BYTES - REQUEST_PREFIX_BYTES;
-    if (limitBytes < 0 || payload.byteLength <= limitBytes) {
-      return payload;
-    }
-    throw new PayloadTooLargeError(payload.byteLength, limitBytes, 'the maxFrameBytes of a majority');
+    return (
+      quorumValue(this.#deps.configs(), takes) - MESSAGE_OVERHEAD_BYTES - BATCH_HEADER_BYTES - REQUEST_PREFIX_BYTES
+    );
   }
 
   /** The size of the largest entry that every peer accepts, as far as their limits are known. */

@@ -1,7 +1,8 @@
 /**
  * The write path, from a call to its batch. Every proposal takes the same route:
  *
- * 1. It waits in one queue until the next step in which a leader is available.
+ * 1. It is encoded into the node's `RequestBuffer`, and waits in one queue until the next step in which a leader is
+ *    available.
  * 2. The step seals the queued proposals into batches. No proposal is ever delayed to fill a batch.
  * 3. A leader appends each batch as one entry. A follower forwards it (`rpc/forward-batch.ts`).
  * 4. The caller gets its result when this node applies the batch (`batch-tracker.ts`). The proposals of a batch that is
@@ -10,6 +11,7 @@
  * Each proposal keeps its own promise, deadline, signal, log index and failure.
  */
 
+import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { PayloadResultMapper, ResultCodec } from '../apply/result-codec.ts';
 import type { TimeLimit } from '../base/deadline.ts';
 import type { ConsensusError, NotLeaderError } from '../base/errors.ts';
@@ -18,9 +20,11 @@ import {
   BATCH_HEADER_BYTES,
   BATCH_REQUESTS_MAX,
   type BatchTag,
-  encodeBatch,
+  batchOfRanges,
   REQUEST_PREFIX_BYTES,
+  type RequestRange,
 } from '../codec/batch.ts';
+import { RequestBuffer } from '../codec/request-buffer.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { type LogId, logId, type NodeId, type Term } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
@@ -65,27 +69,32 @@ const STEP_BYTES_MAX: number = 1024 * 1024;
  */
 const FORWARDING_MAX = 2048;
 
-export class Proposal extends Call {
-  /** Must not be modified. */
-  readonly payload: Uint8Array;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+const NO_PROPOSALS: readonly Proposal[] = [];
+
+export class Proposal extends Call implements RequestRange {
+  /** Contains the payload, which has `byteLength` bytes. */
+  bytes: Uint8Array = NO_BYTES;
+  start = 0;
+  /** True while the payload may lie in the `RequestBuffer`. It is moved before the end of the next step. */
+  isBuffered = false;
   readonly route: Route;
   readonly toResult: PayloadResultMapper<unknown>;
-  /** True if the proposal must be forwarded in a batch of its own. */
-  isAlone: boolean;
   /** True if this node has checked the request as leader. `decoded` is the result of that check. */
   isChecked = false;
   decoded: unknown;
 
-  constructor(
-    { payload, route, toResult }: Pick<Proposal, 'payload' | 'route' | 'toResult'>,
-    limit: TimeLimit,
-    nowMs: number,
-  ) {
+  constructor(route: Route, toResult: PayloadResultMapper<unknown>, limit: TimeLimit, nowMs: number) {
     super(REQUEST, limit, nowMs);
-    this.payload = payload;
     this.route = route;
     this.toResult = toResult;
-    this.isAlone = route.trace !== undefined;
+  }
+
+  /** Refers to a copy of the payload from now on. */
+  moveTo(bytes: Uint8Array, start: number): void {
+    this.bytes = bytes;
+    this.start = start;
+    this.isBuffered = false;
   }
 }
 
@@ -95,10 +104,16 @@ export class LocalBatch extends Batch {
   readonly #owner: Proposals;
 
   constructor(owner: Proposals, tag: BatchTag, term: Term, proposals: readonly Proposal[]) {
-    const payloads = proposals.map(({ payload }) => payload);
-    super(tag, term, encodeBatch(tag, payloads), proposals.length);
+    super(tag, term, batchOfRanges(tag, proposals), proposals.length);
     this.proposals = proposals;
     this.#owner = owner;
+    let start = BATCH_HEADER_BYTES + REQUEST_PREFIX_BYTES;
+    for (const proposal of proposals) {
+      if (proposal.isBuffered) {
+        proposal.moveTo(this.payload, start);
+      }
+      start += proposal.byteLength + REQUEST_PREFIX_BYTES;
+    }
   }
 
   get isAwaited(): boolean {
@@ -147,11 +162,12 @@ export interface ProposalsDeps {
   readonly core: Pick<RaftCore, 'isLeader' | 'leaderId' | 'term' | 'transferTarget'>;
   readonly calls: Calls;
   readonly batches: BatchTracker;
+  readonly codec: Pick<CheckedCodec, 'encodeInto'>;
   readonly responses: Pick<ResultCodec, 'copy' | 'encode'>;
   /** Returns the error that refers a caller to the leader. */
   readonly notLeader: () => NotLeaderError;
   /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
-  readonly check: (payload: Uint8Array) => unknown;
+  readonly check: (bytes: Uint8Array, start: number, end: number) => unknown;
   /** The size of the largest entry that every peer accepts. */
   readonly maxEntryBytes: () => number;
   /** Sends a batch to the leader, and resolves once it needs no further call. Never rejects. */
@@ -163,6 +179,7 @@ export interface ProposalsDeps {
 export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #startId: number;
+  readonly #buffer = new RequestBuffer();
   #lastSequence: number;
   /** The proposals that were made or requeued since the last step. */
   #added: Proposal[] = [];
@@ -174,6 +191,9 @@ export class Proposals {
   #forwardingCount = 0;
   /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
   #pause: { readonly term: Term; readonly error: ConsensusError } | null = null;
+
+  /** The batch size that the leader of `term` accepts, once it has rejected a larger batch. */
+  #leaderLimit: { readonly term: Term; readonly bytes: number } | null = null;
 
   constructor(deps: ProposalsDeps) {
     this.#deps = deps;
@@ -189,11 +209,28 @@ export class Proposals {
     toResult: PayloadResultMapper<T>,
     route: Route = LEADER_ONLY,
   ): Promise<T> {
-    const { clock, core, calls, onInput } = this.#deps;
-    const proposal = new Proposal({ payload, route, toResult }, limit, clock.nowMs());
-    const caller = route.waitsForApply ? 'here' : 'passing';
+    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    proposal.bytes = payload;
+    proposal.byteLength = payload.byteLength;
+    return this.#open(proposal, limit.signal);
+  }
+
+  /**
+   * Like `add`, but encodes the request.
+   * @throws SerializationError or PayloadTooLargeError
+   */
+  addRequest<T>(request: unknown, limit: TimeLimit, toResult: ResultMapper<T>, route: Route): Promise<T> {
+    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    this.#deps.codec.encodeInto(this.#buffer, request, proposal);
+    proposal.isBuffered = true;
+    return this.#open(proposal, limit.signal);
+  }
+
+  #open<T>(proposal: Proposal, signal: AbortSignal | undefined): Promise<T> {
+    const { core, calls, onInput } = this.#deps;
+    const caller = proposal.route.waitsForApply ? 'here' : 'passing';
     const promise = calls.promise<T>(proposal);
-    if (calls.open(proposal, limit.signal, payload, caller) && (!core.isLeader || this.#check(proposal))) {
+    if (calls.open(proposal, signal, caller) && (!core.isLeader || this.#check(proposal))) {
       this.#added.push(proposal);
       onInput();
     }
@@ -208,7 +245,21 @@ export class Proposals {
 
   /** The size up to which requests are combined into one batch. */
   get maxBatchBytes(): number {
-    return Math.min(BATCH_BYTES_MAX, this.#deps.config.maxPayloadBytes, this.#deps.maxEntryBytes());
+    const { config, core, maxEntryBytes } = this.#deps;
+    const leaderBytes = this.#leaderLimit?.term === core.term ? this.#leaderLimit.bytes : BATCH_BYTES_MAX;
+    return Math.min(leaderBytes, config.maxPayloadBytes, maxEntryBytes());
+  }
+
+  /**
+   * Requeues a batch of several requests that the leader found too large. Batches are smaller for the rest of the term:
+   * at most `limitBytes`, or half as large if that limit does not explain the rejection.
+   */
+  split({ term, payload: { byteLength }, proposals }: LocalBatch, limitBytes: number): void {
+    if (term === this.#deps.core.term) {
+      const bytes = limitBytes < byteLength ? limitBytes : Math.floor(byteLength / 2);
+      this.#leaderLimit = { term, bytes: Math.min(bytes, this.maxBatchBytes) };
+    }
+    this.requeue(proposals, null);
   }
 
   /** True if another step would append or forward something. */
@@ -226,10 +277,15 @@ export class Proposals {
   flush(nowMs: number): Input[] {
     const inputs: Input[] = [];
     this.#flushFromPeers(inputs, nowMs);
-    this.#enqueueAdded();
-    if (this.#queue.length === 0 || this.#isBlocked) {
-      return inputs;
+    const added = this.#enqueueAdded();
+    if (this.#queue.length > 0 && !this.#isBlocked) {
+      this.#flushQueue(inputs, nowMs);
     }
+    this.#clearBuffer(added);
+    return inputs;
+  }
+
+  #flushQueue(inputs: Input[], nowMs: number): void {
     const { core, batches } = this.#deps;
     let bytes = 0;
     while (this.#queue.length > 0 && bytes < STEP_BYTES_MAX && this.#forwardingCount < FORWARDING_MAX) {
@@ -245,7 +301,20 @@ export class Proposals {
         void this.#forward(batch);
       }
     }
-    return inputs;
+  }
+
+  /** Reuses the buffer, after giving those of this step's `added` proposals that were not sealed their own copies. */
+  #clearBuffer(added: readonly Proposal[]): void {
+    for (const proposal of added) {
+      if (proposal.isBuffered && proposal.isWaiting) {
+        const { bytes, start, byteLength } = proposal;
+        proposal.moveTo(Buffer.from(bytes.subarray(start, start + byteLength)), 0);
+      }
+    }
+    // `validate` may have proposed further requests during this step.
+    if (this.#added.length === 0) {
+      this.#buffer.clear();
+    }
   }
 
   /** Drops the proposals that have ended, and tries a paused leader again. Call once per heartbeat interval. */
@@ -268,7 +337,7 @@ export class Proposals {
     }
     try {
       const copy = proposal.route.isRemote === true ? responses.encode(at, response) : responses.copy(at, response);
-      calls.resolve(proposal.id, proposal.toResult(at, copy, proposal.payload), nowMs);
+      calls.resolve(proposal.id, proposal.toResult(at, copy, proposal.bytes), nowMs);
     } catch (error) {
       calls.reject(proposal.id, error);
     }
@@ -328,11 +397,11 @@ export class Proposals {
     return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
   }
 
-  /** Moves the new proposals to the queue. Those that cannot wait for another leader fail here. */
-  #enqueueAdded(): void {
+  /** Moves the new proposals to the queue, and returns them. Those that cannot wait for another leader fail here. */
+  #enqueueAdded(): readonly Proposal[] {
     const added = this.#added;
     if (added.length === 0) {
-      return;
+      return NO_PROPOSALS;
     }
     this.#added = [];
     if (this.#isBlocked) {
@@ -346,7 +415,7 @@ export class Proposals {
       }
     }
     if (this.#queue.length === 0) {
-      this.#queue = added;
+      this.#queue = added.slice();
     } else {
       for (const proposal of added) {
         this.#queue.push(proposal);
@@ -356,6 +425,7 @@ export class Proposals {
       this.#hasRequeued = false;
       this.#queue.sort((a, b) => a.id - b.id);
     }
+    return added;
   }
 
   #flushFromPeers(inputs: Input[], nowMs: number): void {
@@ -378,24 +448,27 @@ export class Proposals {
   #seal(nowMs: number): LocalBatch | null {
     const { nodeId, config, core } = this.#deps;
     const countMax = Math.min(BATCH_REQUESTS_MAX, config.maxPayloadEntries);
-    const proposals: Proposal[] = [];
+    let count = 0;
     let freeBytes = this.maxBatchBytes - BATCH_HEADER_BYTES;
     let taken = 0;
     for (const proposal of this.#queue) {
-      const bytes = proposal.isAlone && !core.isLeader ? Infinity : proposal.payload.byteLength + REQUEST_PREFIX_BYTES;
-      if (proposals.length === countMax || (proposals.length > 0 && bytes > freeBytes)) {
+      // A traced request is forwarded alone, because the call carries one trace.
+      const bytes =
+        proposal.route.trace !== undefined && !core.isLeader ? Infinity : proposal.byteLength + REQUEST_PREFIX_BYTES;
+      if (count === countMax || (count > 0 && bytes > freeBytes)) {
         break;
       }
       taken += 1;
       if (this.#submit(proposal, nowMs)) {
-        proposals.push(proposal);
+        count += 1;
         freeBytes -= bytes;
       }
     }
-    this.#queue.splice(0, taken);
-    if (proposals.length === 0) {
+    const candidates = this.#queue.splice(0, taken);
+    if (count === 0) {
       return null;
     }
+    const proposals = count === taken ? candidates : candidates.filter(({ mayHaveEffect }) => mayHaveEffect);
     this.#lastSequence += 1;
     const tag = { nodeId, startId: this.#startId, sequence: this.#lastSequence };
     const batch = new LocalBatch(this, tag, core.term, proposals);
@@ -419,7 +492,8 @@ export class Proposals {
   /** Rejects a request that must not be appended before it joins a batch, so that it fails alone. */
   #check(proposal: Proposal): boolean {
     try {
-      proposal.decoded = this.#deps.check(proposal.payload);
+      const { bytes, start, byteLength } = proposal;
+      proposal.decoded = this.#deps.check(bytes, start, start + byteLength);
       proposal.isChecked = true;
     } catch (error) {
       this.#deps.calls.reject(proposal.id, error);

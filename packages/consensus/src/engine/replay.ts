@@ -72,7 +72,7 @@ export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgr
       clock,
       timers,
       logStore: { read },
-      cache: { slice: () => null },
+      cache: { borrow: () => null },
       codec: deps.codec,
       snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: checkpoints.building }),
       claim: () => null,

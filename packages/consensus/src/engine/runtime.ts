@@ -80,8 +80,9 @@ export class Runtime {
   }
 
   private constructor(ports: CheckedDeps, stores: OpenedStores) {
-    this.group = this.#createGroup(ports, stores);
-    this.context = this.#createContext(ports, stores);
+    const responses = new ResultCodec(ports.codec);
+    this.group = this.#createGroup(ports, stores, responses);
+    this.context = this.#createContext(ports, stores, responses);
     const components = createComponents(this.context, stores.initial);
     this.#components = components;
     this.inbound = components.inbound;
@@ -138,7 +139,7 @@ export class Runtime {
     await this.#closing;
   }
 
-  #createGroup(ports: CheckedDeps, { identity, initial }: OpenedStores): Group {
+  #createGroup(ports: CheckedDeps, { identity, initial }: OpenedStores, responses: ResultCodec): Group {
     const { nodeId, config, clock, timers, random, observer, stateMachine, codec } = ports;
     return new Group(
       {
@@ -152,13 +153,15 @@ export class Runtime {
         instanceId: identity.instanceId,
         hint: () => this.leaderHint(),
         notLeader: () => notLeaderError(this),
-        responses: new ResultCodec(codec),
+        responses,
         maxEntryBytes: () => this.#components.peers.maxEntryBytes,
-        check: (payload) => {
+        codec,
+        check: (bytes, start, end) => {
           const { coordinator, peers } = this.#components;
           coordinator.checkDiskSpace();
-          stateMachine.checkVersionAccepted(payload);
-          return codec.check(peers.requireFitting(payload));
+          stateMachine.checkVersionAccepted(bytes, start);
+          peers.requireFitting(end - start);
+          return codec.check(bytes, start, end);
         },
         forward: (batch) => this.#components.batchSender.send(batch),
         onInput: () => this.#components.scheduler.schedule(),
@@ -167,8 +170,8 @@ export class Runtime {
     );
   }
 
-  #createContext(ports: CheckedDeps, { identity, initial }: OpenedStores): NodeContext {
-    const { nodeId, config, clock, timers, random, observer, logStore, codec } = ports;
+  #createContext(ports: CheckedDeps, { identity, initial }: OpenedStores, responses: ResultCodec): NodeContext {
+    const { nodeId, config, clock, timers, random, observer, logStore } = ports;
     const { group } = this;
     const events = new Events();
     const stopped = (): ConsensusError | null => this.#stopped;
@@ -185,8 +188,8 @@ export class Runtime {
       metrics,
       post,
       stopSignal: this.#stopping.signal,
-      cache: new LogCache(initial.last.index, config.logCacheBytes),
-      responses: new ResultCodec(codec),
+      cache: new LogCache(initial.last.index, config.logCacheBytes, logStore.copiesEntries),
+      responses,
       identity: new Identity({ logStore, random }, identity, fail),
       switches: new Switches(post, config),
       hooks: {},

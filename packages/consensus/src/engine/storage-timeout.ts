@@ -103,6 +103,7 @@ export function withStoreTimeouts(deps: RuntimeDeps): RuntimeDeps {
 function timedLog(store: LogStore, deps: StorageTimeoutDeps): LogStore {
   return {
     isDurable: store.isDurable,
+    copiesEntries: store.copiesEntries === true,
     open: (options) => withStorageTimeout(deps, 'open the log', store.open(options)),
     saveIdentity: (identity) => withStorageTimeout(deps, 'write the log', store.saveIdentity(identity)),
     saveHardState: (hardState) => store.saveHardState(hardState),

@@ -150,13 +150,10 @@ export class ConsensusNode<Request, Response, out View = unknown> {
 
   /** @internal Like `propose`, with a function that converts the response. */
   write<T>(request: Request, options: ProposeOptions, mapResult: ResultMapper<T>): Promise<T> {
-    const { group, context } = this.#runtime;
+    const { group } = this.#runtime;
     try {
       this.#assertMember();
-      return (
-        group.calls.rejectIfOverloaded() ??
-        this.#proposer.propose(context.codec.encodeRequest(request), options, mapResult)
-      );
+      return group.calls.rejectIfOverloaded() ?? this.#proposer.propose(request, options, mapResult);
     } catch (error) {
       return Promise.reject(error);
     }

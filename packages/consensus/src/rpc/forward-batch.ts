@@ -126,12 +126,8 @@ export class BatchSender {
     if (!batches.remove(batch)) {
       return;
     }
-    if (error.code === 'PAYLOAD_TOO_LARGE' && batch.count > 1) {
-      // Each request may fit by itself.
-      for (const proposal of batch.proposals) {
-        proposal.isAlone = true;
-      }
-      proposals.requeue(batch.proposals, null);
+    if (error instanceof PayloadTooLargeError && batch.count > 1) {
+      proposals.split(batch, error.limitBytes);
     } else {
       // A rejection by a former leader must not pause forwarding to the current one.
       proposals.retryOrReject(batch.proposals, batch.term !== core.term && isLeaderChange(error) ? null : error);
@@ -189,7 +185,7 @@ export interface ForwardHandlerDeps {
   readonly config: ConsensusConfig;
   readonly group: Group;
   readonly responses: ResultCodec;
-  /** See `ProposalsDeps.check`. */
+  /** Like `ProposalsDeps.check`, for one whole request. */
   readonly check: (payload: Uint8Array) => unknown;
 }
 
@@ -265,11 +261,9 @@ export class ForwardHandler {
     }
     const withResults = request.wantsResults || !willReceiveEntries(core, config, tag.nodeId);
     const call = new Call(REQUEST, { timeoutMs }, clock.nowMs(), request.count);
+    call.byteLength = byteLength;
     const batch = new ForwardedBatch(request, calls, call, withResults ? responses : null);
-    if (
-      calls.open(call, undefined, { byteLength, count: request.count }, 'elsewhere') &&
-      this.#check(batch, requests)
-    ) {
+    if (calls.open(call, undefined, 'elsewhere') && this.#check(batch, requests)) {
       proposals.addFromPeer(batch);
     }
     return await batch.decision.promise;

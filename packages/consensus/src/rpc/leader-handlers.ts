@@ -33,7 +33,7 @@ export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | '
   const { clock, config, group, responses } = deps;
   const check = (payload: Uint8Array): unknown => {
     checkPayload(deps, payload);
-    return group.check(payload);
+    return group.check(payload, 0, payload.byteLength);
   };
   const forwarded = new ForwardHandler({ clock, config, group, responses, check });
   const traced = <T>(trace: TraceCarrier | undefined, run: () => Promise<T>): Promise<T> => {

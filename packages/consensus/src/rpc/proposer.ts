@@ -4,7 +4,7 @@ import type { PayloadResultMapper } from '../apply/result-codec.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS, type TimeLimit, timeLimit } from '../base/deadline.ts';
 import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import { type Recover, Session, type SessionOptions } from '../client/session.ts';
-import { LEADER_ONLY, type Proposals, type Route } from '../engine/proposals.ts';
+import { LEADER_ONLY, type Proposals, type ResultMapper, type Route } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { Tracing } from '../ports/telemetry.ts';
 
@@ -36,10 +36,21 @@ export class Proposer {
   }
 
   /**
+   * Proposes a request, and resolves with the result as mapped by `toResult`.
+   * @throws SerializationError, PayloadTooLargeError or the errors of `timeLimit`
+   */
+  propose<T>(request: unknown, options: ProposeOptions, toResult: ResultMapper<T>): Promise<T> {
+    const { group, forwarder, context } = this.#runtime;
+    return forwarder.tracing === null
+      ? group.proposals.addRequest(request, this.#limit(options), toResult, routeOf(options))
+      : this.#send(context.codec.encodeRequest(request), options, toResult);
+  }
+
+  /**
    * Proposes `payload`, which must not be modified afterwards, and resolves with the result as mapped by `toResult`.
    * `recover` handles a failure.
    */
-  propose<T>(
+  #send<T>(
     payload: Uint8Array,
     options: ProposeOptions,
     toResult: PayloadResultMapper<T>,
@@ -51,9 +62,13 @@ export class Proposer {
         recover(error, payload, options, deadline),
       );
     }
-    const limit =
-      options === NO_OPTIONS ? this.#defaultLimit : timeLimit(options, this.#defaultLimit.timeoutMs, PROPOSE_OPTIONS);
-    return this.#add(payload, options, limit, toResult);
+    return this.#add(payload, options, this.#limit(options), toResult);
+  }
+
+  #limit(options: ProposeOptions): TimeLimit {
+    return options === NO_OPTIONS
+      ? this.#defaultLimit
+      : timeLimit(options, this.#defaultLimit.timeoutMs, PROPOSE_OPTIONS);
   }
 
   /** Creates a session that proposes through this node. `assertAvailable` throws if the node accepts no requests. */
@@ -73,7 +88,7 @@ export class Proposer {
         assertAvailable();
         return codec.encodeForSession(request);
       },
-      send: (payload, given = NO_OPTIONS, toResult, recover) => this.propose(payload, given, toResult, recover),
+      send: (payload, given = NO_OPTIONS, toResult, recover) => this.#send(payload, given, toResult, recover),
       isStopped: () => runtime.stopped !== null,
     });
   }

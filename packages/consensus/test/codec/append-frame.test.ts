@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { crc32 } from 'node:zlib';
 import { fc } from '../../../../test/support/fast-check.ts';
 import { ProtocolError } from '../../src/base/errors.ts';
 import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
@@ -48,13 +47,17 @@ describe('the frame of an append', () => {
     });
   }
 
-  test('has a checksum over all of its bytes, and is rejected if a bit is flipped', () => {
+  test('rejects an intact message that was spliced in from another frame', () => {
+    const spliced = frameOf(appendOf(4, [10]));
+    spliced.set(frameOf(appendOf(4, [10], 9)).subarray(FRAME_HEADER_BYTES), FRAME_HEADER_BYTES);
+    assertRejected(spliced, { decode, error: ProtocolError }, 'another message');
+  });
+
+  test('is rejected if a bit is flipped', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(6000), { maxLength: 5 }), (sizes) => {
         const message = appendOf(4, sizes);
         const bytes = frameOf(message);
-        const crc = crc32(bytes.subarray(FRAME_HEADER_BYTES), crc32(bytes.subarray(0, 16)));
-        assert.equal(Buffer.from(bytes).readUInt32LE(16), crc);
         assert.deepStrictEqual(decode(bytes), [message]);
         assertBitFlipsAreRejected(bytes, { decode, error: ProtocolError });
       }),

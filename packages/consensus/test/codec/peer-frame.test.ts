@@ -105,9 +105,10 @@ describe('frames', () => {
     assert.equal(frame?.body.buffer, stream.buffer);
   });
 
-  test('are rejected for every flipped bit', () => {
+  test('are rejected for every flipped bit, unless the body is a message, which has its own checksums', () => {
+    const others = frames.filter(({ type }) => type !== 'message');
     fc.assert(
-      fc.property(frames, (sent) => {
+      fc.property(others, (sent) => {
         assertBitFlipsAreRejected(streamOf([sent]), { decode: readWhole, error: ProtocolError });
       }),
       { numRuns: 10 },
@@ -213,21 +214,38 @@ test('reassembles a long frame from chunks of any size, without copying large ch
   assert.ok((allocatedBytes[0] ?? body.length) <= 2 * 1024 * 1024, `${allocatedBytes[0]} bytes were reserved`);
 });
 
-test('allows a chunk passed to onCopied to be overwritten without changing any frame', () => {
+test('allows a chunk passed to onUnused to be overwritten without changing any frame that is still valid', () => {
   const long: Sent = { type: 'message', id: 0, body: [new Uint8Array(3 * 1024 * 1024).fill(7)] };
   let copiedCount = 0;
   fc.assert(
     fc.property(fc.array(frames, { maxLength: 4 }), fc.array(fc.nat(), { maxLength: 40 }), (some, places) => {
       const sent = places.length % 8 === 0 ? [...some, long, ...some] : some;
-      const onCopied = (chunk: Uint8Array): void => {
+      const onUnused = (chunk: Uint8Array): void => {
         copiedCount += 1;
         chunk.fill(0xee);
       };
-      const reader = new FrameReader({ maxFrameBytes: 4 * 1024 * 1024, onCopied });
-      const found = cut(streamOf(sent), places).flatMap((chunk) => reader.push(chunk));
+      const reader = new FrameReader({ maxFrameBytes: 4 * 1024 * 1024, onUnused });
+      const found: Frame[] = [];
+      for (const chunk of cut(streamOf(sent), places)) {
+        reader.add(chunk);
+        for (let frame = reader.next(); frame !== null; frame = reader.next()) {
+          found.push(frame.type === 'message' ? { ...frame, body: frame.body.slice() } : frame);
+        }
+      }
       assert.deepStrictEqual(found, expected(sent));
     }),
     { numRuns: 200 },
   );
   assert.ok(copiedCount > 0);
+});
+
+test('gives up the memory of a message once the next frame is requested', () => {
+  const stream = streamOf([{ type: 'message', id: 0, body: [new Uint8Array(100)] }]);
+  const unusedBytes = [[], [50]].map((places) => {
+    const sizes: number[] = [];
+    const reader = new FrameReader({ maxFrameBytes, onUnused: ({ length }) => sizes.push(length) });
+    assert.equal(cut(stream, places).flatMap((chunk) => reader.push(chunk)).length, 1);
+    return sizes;
+  });
+  assert.deepEqual(unusedBytes, [[120], [50, 100, 70]]);
 });

@@ -190,7 +190,7 @@ describe('the record of an entry', () => {
     const attempts = [normalEntry(logId(1, 5), 0, payload, 3), normalEntry(logId(2, 9), 0, payload, 3)];
     const records = attempts.map(recordOf);
     assert.deepEqual(
-      records.map(({ buffer }) => buffer === payload.buffer),
+      records.map(({ buffer, byteOffset }) => buffer === payload.buffer && byteOffset < payload.byteOffset),
       [true, false],
     );
     assert.deepEqual(

@@ -42,6 +42,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
       forward: async () => undefined,
       maxEntryBytes: () => Number.POSITIVE_INFINITY,
       responses: { copy: () => null, encode: () => new Uint8Array(0) },
+      codec: { encodeInto: () => undefined },
       check: () => undefined,
       stateMachine,
       onInput: () => turns.schedule(),

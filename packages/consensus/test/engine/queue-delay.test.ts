@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError } from '../../src/base/errors.ts';
-import { AdmissionControl, type Ticket } from '../../src/engine/admission.ts';
+import { AdmissionControl, Ticket } from '../../src/engine/admission.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { SETTLED_LOG } from '../support/waiting-calls.ts';
 
@@ -47,7 +47,7 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
   for (let nowMs = 0; nowMs < durationMs; nowMs += 1) {
     for (let count = arrivals(nowMs); count > 0; count -= 1) {
       try {
-        taken.push(admission.enter(request, 10_000));
+        taken.push(admission.enter(new Ticket(request.byteLength), 10_000));
       } catch (error) {
         assert.ok(error instanceof BusyError && error.limit === 'maxQueueDelayMs');
         assert.ok(Number.isFinite(error.retryAfterMs));

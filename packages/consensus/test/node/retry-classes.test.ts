@@ -54,11 +54,7 @@ async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promi
   const call =
     type === 'read'
       ? new Reader(runtime).read(() => 'done', options)
-      : new Proposer(runtime).propose(
-          codec.encodeRequest('x'),
-          { ...options, waitForLocalApply: false },
-          (_logId, response) => response,
-        );
+      : new Proposer(runtime).propose('x', { ...options, waitForLocalApply: false }, (_logId, response) => response);
   const watched = watch(call);
   await time.until(() => watched.result !== null);
   return { asked: line.requests.length, isDone: watched.status() === 'fulfilled' };
@@ -141,9 +137,8 @@ test('an INDETERMINATE error names the newly discovered leader', async () => {
   for (const id of [2, 3]) {
     peers.silent.add(id);
   }
-  const { codec } = peers.node.runtime.context;
   const options = { timeoutMs: 100 };
-  const watched = watch(new Proposer(peers.node.runtime).propose(codec.encodeRequest('x'), options, () => 'done'));
+  const watched = watch(new Proposer(peers.node.runtime).propose('x', options, () => 'done'));
   await peers.time.runTurns();
   peers.receive(2, heartbeat());
   await peers.time.until(() => watched.result !== null);

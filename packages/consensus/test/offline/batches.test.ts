@@ -3,12 +3,14 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
+import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
 import { type LogIndex, logId, NO_LOG_ID, type Term } from '../../src/core/ids.ts';
 import { findBoundaries } from '../../src/engine/recovery.ts';
 import { backupStorage } from '../../src/offline/backup.ts';
-import { verifyStorage } from '../../src/offline/inspect.ts';
+import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
+import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { discardLogTo } from '../../src/storage/discard-log.ts';
@@ -61,6 +63,41 @@ test('a backup of batches can be restored to a request within a batch', async (t
     kind === 'normal' ? requestsOf(payload, count).map(([index]) => index) : kind,
   );
   assert.deepEqual(contents, [[1, 2, 3, 4], [5, 6, 7], 'membership']);
+});
+
+test('inspectStorage returns single requests from within batches', async (t) => {
+  const { directory } = await prepareDirectory(t);
+  const { entries } = await inspectStorage({ directory, fromIndex: 9, toIndex: 13 });
+  assert.deepEqual(
+    entries.map(({ logId: { term, index }, payload }) => [term, index, ...payload]),
+    [
+      [2, 9, 9],
+      [2, 10, 10],
+      [3, 11, 11],
+      [3, 12, 12],
+    ],
+  );
+});
+
+test('skipEntry discards one request of a batch, and keeps the others at their indexes', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const running = await workspace.single(0);
+  const written = await Promise.all([...'abcd'].map((key, value) => running.node.clientWrite({ key, value })));
+  const indexes = written.map(({ logId: { index } }) => index);
+  await workspace.stop(running);
+  const directory = workspace.directory(1);
+  const skipEntry = indexes[2] ?? 0;
+  const store = new FileLogStore({ directory: join(directory, 'log') });
+  await store.open({ ...OWNER, clusterName: running.node.raft.config().clusterName });
+  const [entry] = await store.read(skipEntry, skipEntry + 1, 1);
+  await store.close();
+  assert.deepEqual([entry?.logId.index, entry?.count], [indexes[0], 4]);
+  const { plan } = await recoverQuorum({ directory, nodeId: 1, skipEntry });
+  assert.deepEqual(msgpackCodec().decodeRequest(plan.skipped?.payload ?? assert.fail()), { key: 'c', value: 2 });
+  const { entries } = await inspectStorage({ directory, fromIndex: skipEntry + 1, limit: 1 });
+  assert.deepEqual(msgpackCodec().decodeRequest(entries[0]?.payload ?? assert.fail()), { key: 'd', value: 3 });
+  const { state } = await workspace.start(1);
+  assert.deepEqual([...state().keys()], ['a', 'b', 'd']);
 });
 
 test('a start finds the first index of each term in a log that is purged within a batch', async () => {

@@ -2,7 +2,13 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { TimeLimit } from '../../src/base/deadline.ts';
-import { BusyError, IndeterminateError, SerializationError, UnreachableError } from '../../src/base/errors.ts';
+import {
+  BusyError,
+  IndeterminateError,
+  PayloadTooLargeError,
+  SerializationError,
+  UnreachableError,
+} from '../../src/base/errors.ts';
 import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
@@ -28,7 +34,7 @@ async function start(t: TestContext, config: Partial<ConsensusConfig> = {}) {
   const propose = (text: string, options: ProposeOptions = {}, id = 3) => {
     const { runtime: origin } = cluster.node(id);
     const toResult = (at: LogId, response: unknown): string => `${at.index}: ${response}`;
-    return watch(new Proposer(origin).propose(origin.context.codec.encodeRequest(text), options, toResult));
+    return watch(new Proposer(origin).propose(text, options, toResult));
   };
   /** Waits for the calls, and returns the result or the error code of each. */
   const outcomes = async (...calls: Watched<string>[]): Promise<string[]> => {
@@ -203,14 +209,28 @@ test('rejects the bad requests of a batch even if their errors together exceed t
   assert.deepEqual(await kit.outcomes(...calls), ['SERIALIZATION', 'SERIALIZATION', 'SERIALIZATION', '3: done a']);
 });
 
-test("sends the requests one by one if their batch exceeds the leader's limit", async (t) => {
+test("splits a batch that exceeds the leader's limit, and keeps to that limit afterwards", async (t) => {
   const kit = await start(t);
-  t.mock.getter(kit.cluster.leader.runtime.group.proposals, 'maxBatchBytes', () => 100);
-  assert.deepEqual(await kit.outcomes(kit.propose('a'.repeat(60)), kit.propose('b'.repeat(60))), [
-    `3: done ${'a'.repeat(60)}`,
-    `4: done ${'b'.repeat(60)}`,
-  ]);
-  assert.deepEqual(await kit.batchSizes(), [1, 1]);
+  t.mock.getter(kit.cluster.leader.runtime.group.proposals, 'maxBatchBytes', () => 200);
+  const texts = [...'abcd'].map((letter) => letter.repeat(60));
+  for (const firstIndex of [3, 7]) {
+    assert.deepEqual(
+      await kit.outcomes(...texts.map((text) => kit.propose(text))),
+      texts.map((text, at) => `${firstIndex + at}: done ${text}`),
+    );
+  }
+  assert.deepEqual(
+    kit.requests.map(({ count }) => count),
+    [4, 2, 2, 2, 2],
+  );
+});
+
+test('halves its batches if the limit in the rejection does not explain it', async (t) => {
+  const kit = await start(t);
+  const tooLarge = new PayloadTooLargeError(2000, 1000, 'the frame limit');
+  kit.intercept = (send, attempt) => (attempt === 1 ? Promise.reject(tooLarge) : send());
+  await kit.outcomes(...[...'abcdef'].map((letter) => kit.propose(letter.repeat(60))));
+  assert.deepEqual(await kit.batchSizes(), [2, 2, 2]);
 });
 
 test("completes a call that does not wait for the local state with the leader's result", async (t) => {

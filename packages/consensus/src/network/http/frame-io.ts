@@ -27,6 +27,7 @@ export interface FrameReceiverOptions {
   readonly budgetBytes: () => number;
   /** True on the server side. No frames are then read while responses are waiting for the socket to drain. */
   readonly isServer: boolean;
+  /** The body of a `message` is valid only during this call. */
   readonly onFrame: (frame: Frame) => void;
   /** Called if the data is corrupt or `onFrame` throws. The callback must close the receiver. */
   readonly onError: (error: unknown) => void;
@@ -48,7 +49,7 @@ export class FrameReceiver {
     this.#options = options;
     // A `Socket` allocates a new buffer for each read, which can be freed. Other streams may share theirs with a
     // writer.
-    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onCopied: releaseBuffer } : options);
+    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onUnused: releaseBuffer } : options);
     socket.on('drain', () => this.#take());
   }
 

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
-import { decodeMessage, encodeMessage } from '../../codec/message-bytes.ts';
+import { decodePooledMessage, encodeMessage } from '../../codec/message-bytes.ts';
 import {
   decodeEnvelope,
   decodePeerRequest,
@@ -151,7 +151,7 @@ export class ServerStream implements PeerStream {
     const { streams, inbound, from } = this.#options;
     this.#hasReceivedFrame = true;
     if (type === 'message') {
-      const message = decodeMessage(body);
+      const message = decodePooledMessage(body);
       streams.counters.messages += 1;
       inbound.receive(from, message, this.#reply);
     } else if (type === 'request') {

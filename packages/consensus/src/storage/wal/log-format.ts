@@ -2,9 +2,17 @@
  * The on-disk format of the write-ahead log: file names, segment headers, batches and frames. A segment is a header
  * followed by batches, and a batch is a header followed by frames. A frame is an entry record or a `LogChange`.
  */
-import { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putCounter, putU32 } from '../../codec/bytes.ts';
+import {
+  ByteReader,
+  ByteWriter,
+  corruptionErrorIn,
+  type MakeError,
+  putCounter,
+  putU32,
+  u32At,
+} from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
-import { crcIn, crcOf } from '../../codec/crc.ts';
+import { CRC_BYTES, crcIn, crcOf, crcOfChecksums } from '../../codec/crc.ts';
 import { entryCountAt, MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../codec/store-bytes.ts';
 import { type LogId, logId } from '../../core/ids.ts';
@@ -147,7 +155,7 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
  * checksum, which the functions below take as `crc`.
  *
  * ```text
- *    0  CRC-32 of the rest of the batch : u32
+ *    0  CRC-32 of bytes 4 to 23 and of the checksum of each frame : u32
  *    4  format version : u8 | 16 : u8 | 5A 4C
  *    8  total length of the frames : u32
  *   12  batch number : u64
@@ -186,7 +194,7 @@ export interface ParsedBatch {
   readonly start: number;
   /** The offset of the next batch. */
   readonly end: number;
-  /** True if the batch is complete and its checksum matches. */
+  /** True if the batch is complete, and its checksum and those of its frames match. */
   readonly isIntact: boolean;
 }
 
@@ -221,7 +229,7 @@ export class BatchBuffer {
     putU32(batch, 8, batch.byteLength - BATCH_HEADER_BYTES);
     putCounter(batch, 12, number);
     putU32(batch, HEAD_CRC_AT, crcIn(batch, MARK_AT, HEAD_CRC_AT, seed));
-    putU32(batch, 0, crcOf(frames, crcIn(batch, MARK_AT, BATCH_HEADER_BYTES, seed)));
+    putU32(batch, 0, crcOfChecksums(frames, crcIn(batch, MARK_AT, BATCH_HEADER_BYTES, seed)));
     putEndMarker(bytes.subarray(end), { number, upTo }, seed);
     return bytes;
   }
@@ -275,9 +283,24 @@ export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedB
     return null;
   }
   const end = start + head.getUint32(8, true);
-  const isIntact =
-    end <= bytes.byteLength && crcOf([bytes.subarray(offset + MARK_AT, end)], crc) === head.getUint32(0, true);
+  const headerCrc = crcIn(bytes, offset + MARK_AT, start, crc);
+  const isIntact = end <= bytes.byteLength && crcOfIntactFrames(bytes, start, end, headerCrc) === u32At(bytes, offset);
   return { number: head.getUint32(16, true) * TWO_TO_32 + head.getUint32(12, true), start, end, isIntact };
+}
+
+/** Returns `crcOfChecksums` of the frames that fill `[start, end)`, or `null` if one of them is corrupt. */
+function crcOfIntactFrames(bytes: Uint8Array, start: number, end: number, previous: number): number | null {
+  let crc = previous;
+  for (let at = start; at < end; ) {
+    const headerBytes = (bytes[at + 5] ?? 0) < BATCH_KIND ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES;
+    const next = at + headerBytes + u32At(bytes, at + 8);
+    if (next > end || crcIn(bytes, at + CRC_BYTES, next) !== u32At(bytes, at)) {
+      return null;
+    }
+    crc = crcIn(bytes, at, at + CRC_BYTES, crc);
+    at = next;
+  }
+  return crc;
 }
 
 /** Yields the intact, consecutively numbered batches from `offset` on. The first must have number `batchNumber`. */
@@ -335,7 +358,6 @@ const KIND_NUMBERS: Readonly<Record<LogChange['type'], number>> = {
 };
 
 export const FRAME_HEADER_BYTES = 12;
-const CRC_BYTES = 4;
 const LOG_ID_BYTES = 16;
 const ENCODED_SEGMENT_BYTES_MIN = 12;
 const ENCODED_POSITION_BYTES = 12;
@@ -350,11 +372,11 @@ export function encodeChange(change: LogChange): Uint8Array {
   writeContent(writer, change);
   const bytes = writer.finish();
   putU32(bytes, 8, bytes.byteLength - FRAME_HEADER_BYTES);
-  putU32(bytes, 0, crcOf([bytes.subarray(CRC_BYTES)]));
+  putU32(bytes, 0, crcIn(bytes, CRC_BYTES, bytes.length));
   return bytes;
 }
 
-/** Decodes one complete frame. The caller must have verified the checksum of its batch. */
+/** Decodes one complete frame. The caller must have verified that its batch is intact. */
 export function decodeChange(frame: Uint8Array, makeError: MakeError): LogChange {
   const reader = new ByteReader(frame, makeError);
   reader.u32();

@@ -127,7 +127,7 @@ test('buffers nothing after the stream is closed', async (t) => {
   assert.deepEqual([taken.length, socket.readableLength], [1, 0]);
 });
 
-test('frees socket buffers once they are copied, but not buffers that may be shared', () => {
+test('frees socket buffers once they are copied or their messages are handled, but not buffers that may be shared', () => {
   const frame = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(30_000).fill(1)] }));
   const leftOf = (socket: Duplex, chunks: readonly Uint8Array[]): number[] => {
     const bodies: Uint8Array[] = [];
@@ -136,7 +136,7 @@ test('frees socket buffers once they are copied, but not buffers that may be sha
       timers: { scheduleImmediate: () => undefined },
       budgetBytes: () => TICK_BYTES,
       isServer: false,
-      onFrame: ({ body }) => bodies.push(body),
+      onFrame: ({ body }) => bodies.push(body.slice()),
       onError: (error) => assert.fail(String(error)),
     });
     for (const chunk of chunks) {
@@ -148,8 +148,10 @@ test('frees socket buffers once they are copied, but not buffers that may be sha
   };
   const shared = () => [frame.subarray(0, 10_000), frame.subarray(10_000, 20_000), frame.subarray(20_000)];
   const own = () => shared().map((chunk) => new Uint8Array(chunk));
-  assert.deepEqual(leftOf(new Socket(), own()).slice(0, 2), [0, 0]);
-  assert.deepEqual(leftOf(new Socket(), [new Uint8Array(frame)]), [frame.length]);
+  assert.deepEqual(leftOf(new Socket(), own()), [0, 0, 0]);
+  assert.deepEqual(leftOf(new Socket(), [new Uint8Array(frame)]), [0]);
+  const request = Buffer.concat(encodeFrame({ type: 'request', id: 1, body: [new Uint8Array(30_000).fill(1)] }));
+  assert.deepEqual(leftOf(new Socket(), [new Uint8Array(request)]), [request.length]);
   assert.deepEqual(leftOf(new Socket(), shared()), [10_000, 10_000, 10_020]);
   assert.deepEqual(leftOf(new Duplex({ read: () => undefined }), own()), [10_000, 10_000, 10_020]);
 });

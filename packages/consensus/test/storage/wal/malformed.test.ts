@@ -1,9 +1,11 @@
 /** Malformed segments with valid checksums. The store must read them or reject them with a typed error. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { crc32 } from 'node:zlib';
 import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { ConsensusError } from '../../../src/base/errors.ts';
+import { putU32 } from '../../../src/codec/bytes.ts';
 import { logId } from '../../../src/core/ids.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -13,6 +15,7 @@ import {
   SEGMENT_HEADER_BYTES,
 } from '../../../src/storage/wal/log-format.ts';
 import { LogFixture } from './log-fixture.ts';
+import { framesOf } from './segment-file.ts';
 
 const SEEDS = 400;
 /** Boundary values for lengths, kinds and offsets. */
@@ -44,12 +47,18 @@ function mutate(segment: Uint8Array, random: SeededRandom): Uint8Array {
   const batches = [...batchesFrom(bytes, { offset: SEGMENT_HEADER_BYTES, batchNumber: firstBatch }, crc)];
   const { number, start, end } = random.pick(batches);
   const frames = bytes.slice(start, end);
+  const each = framesOf(segment)
+    .filter((frame) => frame.start >= start && frame.end <= end)
+    .map((frame) => frames.subarray(frame.start - start, frame.end - start));
   for (let left = random.integer(1, 3); left > 0; left -= 1) {
     // Most header fields are near the start.
     const at = random.integer(0, random.chance(0.7) ? Math.min(60, frames.byteLength - 1) : frames.byteLength - 1);
     frames[at] = random.pick(VALUES);
   }
-  const batch = new BatchBuffer().assemble([frames], { number, upTo: { term: 0, index: 0 } }, crc);
+  for (const frame of each) {
+    putU32(frame, 0, crc32(frame.subarray(4)));
+  }
+  const batch = new BatchBuffer().assemble(each, { number, upTo: { term: 0, index: 0 } }, crc);
   bytes.set(batch.subarray(0, batch.byteLength - BATCH_HEADER_BYTES), start - BATCH_HEADER_BYTES);
   return bytes;
 }

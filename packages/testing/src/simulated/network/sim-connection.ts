@@ -1,7 +1,7 @@
 /** A connection from one simulated node to another. */
 
 import { IndeterminateError, PayloadTooLargeError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
-import { encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
+import { decodePooledMessage, encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
 import type {
   LocalIdentity,
   Message,
@@ -125,7 +125,7 @@ export class SimConnection implements PeerConnection {
     try {
       const from = this.#admit(endpoint, as);
       this.#reportedRefusal = null;
-      endpoint.inbound.receive(from, message, (reply) => this.#reply(endpoint, reply));
+      endpoint.inbound.receive(from, asReceived(message), (reply) => this.#reply(endpoint, reply));
     } catch (error) {
       network.onEvent(endpoint.nodeId, `rejects n${own.nodeId}: ${String(error)}`);
       if (!(error instanceof PeerRefusedError)) {
@@ -196,6 +196,11 @@ export class SimConnection implements PeerConnection {
       }
     });
   }
+}
+
+/** The receiver gets its own entries in pooled buffers, as it does over HTTP. */
+function asReceived(message: Message): Message {
+  return laneOf(message) === 'small' ? message : decodePooledMessage(Buffer.concat(encodeMessage(message)));
 }
 
 function bytesOf(message: Message): number {

@@ -1,0 +1,38 @@
+/** The buffer into which a node encodes the requests of one step, laid out as in a batch. It is used for every step. */
+
+import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
+import type { ValueCodec } from './msgpack-codec.ts';
+import { PLAIN, PLAIN_HEADER_BYTES } from './session-bytes.ts';
+import { REQUEST_RULES } from './value-format.ts';
+import { ValueWriter } from './value-writer.ts';
+
+/** A buffer with more content is left to its requests, and a new one is started. */
+const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;
+
+export class RequestBuffer {
+  /** `null` during `encode`, which must be reentrant because a getter in the request may propose another request. */
+  #writer: ValueWriter | null = null;
+  #usedBytes = 0;
+
+  /**
+   * Encodes a request without a session, and sets `range` to its location, which is valid until `clear`.
+   * @throws SerializationError
+   */
+  encode(codec: ValueCodec, request: unknown, range: RequestRange): void {
+    const start = this.#writer === null ? 0 : this.#usedBytes;
+    const writer = this.#writer ?? new ValueWriter(REQUEST_RULES);
+    this.#writer = null;
+    const end = codec.encodeAt(writer, start + PLAIN_HEADER_BYTES, request);
+    writer.output[start] = PLAIN;
+    range.bytes = writer.output;
+    range.start = start;
+    range.byteLength = end - start;
+    this.#writer = end > REUSED_BYTES_MAX ? null : writer;
+    this.#usedBytes = end + REQUEST_PREFIX_BYTES;
+  }
+
+  /** Lets `encode` overwrite all earlier requests. */
+  clear(): void {
+    this.#usedBytes = 0;
+  }
+}
