@@ -1,30 +1,38 @@
-/** `npm run interop`: tests this package against newer etcd releases and their clients. Requires Go. */
+/** `npm run interop`: tests this package with etcd's releases, clients and test suites, and with those of its users. */
 
-import { type ChildProcess, execFile, type SpawnOptions, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { copyFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
-import { delimiter, join, resolve } from 'node:path';
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import { mkdtempSync } from 'node:fs';
+import { delimiter } from 'node:path';
 import { promisify } from 'node:util';
 import { Option } from 'commander';
-import { createCommand, repeatable, runCommand, UsageError } from '../../../tools/shared/command.ts';
+import { createCommand, runCommand, UsageError } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
+import { common, kubeadm, openstack, robustness, type SuiteOptions, storage } from './suites.ts';
+import { exitsCleanly, GoModule, run } from './tools.ts';
 
-const RELEASES = ['3.6.8', '3.7.3'];
-const PARTS = ['responses', 'client', 'benchmark'] as const;
+const RELEASE = '3.7.4';
+const PARTS = { responses, client, common, storage, robustness, openstack, kubeadm, benchmark };
 
 const DESCRIPTION =
-  'Builds etcd releases from their Go modules in .bench/ (minutes, the first time) and compares them with zlayer-etcd.';
+  'Builds etcd and its test suites from their Go modules in .bench/ (minutes, the first time), and tests zlayer-etcd.';
 
 const EPILOG = `
-Parts:
-  responses  the tests that compare responses, including the table in docs/guide/etcd.md
-  client     Go's clientv3 and its concurrency package, on three members of each
-  benchmark  etcd's own tool, on three members of each, alternately`;
+Parts that compare both servers:
+  responses   the tests that compare responses, including the table in docs/guide/etcd.md
+  client      Go's clientv3 and its concurrency package, on three members of each
+  benchmark   etcd's own tool, on three members of each, alternately
 
-const MODULES = ['v3', 'server/v3', 'etcdctl/v3', 'etcdutl/v3'];
-const PROGRAMS = { etcd: 'server/v3', etcdctl: 'etcdctl/v3', etcdutl: 'etcdutl/v3', benchmark: 'v3/tools/benchmark' };
-const TESTS = ['differences', 'same-as-etcd', 'snapshot'].map((name) => `packages/etcd/test/${name}.slow.test.ts`);
+Parts that test the server given by --against:
+  common      etcd's tests/common, with and without authentication; uses the ports from 20000
+  storage     the storage tests of k8s.io/apiserver
+  robustness  etcd's robustness validators, with a killed leader and partitions; needs Linux
+  openstack   etcd3gw and tooz; needs python3
+  kubeadm     kubeadm join of two control planes; needs Linux, root and micromamba`;
+
+const TESTS = ['differences', 'same-as-etcd', 'snapshot', 'auth'].map(
+  (name) => `packages/etcd/test/${name}.slow.test.ts`,
+);
 
 const PUT = 'put --val-size=256 --key-space-size=10000 --sequential-keys';
 const LOADS = [PUT, 'range key --consistency=l'].flatMap((load) => [
@@ -34,30 +42,19 @@ const LOADS = [PUT, 'range key --consistency=l'].flatMap((load) => [
 ]);
 const ROUNDS = 3;
 
-/** Resolves with the directory that contains the binaries. */
-async function install(release: string): Promise<string> {
-  const cwd = resolve('.bench', release);
-  mkdirSync(cwd, { recursive: true });
-  writeFileSync(join(cwd, 'go.mod'), 'module interop\n\ngo 1.25\n');
-  copyFileSync(new URL('clientv3_test.go', import.meta.url), join(cwd, 'clientv3_test.go'));
-  const modules = MODULES.map((path) => `go.etcd.io/etcd/${path}@v${release}`);
-  await promisify(execFile)('go', ['get', ...modules], { cwd });
-  for (const [name, path] of Object.entries(PROGRAMS)) {
-    await run(['go', 'build', '-mod=mod', '-o', name, `go.etcd.io/etcd/${path}`], { cwd });
+async function responses({ module }: SuiteOptions): Promise<void> {
+  for (const name of ['etcd', 'etcdctl', 'etcdutl'] as const) {
+    await module.program(name);
   }
-  await run(['go', 'test', '-mod=mod', '-c', '-vet=off', '-o', 'clientv3'], { cwd });
-  return cwd;
-}
-
-async function responses(folder: string): Promise<void> {
-  const env = { ...process.env, PATH: `${folder}${delimiter}${process.env['PATH']}` };
+  const env = { PATH: `${module.folder}${delimiter}${process.env['PATH']}` };
   await run([process.execPath, 'tools/test.ts', ...TESTS], { env });
 }
 
-async function client(folder: string): Promise<void> {
-  const [command, flags] = [join(folder, 'clientv3'), ['-test.v', '-test.timeout=5m']];
+async function client({ module }: SuiteOptions): Promise<void> {
+  const { command } = await module.tests('./adapters/client');
+  const flags = ['-test.v', '-test.timeout=5m'];
   const envOf = ({ addresses }: Cluster) => ({ ENDPOINTS: addresses.join(',') });
-  await withBoth(folder, async (etcd, own) => {
+  await withBoth(module, async (etcd, own) => {
     for (const [name, cluster] of Object.entries({ etcd, 'zlayer-etcd': own })) {
       console.log(`against ${name}`);
       await run([command, ...flags, '-test.skip=Restarts'], { env: envOf(cluster) });
@@ -79,9 +76,10 @@ async function client(folder: string): Promise<void> {
   });
 }
 
-async function benchmark(folder: string): Promise<void> {
+async function benchmark({ module }: SuiteOptions): Promise<void> {
+  const [tool, etcdctl] = [await module.program('benchmark'), await module.program('etcdctl')];
   const perSecond = async ({ addresses }: Cluster, load: string): Promise<number> => {
-    const { stdout } = await promisify(execFile)(join(folder, 'benchmark'), [
+    const { stdout } = await promisify(execFile)(tool, [
       `--endpoints=${addresses}`,
       ...load.split(' '),
     ]);
@@ -96,9 +94,9 @@ async function benchmark(folder: string): Promise<void> {
       rates.sort((left, right) => left - right),
       0.5,
     );
-  await withBoth(folder, async (etcd, own) => {
+  await withBoth(module, async (etcd, own) => {
     for (const { addresses } of [etcd, own]) {
-      await run([join(folder, 'etcdctl'), `--endpoints=${addresses}`, 'put', 'key', 'x'.repeat(256)], {
+      await run([etcdctl, `--endpoints=${addresses}`, 'put', 'key', 'x'.repeat(256)], {
         stdio: 'ignore',
       });
     }
@@ -116,9 +114,9 @@ async function benchmark(folder: string): Promise<void> {
   });
 }
 
-async function withBoth(folder: string, use: (etcd: Cluster, own: Cluster) => Promise<void>): Promise<void> {
+async function withBoth(module: GoModule, use: (etcd: Cluster, own: Cluster) => Promise<void>): Promise<void> {
   const start = (program: Program) => Cluster.start(program, { count: 3, directory: mkdtempSync('.bench/etcd-') });
-  const etcd = await start([join(folder, 'etcd')]);
+  const etcd = await start([await module.program('etcd')]);
   try {
     const own = await start(OWN_PROGRAM);
     await use(etcd, own).finally(() => own.stop());
@@ -127,33 +125,30 @@ async function withBoth(folder: string, use: (etcd: Cluster, own: Cluster) => Pr
   }
 }
 
-function run([command, ...args]: Program, options: SpawnOptions): Promise<void> {
-  return exitsCleanly(spawn(command, args, { stdio: 'inherit', ...options }));
-}
-
-async function exitsCleanly(child: ChildProcess): Promise<void> {
-  const [code] = await once(child, 'exit');
-  if (code !== 0) {
-    throw new Error(`${child.spawnargs.join(' ')} failed`);
-  }
+interface Settings extends Omit<SuiteOptions, 'module'> {
+  readonly release: string;
+  readonly only: readonly (keyof typeof PARTS)[];
 }
 
 await runCommand(async (argv) => {
-  const { release: releases, only } = createCommand('interop', DESCRIPTION)
-    .addOption(repeatable('--release <x.y.z>', 'an etcd release', String, RELEASES))
-    .addOption(new Option('--only <part...>', 'run only these parts').choices(PARTS).default(PARTS, 'all'))
+  const names = Object.keys(PARTS);
+  const { release, only, ...options } = createCommand('interop', DESCRIPTION)
+    .option('--release <x.y.z>', 'the etcd release', RELEASE)
+    .addOption(new Option('--only <part...>', 'run only these parts').choices(names).default(names, 'all'))
+    .addOption(
+      new Option('--against <server>', 'the server under test').choices(['zlayer-etcd', 'etcd']).default('zlayer-etcd'),
+    )
+    .option('--tests <pattern>', 'run only the Go tests that match', '.')
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
-    .opts<{ release: string[]; only: typeof PARTS }>();
+    .opts<Settings>();
   if (spawnSync('go', ['version']).status !== 0) {
     throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
   }
-  for (const release of releases) {
-    const folder = await install(release);
-    for (const part of only) {
-      console.log(`== etcd ${release}: ${part}`);
-      await { responses, client, benchmark }[part](folder);
-    }
+  const module = await GoModule.create(release);
+  for (const part of only) {
+    console.log(`== etcd ${release}: ${part}`);
+    await PARTS[part]({ module, ...options });
   }
   return 0;
 });

@@ -30,9 +30,9 @@ export interface EtcdOptions extends LockOptions {
   /** The peer URL of this member, if `initialCluster` is not given. Default `http://localhost:2380`. */
   readonly advertisePeerUrl?: string;
   /**
-   * The URLs on which to serve peers. One of them must use the port of the peer URL. Ignored if the peer URL is a
-   * loopback address. For a single member, port 0 picks a free port on 127.0.0.1. Default: the peer URL, or all
-   * interfaces if it contains a host name.
+   * The URLs on which to serve peers. They may differ from the peer URL, for example behind a port mapping. Ignored if
+   * the peer URL is a loopback address and one of them has its port. For a single member, port 0 picks a free port on
+   * 127.0.0.1. Default: the peer URL, or all interfaces if it contains a host name.
    */
   readonly listenPeerUrls?: readonly string[];
   /**

@@ -159,14 +159,21 @@ function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; re
 
 function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly Endpoint[] {
   const urls = listenPeerUrls.map((url) => urlOf('listenPeerUrls', url));
-  if (urls.length > 0 && !urls.some(({ port }) => port === own.port)) {
-    const rule = `must include the port of this member's peer URL, ${own.port}`;
-    throw invalidOption('listenPeerUrls', listenPeerUrls.join(), rule);
-  }
   if (own.port === '0') {
     return [endpointOf(own)];
   }
-  return isLoopback(own.hostname) ? [] : urls.map(endpointOf);
+  if (!isLoopback(own.hostname)) {
+    return urls.map(endpointOf);
+  }
+  if (urls.some(({ port }) => port === own.port)) {
+    return [];
+  }
+  // Peers on a loopback address need no credentials, so their port must not be reachable from other machines.
+  if (!urls.every(({ hostname }) => isLoopback(hostname))) {
+    const rule = `must be loopback addresses, or include the port of this member's peer URL, ${own.port}`;
+    throw invalidOption('listenPeerUrls', listenPeerUrls.join(), rule);
+  }
+  return urls.map(endpointOf);
 }
 
 /**

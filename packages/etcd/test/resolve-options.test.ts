@@ -23,7 +23,7 @@ test('rejects insecure and inconsistent options', () => {
     [{ clientCertAuth: true }, /requires trustedCaFile/],
     [{ listenClientUrls: ['localhost'] }, /must be an http or https URL/],
     [{ name: 'n1', initialCluster: { n2: 'http://b:1' } }, /must include this member, n1/],
-    [{ listenPeerUrls: ['http://0.0.0.0:1'] }, /must include the port of this member's peer URL, 2380/],
+    [{ listenPeerUrls: ['http://0.0.0.0:1'] }, /or include the port of this member's peer URL, 2380/],
     [{ advertisePeerUrl: 'http://10.0.0.1:2380' }, /reachable from other machines/],
     [{ advertisePeerUrl: 'https://10.0.0.1:2380' }, /https with all of peerCertFile/],
     [
@@ -97,4 +97,8 @@ test('rejects generated peer certificates with client certificates, or on a port
   ] as const) {
     await assert.rejects(withAutoTls({ ...common, ...options }), { code: 'CONFIG', message });
   }
+});
+
+test('listens for peers on another port than it advertises', () => {
+  assert.deepEqual(resolveOptions({ listenPeerUrls: ['http://127.0.0.1:1'] }).peerPorts, [{ host: '127.0.0.1', port: 1 }]);
 });

@@ -64,7 +64,8 @@ export async function runCli(
     const { commands, withoutEffect } = flags;
     options = flags.options;
     if (commands.includes('version')) {
-      print(`zlayer-etcd implements the API of etcd ${API_VERSION}`);
+      // Tools parse the first line.
+      print(`etcd Version: ${API_VERSION}\nThis is zlayer-etcd, which implements the API of that version.`);
     } else if (commands.includes('demo')) {
       await runDemo(print);
     } else if (commands.length > 0) {
@@ -110,7 +111,8 @@ async function serve(given: EtcdOptions): Promise<void> {
   const etcd = await startEtcd(options);
   const { node } = etcd.keys;
   stopOnSignals(() => etcd.shutdown());
-  print(`ready to serve clients at ${etcd.clientAddresses.join(' and ')}`);
+  // Test harnesses wait for these words, which etcd logs.
+  print(`ready to serve client requests at ${etcd.clientAddresses.join(' and ')}`);
   let isChecking = false;
   const exitIfRemoved = async (): Promise<void> => {
     isChecking = true;

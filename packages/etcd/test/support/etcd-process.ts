@@ -26,7 +26,7 @@ export class EtcdProcess {
       errors += data;
     });
     for await (const line of createInterface({ input: child.stdout })) {
-      const [, address] = /^ready to serve clients at (\S+)/.exec(line) ?? [];
+      const [, address] = /^ready to serve client requests at (\S+)/.exec(line) ?? [];
       if (address !== undefined) {
         return new EtcdProcess(address, child);
       }

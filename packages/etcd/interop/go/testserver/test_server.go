@@ -1,0 +1,75 @@
+// Package testserver replaces the package of that name in a copy of k8s.io/apiserver. Instead of embedding etcd, it
+// starts the program in SERVER_PROGRAM for each test.
+package testserver
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/kubernetes"
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.uber.org/zap"
+	storagetesting "k8s.io/apiserver/pkg/storage/testing"
+)
+
+// NewTestConfig returns the defaults. The tests change only the interval of progress notifications.
+func NewTestConfig(testing.TB) *embed.Config {
+	return &embed.Config{WatchProgressNotifyInterval: 10 * time.Minute}
+}
+
+// RunEtcd starts a member that stops with the test, and returns a client that records its calls.
+func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
+	if config == nil {
+		config = NewTestConfig(t)
+	}
+	clientURL, peerURL := freeURL(t), freeURL(t)
+	member := exec.Command(os.Getenv("SERVER_PROGRAM"),
+		"--data-dir="+t.TempDir(),
+		"--listen-client-urls="+clientURL, "--advertise-client-urls="+clientURL,
+		"--listen-peer-urls="+peerURL, "--initial-advertise-peer-urls="+peerURL, "--initial-cluster=default="+peerURL,
+		fmt.Sprintf("--watch-progress-notify-interval=%dms", config.WatchProgressNotifyInterval.Milliseconds()))
+	check(t, member.Start())
+	t.Cleanup(func() {
+		member.Process.Kill()
+		member.Wait()
+	})
+	awaitListener(t, clientURL[len("http://"):])
+
+	client, err := kubernetes.New(clientv3.Config{Endpoints: []string{clientURL}, Logger: zap.NewNop()})
+	check(t, err)
+	t.Cleanup(func() { client.Close() })
+	_, err = client.KV.Get(t.Context(), "ready")
+	check(t, err)
+	recorder := storagetesting.NewKubernetesRecorder(client.Kubernetes)
+	client.KV, client.Kubernetes = storagetesting.NewKVRecorder(client.KV, recorder), recorder
+	return client
+}
+
+func awaitListener(t testing.TB, address string) {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if connection, err := net.Dial("tcp", address); err == nil {
+			connection.Close()
+			return
+		}
+	}
+	t.Fatal("the member did not start")
+}
+
+func freeURL(t testing.TB) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	defer listener.Close()
+	return "http://" + listener.Addr().String()
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

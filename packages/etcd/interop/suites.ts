@@ -1,0 +1,109 @@
+/** Runs the test suites of etcd, Kubernetes and OpenStack, and kubeadm, against one server. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, createWriteStream, mkdtempSync, rmSync } from 'node:fs';
+import { delimiter, dirname, join, resolve } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { Cluster } from '../test/support/cluster.ts';
+import { type GoModule, installKubernetes, installPython, ownProgram, run } from './tools.ts';
+
+export interface SuiteOptions {
+  readonly module: GoModule;
+  /** The server under test. */
+  readonly against: 'zlayer-etcd' | 'etcd';
+  /** Selects Go tests, like `go test -run`. */
+  readonly tests: string;
+}
+
+/** etcd's `tests/common`, which drives the members through `etcdctl`. */
+export async function common(options: SuiteOptions): Promise<void> {
+  const { module, against } = options;
+  // etcd has both behaviours by default.
+  const server = await serverOf(options, ['--strict-reconfig-check', '--allow-unauthenticated']);
+  const etcdctl = await module.program('etcdctl');
+  if (against !== 'etcd') {
+    cpSync(etcdctl, join(dirname(server), 'etcdctl'));
+  }
+  // `TestAuthority` tests the client, by reading the debug log of Go's HTTP/2 server.
+  const flags = [`-bin-dir=${dirname(server)}`, '-test.skip=^TestAuthority$'];
+  await runGoTests(await module.tests('go.etcd.io/etcd/tests/v3/common'), options, {
+    server,
+    flags,
+    // It sorts a RangeStream, which etcd answers wrongly above 10 keys and zlayer-etcd rejects.
+    knownFailures: ['TestKVGetStream'],
+  });
+}
+
+/** The tests of `k8s.io/apiserver/pkg/storage/etcd3`. */
+export async function storage(options: SuiteOptions): Promise<void> {
+  await runGoTests(await options.module.storageTests(), options, { server: await serverOf(options) });
+}
+
+/** etcd's robustness validators, with a killed leader and with partitions. */
+export async function robustness(options: SuiteOptions): Promise<void> {
+  await runGoTests(await options.module.tests('./adapters/robustness'), options, { server: await serverOf(options) });
+}
+
+export async function openstack(options: SuiteOptions): Promise<void> {
+  const python = await installPython();
+  const cluster = await Cluster.start([await serverOf(options)], { count: 1 });
+  const env = { ENDPOINT: cluster.addresses.join(), NO_PROXY: '*' };
+  await run([python, pathOf('openstack_test.py'), '--verbose'], { env }).finally(() => cluster.stop());
+}
+
+export async function kubeadm(options: SuiteOptions): Promise<void> {
+  const env = {
+    SERVER_PROGRAM: await serverOf(options),
+    PATH: `${await installKubernetes()}${delimiter}${process.env['PATH']}`,
+  };
+  // The directory holds the logs, so it stays after a failure.
+  const cwd = mkdtempSync(resolve('.bench', 'kubeadm-'));
+  await run(['unshare', '--net', '--mount', 'bash', pathOf('kubeadm-join.sh')], { cwd, env });
+  rmSync(cwd, { recursive: true });
+}
+
+async function serverOf({ module, against }: SuiteOptions, ownFlags: readonly string[] = []): Promise<string> {
+  return against === 'etcd' ? await module.program('etcd') : ownProgram(ownFlags);
+}
+
+interface GoRun {
+  readonly server: string;
+  readonly flags?: readonly string[];
+  readonly knownFailures?: readonly string[];
+}
+
+/** Prints the outcome of each test, and writes the complete output to a file next to the binary. */
+async function runGoTests(
+  { command, cwd }: Awaited<ReturnType<GoModule['tests']>>,
+  { tests }: SuiteOptions,
+  { server, flags = [], knownFailures = [] }: GoRun,
+): Promise<void> {
+  const log = createWriteStream(`${command}.log`);
+  const env = { ...process.env, SERVER_PROGRAM: server };
+  const child = spawn(command, ['-test.v', '-test.timeout=1h', `-test.run=${tests}`, ...flags], { cwd, env });
+  const closed = once(child, 'close');
+  child.stderr.pipe(log, { end: false });
+  const names: Record<string, string[]> = { PASS: [], FAIL: [], SKIP: [] };
+  let isComplete = false;
+  for await (const line of createInterface({ input: child.stdout })) {
+    log.write(`${line}\n`);
+    isComplete ||= line === 'PASS' || line === 'FAIL';
+    const [, outcome = '', name] = /^--- (PASS|FAIL|SKIP): (\S+)/.exec(line) ?? [];
+    if (name !== undefined) {
+      names[outcome]?.push(name);
+      console.log(line);
+    }
+  }
+  await closed;
+  log.end();
+  const { PASS: passed = [], FAIL: failed = [], SKIP: skipped = [] } = names;
+  console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped; see ${log.path}`);
+  if (!isComplete || passed.length === 0 || failed.some((name) => !knownFailures.includes(name))) {
+    throw new Error(`${command} failed`);
+  }
+}
+
+function pathOf(name: string): string {
+  return fileURLToPath(new URL(name, import.meta.url));
+}
