@@ -78,6 +78,17 @@ export class ChangeLayer {
     return this.#changes;
   }
 
+  /** Returns how many more rows a range has with these changes than below them. It can be negative. */
+  addedRows({ from, to }: RowRange, getBelow: (key: RowKey) => Uint8Array | null): number {
+    let count = 0;
+    for (const [key, value] of this.#changes) {
+      if (from <= key && key < to) {
+        count += Number(value !== null) - Number(getBelow(key) !== null);
+      }
+    }
+    return count;
+  }
+
   /** Applies the changes of a newer layer to this one. */
   absorb(newer: ChangeLayer): void {
     for (const [key, value] of newer.#changes) {

@@ -158,6 +158,14 @@ export class StateEnvironment {
     }
   }
 
+  count({ from, to }: RowRange): number {
+    try {
+      return this.#root.getKeysCount({ start: from, end: to });
+    } catch (error) {
+      throw lmdbError('read the state', this.path, error);
+    }
+  }
+
   /** The size of the pages that hold rows, excluding free pages. It is an upper bound for the size of a snapshot. */
   usedBytes(): number {
     const { pageSize, treeLeafPageCount, overflowPages } = this.#root.getStats();

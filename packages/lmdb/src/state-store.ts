@@ -69,11 +69,21 @@ export class StateStore implements StateRows {
   }
 
   get(key: RowKey): Uint8Array | null {
-    let change = this.#pending.get(key);
-    if (change === undefined) {
-      change = this.#writing?.get(key);
-    }
+    const change = this.#pending.get(key);
+    return change === undefined ? this.#getBelowPending(key) : change;
+  }
+
+  #getBelowPending(key: RowKey): Uint8Array | null {
+    const change = this.#writing?.get(key);
     return change === undefined ? this.environment.get(key) : change;
+  }
+
+  count(range: RowRange): number {
+    return (
+      this.environment.count(range) +
+      (this.#writing?.addedRows(range, (key) => this.environment.get(key)) ?? 0) +
+      this.#pending.addedRows(range, (key) => this.#getBelowPending(key))
+    );
   }
 
   sources(range: RowRange): readonly Iterator<RowChange, unknown>[] {

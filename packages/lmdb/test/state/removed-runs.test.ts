@@ -59,7 +59,11 @@ function makeGroup(keys: readonly number[]) {
       yield row;
     }
   }
-  const below: StateRows = { get: (key) => stored.get(key) ?? null, sources: (range) => [counted(range)] };
+  const below: StateRows = {
+    get: (key) => stored.get(key) ?? null,
+    count: () => assert.fail(),
+    sources: (range) => [counted(range)],
+  };
   runWrite(below, stored, (transaction) => {
     for (const key of keys) {
       transaction.table('t').put(key, key);

@@ -10,7 +10,7 @@ import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';
 import { makeDirectory } from './state-kit.ts';
 
-type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range'>;
+type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range' | 'count'>;
 
 const KEYS = 40;
 const REQUESTS = 1500;
@@ -33,6 +33,7 @@ function work(tableOf: (name: string) => Table, seed: number): string {
       seen.push(row.value);
       table.remove(random.chance(0.9) ? row.value[0] : random.below(KEYS));
     }
+    seen.push(table.count(random.pick(QUEUES)));
     if (random.chance(0.03)) {
       throw new Error(seen.join(' '));
     }
@@ -44,6 +45,7 @@ function modelOf(rows: Map<number, number>): Table {
   return {
     put: (key, value) => void rows.set(key, value),
     remove: (key) => void rows.delete(key),
+    count: ({ from = 0, to = KEYS } = {}) => [...rows.keys()].filter((key) => from <= key && key < to).length,
     range({ from = 0, to = KEYS, reverse = false, limit } = {}) {
       const found = [...rows].filter(([key]) => from <= key && key < to).sort(([a], [b]) => (reverse ? b - a : a - b));
       return found.slice(0, limit).values();
