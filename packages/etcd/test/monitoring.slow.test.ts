@@ -77,6 +77,8 @@ test("exports the metrics of etcd's standard alerts", async (t) => {
     `grpc_server_handled_total{grpc_code="InvalidArgument",${put}}`,
     `grpc_server_handling_seconds_bucket{${put},le="+Inf"}`,
     `etcd_network_peer_sent_failures_total${peer}`,
+    `etcd_network_peer_sent_bytes_total${peer}`,
+    `etcd_network_peer_received_bytes_total${peer.replace('To', 'From')}`,
     'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"}',
     'etcd_disk_backend_commit_duration_seconds_bucket{le="+Inf"}',
     'etcd_mvcc_db_total_size_in_use_in_bytes',

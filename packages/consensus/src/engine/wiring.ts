@@ -332,11 +332,14 @@ function createServer(
 }
 
 function createInbound(
-  { nodeId, config, timers, network, logger, identity, events, stopped, group, stateMachine, post }: NodeContext,
+  context: NodeContext,
   { movedMembers, copiedStore, server }: Pick<Components, 'movedMembers' | 'copiedStore' | 'server'>,
 ): Inbound {
+  const { nodeId, config, timers, network, logger, observer, identity, events, stopped, group, stateMachine, post } =
+    context;
   return new Inbound({
     nodeId,
+    observer,
     config,
     timers,
     network,

@@ -131,6 +131,8 @@ export interface InboundHandler {
    * `failed` response, since `APPLY_FAILED` reports a request that was applied.
    */
   undeliverable(request: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError;
+  /** Counts bytes on any connection with a peer, in either role, for metrics. A network need not call it. */
+  countBytes?(peer: NodeId, direction: 'sent' | 'received', bytes: number): void;
 }
 
 /** The options of `InboundHandler.request`. */

@@ -32,6 +32,7 @@ export interface InboundDeps
     | 'timers'
     | 'network'
     | 'logger'
+    | 'observer'
     | 'identity'
     | 'events'
     | 'stopped'
@@ -124,6 +125,13 @@ export class Inbound implements InboundHandler {
 
   undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {
     return undeliverableError(method, response, cause);
+  }
+
+  /** Counts only members, which bounds the number of counters. */
+  countBytes(peer: NodeId, direction: 'sent' | 'received', bytes: number): void {
+    if (this.#membership.nodes.has(peer)) {
+      this.#deps.observer.count(`${direction}.${peer}.bytes`, bytes);
+    }
   }
 
   /** Reports, once per node, that a node still runs the cluster from whose data this one was restored. */

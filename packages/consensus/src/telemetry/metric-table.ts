@@ -221,6 +221,22 @@ const COUNTERS: readonly MeasuredSpec[] = [
     measured: 'leader.changed',
   },
   {
+    name: 'peer.sent',
+    type: 'counter',
+    unit: 'By',
+    description: 'The size of the frames sent to the peer.',
+    attribute: 'peer',
+    measured: 'sent.*.bytes',
+  },
+  {
+    name: 'peer.received',
+    type: 'counter',
+    unit: 'By',
+    description: 'The size of the frames received from the peer.',
+    attribute: 'peer',
+    measured: 'received.*.bytes',
+  },
+  {
     name: 'requests.failed',
     type: 'counter',
     unit: '{request}',

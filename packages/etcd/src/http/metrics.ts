@@ -75,15 +75,19 @@ async function diskMetrics({ node, space }: Member): Promise<readonly Metric[]> 
 }
 
 function peerMetrics(member: Member): readonly Metric[] {
-  const { durations } = measurementsOf(member.node);
-  const ofPeers = (read: (nodeId: number) => Sample[1] | undefined): readonly Sample[] =>
+  const { counts, durations } = measurementsOf(member.node);
+  const ofPeers = (read: (nodeId: number) => Sample[1] | undefined, label = 'To'): readonly Sample[] =>
     member.members().flatMap(({ ID, node }): Sample[] => {
       const value = node === null ? undefined : read(node.id);
-      return value === undefined ? [] : [[{ To: ID.toString(16) }, value]];
+      return value === undefined ? [] : [[{ [label]: ID.toString(16) }, value]];
     });
   const roundTrips = ofPeers((nodeId) => durations.get(`round-trip.${nodeId}.ms`));
   const failures = ofPeers((nodeId) => member.sendFailures.get(nodeId));
+  const sent = ofPeers((nodeId) => counts.get(`sent.${nodeId}.bytes`));
+  const received = ofPeers((nodeId) => counts.get(`received.${nodeId}.bytes`), 'From');
   return [
+    counter('etcd_network_peer_sent_bytes_total', sent, 'Bytes sent to the peer.'),
+    counter('etcd_network_peer_received_bytes_total', received, 'Bytes received from the peer.'),
     histogram(
       'etcd_network_peer_round_trip_time_seconds',
       roundTrips,

@@ -53,12 +53,12 @@ export class ClientStream {
 
   /** @param onLost Called at most once, when the stream breaks. Frames that were in flight may be lost. */
   constructor(deps: ConnectionDeps, opened: OpenedStream, onLost: (error: Error) => void) {
-    const { config } = deps;
+    const { config, inbound, peer } = deps;
     const { socket } = opened;
     this.#deps = deps;
     this.#opened = opened;
     this.#onLost = onLost;
-    this.#writer = new FrameWriter(socket, config);
+    this.#writer = new FrameWriter(socket, config, (bytes) => inbound.countBytes?.(peer.nodeId, 'sent', bytes));
     this.#idleTimeout = new IdleTimeout({
       ...config,
       onProbe: () => this.#sendHello(),
@@ -72,6 +72,7 @@ export class ClientStream {
       onError: (error) => this.#fail(error),
     });
     socket.on('data', (chunk: Uint8Array) => {
+      inbound.countBytes?.(peer.nodeId, 'received', chunk.byteLength);
       this.#idleTimeout.onReceived();
       this.#receiver.add(chunk);
     });

@@ -151,13 +151,15 @@ const RESOLVED = Promise.resolve();
 export class FrameWriter {
   readonly #socket: Duplex;
   readonly #maxQueueBytes: number;
+  readonly #onWrite: ((bytes: number) => void) | undefined;
   #small: Uint8Array[] = [];
   #large: QueuedFrame[] = [];
   #queuedBytes = 0;
   #isScheduled = false;
   #isClosed = false;
 
-  constructor(socket: Duplex, options: { readonly maxQueueBytes: number }) {
+  constructor(socket: Duplex, options: { readonly maxQueueBytes: number }, onWrite?: (bytes: number) => void) {
+    this.#onWrite = onWrite;
     this.#socket = socket;
     this.#maxQueueBytes = options.maxQueueBytes;
     socket.on('drain', this.flush);
@@ -229,6 +231,7 @@ export class FrameWriter {
       chunks.push(...frame.chunks);
     }
     this.#queuedBytes -= bytes;
+    this.#onWrite?.(bytes);
     if (bytes > JOINED_BYTES_MAX) {
       socket.cork();
       for (const chunk of chunks) {

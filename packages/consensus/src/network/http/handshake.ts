@@ -17,6 +17,7 @@ import {
   type Envelope,
   envelopeTo,
   type HandshakeResponse,
+  type InboundHandler,
   isClientId,
   type LocalIdentity,
   type Peer,
@@ -104,6 +105,7 @@ export interface ConnectionDeps {
   readonly events: PeerEvents;
   /** Returns this node's current identity. */
   readonly identity: () => LocalIdentity;
+  readonly inbound: Pick<InboundHandler, 'countBytes'>;
 }
 
 const UPGRADE = { upgrade: STREAM_PROTOCOL, connection: 'Upgrade' };

@@ -62,7 +62,7 @@ export class HttpNetwork implements Network {
 
   connect(peer: Peer, events: PeerEvents): PeerConnection {
     const inbound = this.#opened();
-    const deps = { peer, events, config: this.#config, identity: () => inbound.identity() };
+    const deps = { peer, events, inbound, config: this.#config, identity: () => inbound.identity() };
     const connection = new HttpConnection(deps, () => this.#connections.delete(connection));
     this.#connections.add(connection);
     return connection;

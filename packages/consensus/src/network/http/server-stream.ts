@@ -75,11 +75,11 @@ export class ServerStream implements PeerStream {
   #arrivingSinceMs: number | null = null;
 
   constructor(options: ServerStreamOptions) {
-    const { request, socket, streams } = options;
-    this.from = options.from;
+    const { request, socket, streams, inbound, from } = options;
+    this.from = from;
     this.#options = options;
     this.#maxSendBytes = maxFrameBytesOf(request.headers);
-    this.#writer = new FrameWriter(socket, streams.config);
+    this.#writer = new FrameWriter(socket, streams.config, (bytes) => inbound.countBytes?.(from, 'sent', bytes));
     this.#receiver = new FrameReceiver(socket, {
       ...streams.config,
       budgetBytes: () => streams.budgetBytes,
@@ -88,6 +88,7 @@ export class ServerStream implements PeerStream {
       onError: (error) => this.reject(error),
     });
     socket.on('data', (chunk: Uint8Array) => {
+      inbound.countBytes?.(from, 'received', chunk.byteLength);
       this.#bytesSinceCheck += chunk.byteLength;
       this.#receiver.add(chunk);
       this.#ackProgress();
