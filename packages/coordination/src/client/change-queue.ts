@@ -81,6 +81,9 @@ function hasSmallResponse(request: SingleRequest): boolean {
   }
 }
 
+/** Each operation of a transaction counts as this many more bytes, which limits a batch to about one step of work. */
+const OPERATION_BYTES = 1024;
+
 /** Returns the number of key and value bytes in a request, which dominate its encoded size. */
 function sizeOf(request: SingleRequest): number {
   switch (request.type) {
@@ -98,7 +101,7 @@ function sizeOf(request: SingleRequest): number {
         ...request.compare.map(({ key, end, operand }) => bytesIn(key, end, operand)),
         ...request.success.map(sizeOf),
         ...request.failure.map(sizeOf),
-      ].reduce((sum, bytes) => sum + bytes, 0);
+      ].reduce((sum, bytes) => sum + bytes + OPERATION_BYTES, 0);
     default:
       return 0;
   }

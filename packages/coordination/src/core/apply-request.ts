@@ -50,6 +50,12 @@ function applyRequest(state: StateWriter, request: SingleRequest): SingleRespons
   let response: SingleResponse;
   try {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
+    if ((request.settingsVersion ?? state.settingsVersion) !== state.settingsVersion) {
+      throw new CoordinationError(
+        'SETTING_CHANGED',
+        `the settings are no longer at version ${request.settingsVersion}`,
+      );
+    }
     response = run(state, request);
   } catch (error) {
     if (!(error instanceof CoordinationError) || state.hasChanges) {

@@ -2,6 +2,7 @@
 import { CoordinationError, type CoordinationErrorCode } from '../errors.ts';
 import type {
   Comparison,
+  DeleteRequest,
   ImportRequest,
   KeyRange,
   Operation,
@@ -23,7 +24,7 @@ export const LEASE_TTL_MS_MAX = 9_000_000_000_000;
 /** The maximum number of comparisons or operations in a transaction. As in etcd, a nested one gets the remainder. */
 export const OPERATIONS_MAX = 128;
 
-/** The number of keys that one step of a deferred deletion removes by default. That takes about 25 ms on disk. */
+/** The number of keys that one step reads or deletes by default. Deleting them takes about 25 ms on disk. */
 export const KEYS_PER_STEP = 1000;
 
 export interface RequestLimits {
@@ -40,9 +41,7 @@ export function checkRequest(
   { operationsMax }: RequestLimits = { operationsMax: OPERATIONS_MAX },
 ): void {
   check(isObject(request), 'a request must be an object');
-  if ('keysPerStep' in request && request.keysPerStep !== undefined) {
-    check(isCount(request.keysPerStep) && request.keysPerStep > 0, "'keysPerStep' must be a positive integer");
-  }
+  checkCommonFields(request);
   switch (request.type) {
     case 'range':
       checkRangeRequest(request);
@@ -53,7 +52,7 @@ export function checkRequest(
       check(request.lease === undefined || request.lease === null || isLease(request.lease), NO_LEASE);
       break;
     case 'delete':
-      checkKeyRange(request);
+      checkScannedRange(request);
       break;
     case 'transaction':
       checkTransaction(request, operationsMax);
@@ -95,6 +94,14 @@ export function checkRequest(
     default:
       throw new CoordinationError('MALFORMED', `unknown request type ${String((request as { type: unknown }).type)}`);
   }
+}
+
+function checkCommonFields(request: SingleRequest): void {
+  if ('keysPerStep' in request && request.keysPerStep !== undefined) {
+    check(isCount(request.keysPerStep) && request.keysPerStep > 0, "'keysPerStep' must be a positive integer");
+  }
+  const { settingsVersion = 0 } = request;
+  check(isCount(settingsVersion), "'settingsVersion' must be a non-negative integer");
 }
 
 const NO_LEASE = "'lease' must be a signed 64-bit bigint, and not 0n where a lease is required";
@@ -162,7 +169,7 @@ const OPERATIONS: readonly unknown[] = ['range', 'put', 'delete', 'transaction']
 
 function checkComparison(comparison: Comparison): void {
   check(isObject(comparison), 'a comparison must be an object');
-  checkKeyRange(comparison);
+  checkScannedRange(comparison);
   check(['=', '!=', '<', '>'].includes(comparison.is), "'is' must be =, !=, < or >");
   switch (comparison.field) {
     case 'value':
@@ -181,6 +188,16 @@ function checkComparison(comparison: Comparison): void {
       break;
     default:
       throw new CoordinationError('MALFORMED', "'field' must be value, lease, version, createRevision or modRevision");
+  }
+}
+
+function checkScannedRange(range: Comparison | DeleteRequest): void {
+  checkKeyRange(range);
+  const { scanned } = range;
+  if (scanned !== undefined) {
+    check(isObject(scanned) && isCount(scanned.revision), "'scanned' must have a revision and a key");
+    checkKey(scanned.key, 2);
+    check(isWithin(keyText(scanned.key), spanOf(range)), 'the scanned key must be within the range');
   }
 }
 

@@ -4,7 +4,7 @@
  * Deleting 100,000 keys in one step would block every node for seconds. A large deletion therefore gets its revision at
  * once and is recorded in the counters. Reads hide the keys that it covers, and later steps write their changes under
  * that revision. A put first completes the deletion of its key, so each key's history stays in order. The revision is
- * neither delivered to watchers nor swept until all of its changes exist.
+ * not swept, and not delivered to the watchers of its remaining keys, until all of its changes exist.
  */
 import { type Head, isWithin, type KeyText, leaseOf, type Span } from './rows.ts';
 
@@ -14,7 +14,7 @@ export interface DeferredDeletion {
   readonly span: Span;
   /** For a revocation, the lease whose keys are deleted; otherwise `null`. */
   readonly lease: bigint | null;
-  /** The number of changes that the revision has so far. */
+  /** The number of changes that the revision has so far, including those of other operations of a transaction. */
   readonly changeCount: number;
 }
 

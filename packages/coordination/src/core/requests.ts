@@ -26,6 +26,16 @@ export interface KeyRange {
   readonly end?: Uint8Array;
 }
 
+/**
+ * The result of scanning a range before it was proposed, so that applying it need not block every node. As of
+ * `revision`, no key before `key` exists in the range of a delete, or contradicts a comparison. Only those that have
+ * changed since are visited again. `StepwiseReader.prepare` sets it.
+ */
+export interface ScannedPart {
+  readonly revision: number;
+  readonly key: Uint8Array;
+}
+
 /** The fields by which a range can be sorted. */
 export type SortField = 'key' | 'version' | 'createRevision' | 'modRevision' | 'value';
 
@@ -71,16 +81,17 @@ export interface DeleteRequest extends KeyRange {
   /**
    * If the range has more keys than this, the deletion is deferred: it takes effect at once and atomically, but only
    * this many rows are removed now, and the rest by `SweepRequest`s. Watchers receive its revision when that is done.
-   * Ignored in a transaction. Default: no limit.
+   * The requests of a batch share the limit. A transaction has its own. Default: no limit.
    */
   readonly keysPerStep?: number;
+  readonly scanned?: ScannedPart;
 }
 
 /**
  * A condition of a transaction. It must be true for every key in the range. For a missing key, numeric fields are 0 and
  * value comparisons are always false.
  */
-export type Comparison = KeyRange & { readonly is: '=' | '!=' | '<' | '>' } & (
+export type Comparison = KeyRange & { readonly is: '=' | '!=' | '<' | '>'; readonly scanned?: ScannedPart } & (
     | { readonly field: 'version' | 'createRevision' | 'modRevision'; readonly operand: number }
     | { readonly field: 'lease'; readonly operand: bigint }
     | { readonly field: 'value'; readonly operand: Uint8Array }
@@ -99,6 +110,11 @@ export interface TransactionRequest {
   readonly compare: readonly Comparison[];
   readonly success: readonly Operation[];
   readonly failure: readonly Operation[];
+  /**
+   * Defers the deletes as in `DeleteRequest`, and the ranges once they have read this many rows together. Ignored in a
+   * nested transaction. Default: no limit.
+   */
+  readonly keysPerStep?: number;
 }
 
 /** Discards the history before `revision`. That revision itself remains readable. */
@@ -182,7 +198,7 @@ export interface SettingRequest extends Setting {
 }
 
 /** Any request except a batch. */
-export type SingleRequest =
+export type SingleRequest = (
   | Operation
   | CompactRequest
   | SweepRequest
@@ -190,7 +206,14 @@ export type SingleRequest =
   | GrantRequest
   | RenewRequest
   | RevokeRequest
-  | SettingRequest;
+  | SettingRequest
+) & {
+  /**
+   * Rejects the request with `SETTING_CHANGED` unless the store still has this `settingsVersion`. A server sets it if
+   * its settings, such as permissions, have admitted the request.
+   */
+  readonly settingsVersion?: number;
+};
 
 /**
  * Several requests in one log entry. Each request is applied as if it had been proposed alone: it gets its own revision
@@ -213,6 +236,8 @@ export interface RangeResponse {
   readonly count: number | null;
   /** True if `limit` cut off further keys. */
   readonly hasMore: boolean;
+  /** Set if a transaction has deferred the read. The result is then empty; see `StepwiseReader.complete`. */
+  readonly isDeferred?: true;
 }
 
 /** The result of a put. */
@@ -230,7 +255,7 @@ export interface DeleteResponse {
   readonly deleted: number;
   /** Empty unless `withPrevious` was set. */
   readonly previous: readonly KeyValue[];
-  /** Set if the deletion was deferred. `deleted` is then 0 and `previous` empty; read the range at `revision - 1`. */
+  /** Set if the deletion was deferred. `deleted` is then 0 and `previous` empty; see `StepwiseReader.complete`. */
   readonly isDeferred?: true;
 }
 

@@ -37,7 +37,7 @@ export interface Span {
   readonly to: KeyText | null;
 }
 
-/** Up to this length, `String.fromCharCode` is faster than creating a `Buffer`. */
+/** Up to this length, converting a key in JavaScript is faster than creating a `Buffer`. */
 const SHORT_KEY_BYTES = 64;
 
 export function keyText(key: Uint8Array): KeyText {
@@ -47,7 +47,14 @@ export function keyText(key: Uint8Array): KeyText {
 }
 
 export function keyBytes(key: KeyText): Uint8Array {
-  return new Uint8Array(Buffer.from(key, 'latin1'));
+  if (key.length > SHORT_KEY_BYTES) {
+    return new Uint8Array(Buffer.from(key, 'latin1'));
+  }
+  const bytes = new Uint8Array(key.length);
+  for (let at = 0; at < key.length; at += 1) {
+    bytes[at] = key.charCodeAt(at);
+  }
+  return bytes;
 }
 
 export function spanOf({ key, end }: KeyRange): Span {
@@ -60,7 +67,7 @@ export function spanOf({ key, end }: KeyRange): Span {
 }
 
 /** Returns the smallest key that is greater than `key`. */
-function nextKey(key: KeyText): KeyText {
+export function nextKey(key: KeyText): KeyText {
   return `${key}\0`;
 }
 
@@ -78,9 +85,20 @@ export function isWithin(key: KeyText, { from, to }: Span): boolean {
   return key >= from && (to === null || key < to);
 }
 
-/** Copies the value, so that a caller cannot modify the state through it. */
-export function keyValueOf(key: KeyText, row: Row): KeyValue {
+export function overlaps(left: Span, right: Span): boolean {
+  return isWithin(left.from, right) || isWithin(right.from, left);
+}
+
+/** Copies the value unless it already is a copy, so that a caller cannot modify the state through it. */
+export function keyValueOf(key: KeyText, row: Row, isCopy = false): KeyValue {
   const [value, createRevision, modRevision, version] = row;
   const lease = leaseOf(row);
-  return { key: keyBytes(key), value: new Uint8Array(value), createRevision, modRevision, version, lease };
+  return {
+    key: keyBytes(key),
+    value: isCopy ? value : new Uint8Array(value),
+    createRevision,
+    modRevision,
+    version,
+    lease,
+  };
 }

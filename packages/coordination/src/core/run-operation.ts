@@ -8,13 +8,16 @@ import type {
   OperationResponse,
   PutRequest,
   PutResponse,
+  RangeRequest,
+  RangeResponse,
   TransactionRequest,
   TransactionResponse,
 } from './requests.ts';
-import { type Head, keyText, keyValueOf, leaseOf, NO_HEAD, spanOf } from './rows.ts';
-import { runRange } from './run-range.ts';
+import { type Head, isSingleKey, keyText, keyValueOf, leaseOf, NO_HEAD, type Span, spanOf } from './rows.ts';
+import { readRange, runRange } from './run-range.ts';
 import type { StateReader } from './state.ts';
 import type { StateWriter } from './state-writer.ts';
+import { Cursor, inOneStep, type Steps } from './steps.ts';
 
 /** @throws CoordinationError `LEASE_NOT_FOUND` or `KEY_NOT_FOUND` */
 export function runPut(state: StateWriter, request: PutRequest): PutResponse {
@@ -25,9 +28,9 @@ export function runPut(state: StateWriter, request: PutRequest): PutResponse {
 export function runDelete(
   state: StateWriter,
   request: DeleteRequest,
-  keysMax: number = Number.POSITIVE_INFINITY,
+  keysPerStep: number = Number.POSITIVE_INFINITY,
 ): DeleteResponse {
-  const rows = state.deleteRange(spanOf(request), keysMax);
+  const rows = state.deleteRange(spanOf(request), keysPerStep, request.scanned);
   const { revision } = state;
   if (rows === null) {
     return { type: 'delete', revision, deleted: 0, previous: [], isDeferred: true };
@@ -41,25 +44,58 @@ export function runDelete(
 export function runTransaction(state: StateWriter, request: TransactionRequest): TransactionResponse {
   const plan = planOf(state, request);
   checkPlan(state, plan);
-  return runPlan(state, plan, (step) => {
-    if (step.type === 'put') {
-      return put(state, step);
-    }
-    return step.type === 'delete' ? runDelete(state, step) : runRange(state, step);
-  });
+  const cursor = new Cursor(state, request.keysPerStep);
+  const runPlan = ({ succeeded, steps }: Plan): TransactionResponse => {
+    const responses = steps.map((step): OperationResponse => {
+      if ('steps' in step) {
+        return runPlan(step);
+      }
+      if (step.type === 'put') {
+        return put(state, step);
+      }
+      return step.type === 'delete' ? runDelete(state, step, request.keysPerStep) : readOrDefer(cursor, step);
+    });
+    return { type: 'transaction', revision: state.revision, succeeded, responses };
+  };
+  return runPlan(plan);
 }
 
-/** @throws CoordinationError `FUTURE_REVISION`, `COMPACTED`, or `MALFORMED` if the chosen branch contains a write */
-export function readTransaction(state: StateReader, request: TransactionRequest): TransactionResponse {
-  return runPlan(state, planOf(state, request), (step) => {
-    if (step.type !== 'range') {
-      throw new CoordinationError(
-        'MALFORMED',
-        `a read-only transaction cannot contain a ${step.type}; propose it instead`,
-      );
+/** Defers a range that does not fit into the rest of the cursor's step. */
+function readOrDefer(cursor: Cursor, request: RangeRequest): RangeResponse {
+  const { revision } = cursor.state;
+  if (isSingleKey(spanOf(request))) {
+    return runRange(cursor.state, request);
+  }
+  const { value } = readRange(cursor, request, revision).next();
+  return value ?? { type: 'range', revision, keyValues: [], count: null, hasMore: false, isDeferred: true };
+}
+
+/**
+ * Runs a transaction that only compares and reads, as of `revision`.
+ * @throws CoordinationError `FUTURE_REVISION`, `COMPACTED`, or `MALFORMED` if the chosen branch contains a write
+ */
+export function* readTransaction(
+  cursor: Cursor,
+  { compare, success, failure }: TransactionRequest,
+  revision: number,
+): Steps<TransactionResponse> {
+  let succeeded = true;
+  for (const comparison of compare) {
+    succeeded &&= yield* holdsAt(cursor, comparison, revision);
+  }
+  const responses: OperationResponse[] = [];
+  for (const operation of succeeded ? success : failure) {
+    if (operation.type !== 'range' && operation.type !== 'transaction') {
+      const message = `a read-only transaction cannot contain a ${operation.type}; propose it instead`;
+      throw new CoordinationError('MALFORMED', message);
     }
-    return runRange(state, step);
-  });
+    responses.push(
+      operation.type === 'range'
+        ? yield* readRange(cursor, operation, revision)
+        : yield* readTransaction(cursor, operation, revision),
+    );
+  }
+  return { type: 'transaction', revision, succeeded, responses };
 }
 
 type Step = Exclude<Operation, TransactionRequest>;
@@ -71,7 +107,7 @@ interface Plan {
 }
 
 function planOf(state: StateReader, { compare, success, failure }: TransactionRequest): Plan {
-  const succeeded = compare.every((comparison) => holds(state, comparison));
+  const succeeded = compare.every((comparison) => holdsNow(state, comparison));
   const operations = succeeded ? success : failure;
   const steps = operations.map((operation) =>
     operation.type === 'transaction' ? planOf(state, operation) : operation,
@@ -89,15 +125,6 @@ function checkPlan(state: StateWriter, { steps }: Plan): void {
       state.checkRevision(step.revision ?? 0);
     }
   }
-}
-
-function runPlan(
-  state: StateReader,
-  { succeeded, steps }: Plan,
-  run: (step: Step) => OperationResponse,
-): TransactionResponse {
-  const responses = steps.map((step) => ('steps' in step ? runPlan(state, step, run) : run(step)));
-  return { type: 'transaction', revision: state.revision, succeeded, responses };
 }
 
 function checkPut(state: StateWriter, { key, value, lease = 0n }: PutRequest): void {
@@ -119,19 +146,37 @@ function put(state: StateWriter, { key, value, lease = 0n, withPrevious = false 
   };
 }
 
-function holds(state: StateReader, comparison: Comparison): boolean {
-  let isEmpty = true;
-  for (const [, head] of state.range(spanOf(comparison))) {
-    if (!holdsFor(state, head, comparison)) {
+function holdsNow(state: StateReader, comparison: Comparison): boolean {
+  const span = spanOf(comparison);
+  let hasKey = false;
+  for (const [, head] of state.visitUnscanned(span, comparison.scanned)) {
+    if (head !== undefined && !holdsFor(state, head, comparison)) {
       return false;
     }
-    isEmpty = false;
+    hasKey ||= head !== undefined;
   }
-  // A missing key has no value, not even an empty one, so value comparisons fail.
-  return !isEmpty || (comparison.field !== 'value' && holdsFor(state, NO_HEAD, comparison));
+  return hasKey || holdsWithoutKey(state, comparison) || (comparison.scanned !== undefined && hasAnyKey(state, span));
 }
 
-function holdsFor(state: StateReader, head: Head, comparison: Comparison): boolean {
+function hasAnyKey(state: StateReader, span: Span): boolean {
+  return !inOneStep(new Cursor(state).scan(span, state.revision, () => false)).isComplete;
+}
+
+function* holdsAt(cursor: Cursor, comparison: Comparison, revision: number): Steps<boolean> {
+  let hasKey = false;
+  const { isComplete } = yield* cursor.scan(spanOf(comparison), revision, (_key, head) => {
+    hasKey = true;
+    return holdsFor(cursor.state, head, comparison);
+  });
+  return isComplete && (hasKey || holdsWithoutKey(cursor.state, comparison));
+}
+
+/** A missing key has no value, not even an empty one, so value comparisons fail. */
+function holdsWithoutKey(state: StateReader, comparison: Comparison): boolean {
+  return comparison.field !== 'value' && holdsFor(state, NO_HEAD, comparison);
+}
+
+export function holdsFor(state: StateReader, head: Head, comparison: Comparison): boolean {
   const order = compare(state, head, comparison);
   switch (comparison.is) {
     case '=':

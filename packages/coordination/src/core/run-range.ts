@@ -1,8 +1,10 @@
 /** Executes range reads. */
 
+import { KEYS_PER_STEP } from './check-request.ts';
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
-import { type Head, type KeyText, keyValueOf, type Row, spanOf } from './rows.ts';
+import { type Head, isSingleKey, type KeyText, keyValueOf, type Row, type Span, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
+import { Cursor, inOneStep, type Steps } from './steps.ts';
 import { TopK } from './top-k.ts';
 
 /** `row` is loaded during the scan only when sorting by value. Otherwise only the returned keys load their values. */
@@ -10,39 +12,119 @@ type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
 
+/** Reading this many value bytes, or this many comparisons in a sort, cost as much as reading one row. */
+const BYTES_PER_ROW = 4096;
+const COMPARISONS_PER_ROW = 32;
+
+/** A part of a range, and the revision at which to read it. */
+export type Part = readonly [span: Span, revision: number];
+
 /** @throws CoordinationError `FUTURE_REVISION` or `COMPACTED` */
 export function runRange(state: StateReader, request: RangeRequest): RangeResponse {
-  const { revision: atRevision = 0, limit = 0, isCountOnly = false } = request;
-  const isCounted = isCountOnly || request.withCount === true;
-  if (atRevision > 0) {
-    state.checkRevision(atRevision);
+  return inOneStep(readRange(new Cursor(state), request, state.revision));
+}
+
+/**
+ * Reads a range as if the store were at `revision`.
+ * @param parts The range in key order, if its keys are not all read at one revision.
+ * @throws CoordinationError `FUTURE_REVISION` or `COMPACTED`
+ */
+export function* readRange(
+  cursor: Cursor,
+  request: RangeRequest,
+  revision: number,
+  parts: readonly Part[] = [[spanOf(request), request.revision || revision]],
+): Steps<RangeResponse> {
+  const oldest = Math.min(...parts.map((part) => part[1]));
+  cursor.state.checkRevision(oldest, revision);
+  cursor.revision = Math.min(cursor.revision, oldest);
+  if (request.isCountOnly === true) {
+    return { type: 'range', revision, keyValues: [], count: yield* countKeys(cursor, parts), hasMore: false };
   }
   const order = orderOf(request);
-  const found = new TopK<Found>(order ?? scanOrder, limit === 0 ? Number.POSITIVE_INFINITY : limit);
+  const limit = request.limit || Number.POSITIVE_INFINITY;
+  // `TopK` sorts in one step, which is short only for a small limit.
+  const isSortedLater = order !== null && limit > KEYS_PER_STEP;
+  const found = isSortedLater ? new TopK<Found>(null, Number.POSITIVE_INFINITY) : new TopK<Found>(order, limit);
   let count = 0;
-  for (const each of state.range(spanOf(request), atRevision === 0 ? state.revision : atRevision)) {
+  const accept = (key: KeyText, head: Head): boolean => {
     count += 1;
-    if (!isCountOnly && matchesFilters(each[1], request)) {
-      found.add(request.sortBy === 'value' ? [...each, state.rowOf(each[1])] : each);
+    if (matchesFilters(head, request)) {
+      found.add(request.sortBy === 'value' ? [key, head, loadRow(cursor, head)] : [key, head]);
     }
     // In key order, one key beyond the limit is enough to determine `hasMore`.
-    if (order === null && !isCounted && limit > 0 && found.count > limit) {
-      break;
-    }
+    return order !== null || found.count <= limit;
+  };
+  let isComplete = true;
+  for (const [span, atRevision] of parts) {
+    isComplete &&= (yield* cursor.scan(span, atRevision, accept)).isComplete;
   }
-  const selected = found.take();
+  const selected = isSortedLater ? (yield* sort(cursor, found.take(), order)).slice(0, limit) : found.take();
+  const keyValues: KeyValue[] = [];
+  for (const each of selected) {
+    if (cursor.spend(1)) {
+      yield* cursor.pause();
+    }
+    keyValues.push(keyValueFor(cursor, request, each));
+  }
+  const total = request.withCount === true && !isComplete ? yield* countKeys(cursor, parts) : count;
   return {
     type: 'range',
-    revision: state.revision,
-    keyValues: selected.map((each) => keyValueFor(state, request, each)),
-    count: isCounted ? count : null,
+    revision,
+    keyValues,
+    count: request.withCount === true ? total : null,
     hasMore: selected.length < found.count,
   };
 }
 
-function keyValueFor(state: StateReader, { isKeysOnly = false }: RangeRequest, [key, head, row]: Found): KeyValue {
-  const [, ...metadata] = head;
-  return keyValueOf(key, isKeysOnly ? [EMPTY, ...metadata] : (row ?? state.rowOf(head)));
+function* countKeys(cursor: Cursor, parts: readonly Part[]): Steps<number> {
+  let total = 0;
+  const add = (): boolean => {
+    total += 1;
+    return true;
+  };
+  for (const [span, revision] of parts) {
+    const count = isSingleKey(span) ? null : cursor.state.count(span, revision);
+    total += count ?? 0;
+    if (count === null) {
+      yield* cursor.scan(span, revision, add);
+    }
+  }
+  return total;
+}
+
+/** A stable merge sort. */
+function* sort(cursor: Cursor, items: readonly Found[], order: Order): Steps<readonly Found[]> {
+  if (items.length <= KEYS_PER_STEP) {
+    cursor.spend((items.length * Math.log2(1 + items.length)) / COMPARISONS_PER_ROW);
+    return items.toSorted(order);
+  }
+  const left = yield* sort(cursor, items.slice(0, items.length >> 1), order);
+  const right = yield* sort(cursor, items.slice(items.length >> 1), order);
+  const merged: Found[] = [];
+  let taken = 0;
+  for (const item of left) {
+    for (let next = right[taken]; next !== undefined && order(next, item) < 0; next = right[taken]) {
+      merged.push(next);
+      taken += 1;
+    }
+    merged.push(item);
+    if (cursor.spend(2 / COMPARISONS_PER_ROW)) {
+      yield* cursor.pause();
+    }
+  }
+  return merged.concat(right.slice(taken));
+}
+
+function loadRow(cursor: Cursor, head: Head): Row {
+  const row = cursor.state.rowOf(head);
+  cursor.spend(row[0].byteLength / BYTES_PER_ROW);
+  return row;
+}
+
+function keyValueFor(cursor: Cursor, { isKeysOnly = false }: RangeRequest, [key, head, row]: Found): KeyValue {
+  const loaded: Row = isKeysOnly ? [EMPTY, head[1], head[2], head[3], head[4]] : (row ?? loadRow(cursor, head));
+  return keyValueOf(key, loaded, !isKeysOnly && cursor.state.returnsCopies);
 }
 
 /** Applies the revision filters. As in etcd, a bound of 0 means no bound. */
@@ -57,9 +139,9 @@ function isBetween(revision: number, min = 0, max = 0): boolean {
   return revision >= min && (max === 0 || revision <= max);
 }
 
-const scanOrder = (): number => 0;
+type Order = (left: Found, right: Found) => number;
 
-const orders: Readonly<Record<SortField, (left: Found, right: Found) => number>> = {
+const orders: Readonly<Record<SortField, Order>> = {
   key: ([left], [right]) => (left < right ? -1 : 1),
   value: ([, , left], [, , right]) => Buffer.compare(left?.[0] ?? EMPTY, right?.[0] ?? EMPTY),
   createRevision: ([, [, left]], [, [, right]]) => left - right,
@@ -68,10 +150,7 @@ const orders: Readonly<Record<SortField, (left: Found, right: Found) => number>>
 };
 
 /** Returns the comparator, or `null` for ascending key order, in which the scan already runs. */
-function orderOf({
-  sortBy = 'key',
-  isDescending = false,
-}: RangeRequest): ((left: Found, right: Found) => number) | null {
+function orderOf({ sortBy = 'key', isDescending = false }: RangeRequest): Order | null {
   if (sortBy === 'key' && !isDescending) {
     return null;
   }

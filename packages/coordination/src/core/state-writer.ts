@@ -1,17 +1,29 @@
 /** Writes to the multi-version key-value store. `state.ts` describes the tables. */
 import { CoordinationError } from '../errors.ts';
 import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
-import type { ImportedKey, Setting } from './requests.ts';
-import { type Change, type Head, headBefore, type KeyText, keyText, leaseOf, NO_HEAD, type Span } from './rows.ts';
+import type { ImportedKey, ScannedPart, Setting } from './requests.ts';
+import {
+  type Change,
+  type Head,
+  headBefore,
+  type KeyText,
+  keyText,
+  leaseOf,
+  NO_HEAD,
+  nextKey,
+  type Span,
+} from './rows.ts';
 import {
   type ChangeKey,
   type Counters,
+  firstOf,
   LAYOUT,
   type LeaseRow,
   leaseText,
   type PastKey,
   StateReader,
   tableRange,
+  type VisitedKey,
 } from './state.ts';
 import type { Table, Tables } from './tables.ts';
 
@@ -25,6 +37,9 @@ const SWEPT_PER_REQUEST = { revisions: 4, changes: 16 };
 /** Every version with a multiple of this number is indexed in `past`, which bounds the cost of a historical read. */
 const INDEXED_VERSIONS = 8;
 
+/** A deletion removes this many keys at once even if its batch has used up the step, so small ones are not deferred. */
+const KEYS_PER_DELETION_MIN = 16;
+
 export class StateWriter extends StateReader {
   readonly #stored: Counters;
   readonly #tables: Tables;
@@ -35,6 +50,8 @@ export class StateWriter extends StateReader {
   readonly #leased: Table<readonly [lease: string, key: KeyText], 0>;
   readonly #counters: Table<string, Counters>;
   #changeCount = 0;
+  /** The number of keys that the deletions of this batch have visited. */
+  #visitedCount = 0;
 
   constructor(tables: Tables) {
     super(tables);
@@ -76,14 +93,13 @@ export class StateWriter extends StateReader {
     return before;
   }
 
-  /**
-   * Deletes the keys of a span. Returns their last heads, or `null` if there are more than `keysMax` and it deferred.
-   */
-  deleteRange(span: Span, keysMax: number): readonly (readonly [KeyText, Head])[] | null {
-    const rows = firstOf(this.range(span), keysMax + 1);
-    const keys = rows.map(([key]) => key);
-    this.#deleteOrDefer(keys, keysMax, { to: span.to, lease: null });
-    return rows.length > keysMax ? null : rows;
+  /** Deletes the keys of a span. Returns their last heads, or `null` if it has deferred a part of them. */
+  deleteRange(span: Span, keysPerStep: number, scanned?: ScannedPart): readonly (readonly [KeyText, Head])[] | null {
+    const { rows, next } = this.#deleteFirst(this.visitUnscanned(span, scanned), keysPerStep);
+    if (next !== null) {
+      this.#defer({ from: next, to: span.to }, null);
+    }
+    return next === null ? rows : null;
   }
 
   /** @throws CoordinationError `LEASE_NOT_FOUND` */
@@ -104,10 +120,21 @@ export class StateWriter extends StateReader {
     this.#leases.put(leaseText(lease), [ttlMs, period + 1]);
   }
 
-  revoke(lease: bigint, keysMax: number): void {
-    // Delete in key order, as etcd does.
-    this.#deleteOrDefer(firstOf(this.leasedKeys(lease), keysMax + 1), keysMax, { to: null, lease });
+  revoke(lease: bigint, keysPerStep: number): void {
+    const { next } = this.#deleteFirst(this.#visitLeased(lease), keysPerStep);
+    if (next !== null) {
+      // The end spares the watchers of later keys from waiting.
+      const [last = next] = this.storedKeysOf(lease, { reverse: true });
+      this.#defer({ from: next, to: nextKey(last) }, lease);
+    }
     this.#leases.remove(leaseText(lease));
+  }
+
+  /** In key order, in which etcd also deletes them. */
+  *#visitLeased(lease: bigint): IterableIterator<VisitedKey> {
+    for (const key of this.storedKeysOf(lease, {})) {
+      yield [key, this.get(key)];
+    }
   }
 
   hasChange(at: ChangeKey): boolean {
@@ -127,11 +154,13 @@ export class StateWriter extends StateReader {
         this.#leased.put([leaseText(lease), text], 0);
       }
     }
-    this.counters = [revision, revision, revision, this.counters[3], 0, []];
+    this.counters = [revision, revision, revision, this.counters[3], 0, [], this.settingsVersion];
   }
 
   putSetting(name: string, setting: Setting): void {
     this.#tables.table<string, Setting>('settings').put(name, setting);
+    const [revision, compactRevision, sweptRevision, period, sweptChanges, deletions, settingsVersion] = this.counters;
+    this.counters = [revision, compactRevision, sweptRevision, period, sweptChanges, deletions, settingsVersion + 1];
   }
 
   compact(revision: number): void {
@@ -158,6 +187,9 @@ export class StateWriter extends StateReader {
 
   /** Ends the current request. The next change starts a new revision. */
   endRevision(): void {
+    if (this.hasChanges && this.deletions.at(-1)?.revision === this.revision) {
+      this.#setChangeCount(this.revision, this.#changeCount);
+    }
     const { revisions, changes } = SWEPT_PER_REQUEST;
     this.#sweep({ revisions, changes: changes + 2 * this.#changeCount });
     this.#changeCount = 0;
@@ -170,20 +202,35 @@ export class StateWriter extends StateReader {
     }
   }
 
-  /** Deletes the first `keysMax` keys. If there is another, it defers the deletion of all from that one on. */
-  #deleteOrDefer(
-    keys: readonly KeyText[],
-    keysMax: number,
-    { to, lease }: Pick<Span, 'to'> & Pick<DeferredDeletion, 'lease'>,
-  ): void {
-    for (const key of keys.slice(0, keysMax)) {
+  /**
+   * Deletes the keys that fit into the rest of this step, and returns them and the first key that did not fit. It does
+   * not stop before it has found a key, because only a deletion that finds one creates a revision.
+   */
+  #deleteFirst(
+    visited: Iterable<VisitedKey>,
+    keysPerStep: number,
+  ): { readonly rows: readonly (readonly [KeyText, Head])[]; readonly next: KeyText | null } {
+    const countMax = Math.max(keysPerStep, this.#visitedCount + Math.min(keysPerStep, KEYS_PER_DELETION_MIN));
+    const rows: (readonly [KeyText, Head])[] = [];
+    let next: KeyText | null = null;
+    for (const [key, head] of visited) {
+      if (this.#visitedCount >= countMax && rows.length > 0) {
+        next = key;
+        break;
+      }
+      this.#visitedCount += 1;
+      if (head !== undefined) {
+        rows.push([key, head]);
+      }
+    }
+    for (const [key] of rows) {
       this.#delete(key, this.#nextChange());
     }
-    const from = keys[keysMax];
-    if (from !== undefined) {
-      const deletion = { revision: this.revision, span: { from, to }, lease, changeCount: this.#changeCount };
-      this.#setDeletions([...this.deletions, deletion]);
-    }
+    return { rows, next };
+  }
+
+  #defer(span: Span, lease: bigint | null): void {
+    this.#setDeletions([...this.deletions, { revision: this.revision, span, lease, changeCount: this.#changeCount }]);
   }
 
   /** Visits the next `keysMax` keys of the oldest deletion. It skips those that were put again since. */
@@ -192,7 +239,7 @@ export class StateWriter extends StateReader {
     const keys =
       lease === null
         ? firstOf(this.#keys.range(tableRange(span.from, span.to)), keysMax + 1).map(([key]) => key)
-        : firstOf(this.storedKeysOf(lease, span.from), keysMax + 1);
+        : firstOf(this.storedKeysOf(lease, { from: span.from }), keysMax + 1);
     let { changeCount } = deletion;
     for (const key of keys.slice(0, keysMax)) {
       if (deletionOf([deletion], key, this.#keys.get(key) ?? NO_HEAD) !== undefined) {
@@ -201,8 +248,9 @@ export class StateWriter extends StateReader {
       }
     }
     const from = keys[keysMax];
-    const rest = from === undefined ? [] : [{ ...deletion, span: { from, to: span.to }, changeCount }];
+    const rest = from === undefined ? [] : [{ ...deletion, span: { from, to: span.to } }];
     this.#setDeletions([...rest, ...this.deletions.slice(1)]);
+    this.#setChangeCount(revision, changeCount);
   }
 
   /** Returns the current head of a key, after completing its deferred deletion if there is one. */
@@ -214,15 +262,17 @@ export class StateWriter extends StateReader {
     }
     const { revision, changeCount } = deletion;
     this.#delete(key, [revision, changeCount]);
-    this.#setDeletions(
-      this.deletions.map((each) => (each === deletion ? { ...each, changeCount: changeCount + 1 } : each)),
-    );
+    this.#setChangeCount(revision, changeCount + 1);
     return undefined;
+  }
+
+  #setChangeCount(revision: number, changeCount: number): void {
+    this.#setDeletions(this.deletions.map((each) => (each.revision === revision ? { ...each, changeCount } : each)));
   }
 
   #setDeletions(deletions: readonly DeferredDeletion[]): void {
     const [revision, compactRevision, sweptRevision, period, sweptChanges] = this.counters;
-    this.counters = [revision, compactRevision, sweptRevision, period, sweptChanges, deletions];
+    this.counters = [revision, compactRevision, sweptRevision, period, sweptChanges, deletions, this.settingsVersion];
   }
 
   #delete(key: KeyText, at: ChangeKey): void {
@@ -273,7 +323,7 @@ export class StateWriter extends StateReader {
         first = 0;
       }
     }
-    this.counters = [revision, compactRevision, swept, period, first, deletions];
+    this.counters = [revision, compactRevision, swept, period, first, deletions, this.settingsVersion];
   }
 
   /** Skips the gap that a recovery leaves in the revisions, which is too wide to step through. */
@@ -301,14 +351,4 @@ export class StateWriter extends StateReader {
 /** True if the change has a row in `past`. */
 function isIndexed([, value, , , , , version]: Change): boolean {
   return value === null || (version > 0 && version % INDEXED_VERSIONS === 0);
-}
-
-function firstOf<T>(items: Iterable<T>, count: number): readonly T[] {
-  const first: T[] = [];
-  for (const item of items) {
-    if (first.push(item) >= count) {
-      break;
-    }
-  }
-  return first;
 }

@@ -19,9 +19,20 @@
  * dirty an additional disk page.
  */
 import { CoordinationError, corruptStateError, RevisionCompactedError } from '../errors.ts';
+import { KEYS_PER_STEP } from './check-request.ts';
 import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
-import type { Setting } from './requests.ts';
-import { type Change, type Head, headBefore, isSingleKey, type KeyText, type Row, type Span } from './rows.ts';
+import type { ScannedPart, Setting } from './requests.ts';
+import {
+  type Change,
+  type Head,
+  headBefore,
+  isSingleKey,
+  isWithin,
+  type KeyText,
+  keyText,
+  type Row,
+  type Span,
+} from './rows.ts';
 import type { ReadTable, ReadTables, TableRange } from './tables.ts';
 
 /** The sweep continues at the change `[sweptRevision, sweptChanges]`. `period` is the latest period of any lease. */
@@ -32,16 +43,18 @@ export type Counters = readonly [
   period: number,
   sweptChanges: number,
   deletions: readonly DeferredDeletion[],
+  settingsVersion: number,
 ];
 
 /** As in etcd, an empty store has revision 1 and the first write creates revision 2. */
-const FIRST_COUNTERS: Counters = [1, -1, -1, 0, 0, []];
+const FIRST_COUNTERS: Counters = [1, -1, -1, 0, 0, [], 0];
 
 /** The version of the table layout. */
-export const LAYOUT = '4';
+export const LAYOUT = '5';
 
 export type LeaseRow = readonly [ttlMs: number, period: number];
 
+/** A lease as the store holds it. Only the leader knows when it expires. */
 export interface LeaseState {
   readonly lease: bigint;
   readonly ttlMs: number;
@@ -51,6 +64,12 @@ export interface LeaseState {
 
 export type PastKey = readonly [key: KeyText, revision: number];
 export type ChangeKey = readonly [revision: number, subRevision: number];
+
+/** A key and its head, or `undefined` if the key has rows but does not exist at the revision that is read. */
+export type VisitedKey = readonly [key: KeyText, head: Head | undefined];
+
+/** Seeking in `past` costs about as much as reading this many of its rows. */
+const ROWS_PER_SEEK = 8;
 
 export class StateReader {
   protected counters: Counters;
@@ -85,16 +104,26 @@ export class StateReader {
     return this.counters[5];
   }
 
+  /** The number of changes to all settings. */
+  get settingsVersion(): number {
+    return this.counters[6];
+  }
+
+  /** See `ReadTables`. */
+  get returnsCopies(): boolean {
+    return this.#tables.returnsCopies === true;
+  }
+
   get hasUnsweptHistory(): boolean {
     return this.counters[2] < this.compactRevision;
   }
 
   /** @throws CoordinationError `FUTURE_REVISION` or `COMPACTED` */
-  checkRevision(revision: number): void {
-    if (revision > this.revision) {
+  checkRevision(revision: number, current: number = this.revision): void {
+    if (revision > current) {
       throw new CoordinationError(
         'FUTURE_REVISION',
-        `revision ${revision} is a future revision; the current revision is ${this.revision}`,
+        `revision ${revision} is a future revision; the current revision is ${current}`,
       );
     }
     if (revision < this.compactRevision) {
@@ -127,22 +156,64 @@ export class StateReader {
     return [this.#change(modRevision, subRevision)[1] as Uint8Array, createRevision, modRevision, version, lease];
   }
 
-  /** Iterates in key order over the keys of a span as of a revision. */
-  *range(span: Span, revision: number = this.revision): IterableIterator<readonly [KeyText, Head]> {
+  /**
+   * Iterates in key order over the keys of a span as of a revision. It also yields the keys that it has to skip, so
+   * that the caller can bound its work.
+   */
+  visit(span: Span, revision: number = this.revision): Iterable<VisitedKey> {
     if (isSingleKey(span)) {
-      const head = this.get(span.from, revision);
-      if (head !== undefined) {
-        yield [span.from, head];
-      }
-      return;
+      return [[span.from, this.get(span.from, revision)]];
     }
     const rows =
       revision >= this.revision ? this.#keys.range(tableRange(span.from, span.to)) : this.#pastRange(span, revision);
-    for (const row of rows) {
-      if (!this.#isDeleted(row[0], row[1], revision)) {
-        yield row;
+    return this.deletions.length === 0 ? rows : this.#hideDeleted(rows, revision);
+  }
+
+  *#hideDeleted(rows: Iterable<VisitedKey>, revision: number): IterableIterator<VisitedKey> {
+    for (const [key, head] of rows) {
+      yield [key, head === undefined || this.#isDeleted(key, head, revision) ? undefined : head];
+    }
+  }
+
+  /** Like `visit` for the current revision. Of the scanned part, it yields only the keys that have changed since. */
+  *visitUnscanned(span: Span, scanned: ScannedPart | undefined): IterableIterator<VisitedKey> {
+    if (scanned === undefined || scanned.revision < this.compactRevision) {
+      yield* this.visit(span);
+      return;
+    }
+    const part = { from: span.from, to: keyText(scanned.key) };
+    const changed = new Set<KeyText>();
+    for (const [, [key]] of this.#changes.range({ from: [scanned.revision + 1, 0] })) {
+      if (isWithin(key, part)) {
+        changed.add(key);
       }
     }
+    for (const key of [...changed].sort()) {
+      yield [key, this.get(key)];
+    }
+    yield* this.visit({ from: part.to, to: span.to });
+  }
+
+  /**
+   * Counts the keys of a span without visiting them, by undoing the changes since `revision`. Returns `null` if there
+   * are too many of those for one step, or if a deletion is unfinished.
+   */
+  count(span: Span, revision: number): number | null {
+    if (this.deletions.length > 0 || this.revision - revision >= KEYS_PER_STEP) {
+      return null;
+    }
+    const later =
+      revision < this.revision ? [...this.#changes.range({ from: [revision + 1, 0], limit: KEYS_PER_STEP })] : [];
+    if (later.length === KEYS_PER_STEP) {
+      return null;
+    }
+    let count = this.#keys.count(tableRange(span.from, span.to));
+    for (const [, change] of later) {
+      if (isWithin(change[0], span)) {
+        count += Number(headBefore(change) !== undefined) - Number(change[1] !== null);
+      }
+    }
+    return count;
   }
 
   /**
@@ -191,25 +262,31 @@ export class StateReader {
     return row && { lease, ttlMs: row[0], period: row[1] };
   }
 
-  *leases(): IterableIterator<LeaseState> {
-    for (const [id, [ttlMs, period]] of this.#leases.range()) {
+  /** Iterates over the leases in the order of their unsigned IDs. */
+  *leases(after?: bigint): IterableIterator<LeaseState> {
+    for (const [id, [ttlMs, period]] of this.#leases.range(
+      after === undefined ? {} : { from: `${leaseText(after)}\0` },
+    )) {
       yield { lease: leaseOf(id), ttlMs, period };
     }
   }
 
-  /** Iterates over the keys that are attached to a lease, in key order. */
-  *leasedKeys(lease: bigint): IterableIterator<KeyText> {
-    for (const key of this.storedKeysOf(lease, '')) {
+  /** Iterates in key order over the keys that are attached to a lease. */
+  *leasedKeys(lease: bigint, from: KeyText = ''): IterableIterator<KeyText> {
+    for (const key of this.storedKeysOf(lease, { from })) {
       if (this.deletions.length === 0 || this.get(key) !== undefined) {
         yield key;
       }
     }
   }
 
-  /** Like `leasedKeys`, starting at `from` and including the keys of deferred deletions. */
-  protected *storedKeysOf(lease: bigint, from: KeyText): IterableIterator<KeyText> {
+  /** Like `leasedKeys`, including the keys of deferred deletions. */
+  protected *storedKeysOf(
+    lease: bigint,
+    { from = '', reverse = false }: TableRange<KeyText>,
+  ): IterableIterator<KeyText> {
     const id = leaseText(lease);
-    for (const [[, key]] of this.#leased.range({ from: [id, from], to: [`${id}\0`, ''] })) {
+    for (const [[, key]] of this.#leased.range({ from: [id, from], to: [`${id}\0`, ''], reverse })) {
       yield key;
     }
   }
@@ -236,41 +313,39 @@ export class StateReader {
     return head;
   }
 
-  *#pastRange(span: Span, revision: number): IterableIterator<readonly [KeyText, Head]> {
-    for (const [key, later] of this.#laterHeads(span, revision)) {
-      const head = this.#goBack(later, revision);
-      if (head !== undefined) {
-        yield [key, head];
-      }
-    }
-  }
-
-  /**
-   * Yields the starting head for `#goBack` of each key. Merges `keys` and `past`, since a key may be in either or both.
-   */
-  *#laterHeads({ from, to }: Span, revision: number): IterableIterator<readonly [KeyText, Head | undefined]> {
+  /** Merges `keys` and `past`, since a key may be in either or both. */
+  *#pastRange({ from, to }: Span, revision: number): IterableIterator<VisitedKey> {
+    const pastFrom = (first: PastKey) => this.#past.range(tableRange<PastKey>(first, to === null ? null : [to, 0]));
     const current = this.#keys.range(tableRange(from, to));
-    let now = current.next();
-    let lastKey: KeyText | null = null;
-    const past = this.#past.range(tableRange<PastKey>([from, 0], to === null ? null : [to, 0]));
-    for (const [[key, until], subRevision] of past) {
-      // Yield these keys first, so that a reader with a limit does not have to scan `past` for a relevant row.
-      for (; now.done !== true && now.value[0] < key; now = current.next()) {
-        yield now.value;
+    let past = pastFrom([from, 0]);
+    let now = nextOf(current);
+    let old = nextOf(past);
+    while (now !== undefined || old !== undefined) {
+      const key = now !== undefined && (old === undefined || now[0] <= old[0][0]) ? now[0] : (old?.[0][0] ?? '');
+      let later: Head | undefined;
+      if (now?.[0] === key) {
+        later = now[1];
+        now = nextOf(current);
       }
-      if (until <= revision || key === lastKey) {
-        continue;
+      let isFound = false;
+      for (let count = 1; old?.[0][0] === key; count += 1, old = nextOf(past)) {
+        if (!isFound && old[0][1] > revision) {
+          isFound = true;
+          later = headBefore(this.#change(old[0][1], old[1]));
+        }
+        if (count % ROWS_PER_SEEK === 0) {
+          past.return?.();
+          past = pastFrom([key, isFound ? Number.MAX_VALUE : revision + 1]);
+        }
       }
-      lastKey = key;
-      if (now.done !== true && now.value[0] === key) {
-        now = current.next();
-      }
-      yield [key, headBefore(this.#change(until, subRevision))];
-    }
-    for (; now.done !== true; now = current.next()) {
-      yield now.value;
+      yield [key, this.#goBack(later, revision)];
     }
   }
+}
+
+function nextOf<T>(items: Iterator<T>): T | undefined {
+  const next = items.next();
+  return next.done === true ? undefined : next.value;
 }
 
 /** True if the tables were written with another `LAYOUT`. Reading them would return wrong history. */
@@ -289,4 +364,14 @@ export function leaseText(lease: bigint): string {
 
 function leaseOf(text: string): bigint {
   return BigInt.asIntN(64, BigInt(`0x${text}`));
+}
+
+export function firstOf<T>(items: Iterable<T>, count: number): readonly T[] {
+  const first: T[] = [];
+  for (const item of items) {
+    if (first.push(item) >= count) {
+      break;
+    }
+  }
+  return first;
 }

@@ -10,11 +10,15 @@ export interface TableRange<Key extends TableKey> {
   readonly to?: Key;
   /** The maximum number of rows. */
   readonly limit?: number;
+  /** Iterates in descending order. */
+  readonly reverse?: boolean;
 }
 
 export interface ReadTable<Key extends TableKey, Value> {
   get(key: Key): Value | undefined;
-  /** Iterates in ascending order over the rows as of the call. Later writes are not visible. */
+  /** Counts rows without reading them. */
+  count(range: Pick<TableRange<Key>, 'from' | 'to'>): number;
+  /** Iterates in key order over the rows as of the call. Later writes are not visible. */
   range(range?: TableRange<Key>): IterableIterator<readonly [Key, Value]>;
 }
 
@@ -25,6 +29,8 @@ export interface Table<Key extends TableKey, Value> extends ReadTable<Key, Value
 }
 
 export interface ReadTables {
+  /** True if every read returns a new copy of the value, which the caller may keep. */
+  readonly returnsCopies?: boolean;
   table<Key extends TableKey, Value>(name: string): ReadTable<Key, Value>;
 }
 

@@ -4,15 +4,15 @@
 const SLACK = 32;
 
 export class TopK<T> {
-  readonly #order: (left: T, right: T) => number;
+  readonly #order: ((left: T, right: T) => number) | null;
   readonly #limit: number;
   #buffer: T[] = [];
   #count = 0;
   /** The last of the best `limit` items so far. An item that does not sort before it can be dropped. */
   #last: T | undefined;
 
-  /** The selection is stable. `limit` must be at least 1. */
-  constructor(order: (left: T, right: T) => number, limit: number) {
+  /** The selection is stable. Without an order, the items stay as they were added. `limit` must be at least 1. */
+  constructor(order: ((left: T, right: T) => number) | null, limit: number) {
     this.#order = order;
     this.#limit = limit;
   }
@@ -24,7 +24,7 @@ export class TopK<T> {
 
   add(item: T): void {
     this.#count += 1;
-    if (this.#last !== undefined && this.#order(item, this.#last) >= 0) {
+    if (this.#last !== undefined && (this.#order?.(item, this.#last) ?? 0) >= 0) {
       return;
     }
     this.#buffer.push(item);
@@ -37,6 +37,6 @@ export class TopK<T> {
 
   /** Returns at most `limit` items, sorted. */
   take(): T[] {
-    return this.#buffer.sort(this.#order).slice(0, this.#limit);
+    return (this.#order === null ? this.#buffer : this.#buffer.sort(this.#order)).slice(0, this.#limit);
   }
 }

@@ -6,6 +6,7 @@
  * never expires earlier than its holder expects.
  */
 import type { CallOptions, Logger, ProposeOptions, RaftMetrics } from 'zlayer-consensus';
+import { KEYS_PER_STEP } from '../core/check-request.ts';
 import type { Request, Response } from '../core/requests.ts';
 import type { LeaseState } from '../core/state.ts';
 import { FailureLog } from '../retry-policy.ts';
@@ -44,6 +45,14 @@ const CHECK_INTERVAL_MS = 500;
  */
 const REVOCATIONS_MAX = 256;
 
+/** The number of leases whose expiry is checked in one turn of the event loop. */
+const CHECKS_PER_STEP = 50_000;
+
+/** The leases that have not been read from the state yet: those after this ID, or all. */
+interface Unloaded {
+  readonly after: bigint | undefined;
+}
+
 export class LeaseClock implements LeaseTracker {
   readonly #deps: LeaseClockDeps;
   readonly #failures: FailureLog;
@@ -53,6 +62,9 @@ export class LeaseClock implements LeaseTracker {
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
   /** All leases. Every node tracks them, but only the leader's expiry times are used. */
   readonly #leases = new Map<bigint, TrackedLease>();
+  #unloaded: Unloaded | null = null;
+  /** The position of an expiry check that has not reached the last lease yet. */
+  #unchecked: Iterator<readonly [bigint, TrackedLease], undefined> | null = null;
   #revocationsInFlight = 0;
   /** True if expired leases were skipped because too many revocations were in flight. */
   #isBehind = false;
@@ -65,11 +77,10 @@ export class LeaseClock implements LeaseTracker {
     this.#tick();
   }
 
-  reset(leases: readonly LeaseState[]): void {
+  reset(): void {
     this.#leases.clear();
-    for (const state of leases) {
-      this.#restart(state.lease, state);
-    }
+    this.#unloaded = { after: undefined };
+    this.#loadMore(this.#unloaded);
   }
 
   change(lease: bigint, state: LeaseState | undefined): void {
@@ -100,7 +111,7 @@ export class LeaseClock implements LeaseTracker {
       return null;
     }
     return leases.filter((lease) => {
-      const tracked = this.#leases.get(lease);
+      const tracked = this.#find(lease);
       if (tracked === undefined || tracked.revokingTerm === term) {
         return false;
       }
@@ -113,8 +124,38 @@ export class LeaseClock implements LeaseTracker {
   leftMs(lease: bigint): number | null {
     // Restart the TTLs first if this node has become the leader since the last check.
     this.#leadingTerm();
-    const tracked = this.#leases.get(lease);
+    const tracked = this.#find(lease);
     return tracked === undefined ? null : Math.max(0, this.#expiresAtMs(tracked) - this.#deps.clock.nowMs());
+  }
+
+  /** Also finds a lease that has not been loaded yet. */
+  #find(lease: bigint): TrackedLease | undefined {
+    if (this.#unloaded !== null && !this.#leases.has(lease)) {
+      this.change(lease, this.#deps.state.lease(lease));
+    }
+    return this.#leases.get(lease);
+  }
+
+  /** Loads the leases in steps. The TTL of each starts when it is loaded, which is never too early. */
+  #loadMore(position: Unloaded): void {
+    const { node, state, timers } = this.#deps;
+    if (position !== this.#unloaded || node.metrics().stopped !== null) {
+      return;
+    }
+    try {
+      const leases = state.leases(position.after, KEYS_PER_STEP);
+      for (const each of leases) {
+        this.change(each.lease, each);
+      }
+      const next = leases.length < KEYS_PER_STEP ? null : { after: leases.at(-1)?.lease };
+      this.#unloaded = next;
+      if (next !== null) {
+        timers.scheduleImmediate(() => this.#loadMore(next));
+      }
+    } catch (error) {
+      this.#failures.failed(error);
+      timers.setTimer(CHECK_INTERVAL_MS, () => this.#loadMore(position));
+    }
   }
 
   #restart(lease: bigint, { ttlMs, period }: Pick<TrackedLease, 'ttlMs' | 'period'>): void {
@@ -139,18 +180,27 @@ export class LeaseClock implements LeaseTracker {
     this.#isBehind = false;
     const term = this.#leadingTerm();
     if (term === null) {
+      this.#unchecked = null;
       return;
     }
     const nowMs = this.#deps.clock.nowMs();
-    for (const [lease, tracked] of this.#leases) {
+    this.#unchecked ??= this.#leases.entries();
+    for (let count = 0; count < CHECKS_PER_STEP; count += 1) {
+      if (this.#revocationsInFlight === REVOCATIONS_MAX) {
+        this.#isBehind = true;
+        return;
+      }
+      const { value } = this.#unchecked.next();
+      if (value === undefined) {
+        this.#unchecked = null;
+        return;
+      }
+      const [lease, tracked] = value;
       if (this.#expiresAtMs(tracked) <= nowMs && tracked.proposedTerm !== term) {
-        if (this.#revocationsInFlight === REVOCATIONS_MAX) {
-          this.#isBehind = true;
-          return;
-        }
         void this.#revoke(lease, tracked, term);
       }
     }
+    this.#deps.timers.scheduleImmediate(() => this.#unchecked && this.#revokeExpired());
   }
 
   /** Returns the term if this node is the leader, and restarts all TTLs when that term is new. */

@@ -24,19 +24,21 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from '../core/requests.ts';
-import { keyBytes } from '../core/rows.ts';
+import { keyBytes, keyText } from '../core/rows.ts';
 import { readTransaction } from '../core/run-operation.ts';
 import { runRange } from '../core/run-range.ts';
-import { hasOtherLayout, type LeaseState, StateReader } from '../core/state.ts';
+import { firstOf, hasOtherLayout, type LeaseState, StateReader } from '../core/state.ts';
+import { Cursor, inOneStep } from '../core/steps.ts';
 import type { ReadTables, Tables } from '../core/tables.ts';
 import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
 import { ChangeFeed, type Watch, type WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
+import { StepwiseReader } from './stepwise-reader.ts';
 
 /** Receives every change to the set of leases. */
 export interface LeaseTracker {
-  /** Replaces all known leases, at the start and after a snapshot is installed. */
-  reset(leases: readonly LeaseState[]): void;
+  /** Reports that any lease may have changed: at the start, and after a snapshot is installed. */
+  reset(): void;
   /** Reports a grant or renewal, or a revocation if `state` is `undefined`. Called during `apply`; must not throw. */
   change(lease: bigint, state: LeaseState | undefined): void;
 }
@@ -66,23 +68,27 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly isDurable: boolean;
   readonly snapshotFormat: SnapshotFormat;
   readonly records?: NonNullable<TablesMachine['records']>;
+  /** Reads of any size that do not hold the event loop. */
+  readonly stepwise: StepwiseReader;
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;
   /** The settings that were read since they last changed. A server may need them for every request. */
   readonly #settings = new Map<string, Setting>();
+  #settingsVersion: number | null = null;
   #leaseTracker: LeaseTracker | null = null;
   /** Set while a recovery is applied. Only then may a compaction name a future revision, to which the store skips. */
   #bumpRevision: number | undefined;
 
   constructor(makeMachine: (apply: Apply) => TablesMachine, { timers }: Pick<Ports, 'timers'> = SYSTEM_PORTS) {
     this.#feed = new ChangeFeed({ timers, readState: (read) => this.#read(read) });
+    this.stepwise = new StepwiseReader({ timers, readState: (read) => this.#read(read) });
     const onApplied: OnApplied = (applied, request, response) => {
       if (request.type === 'import') {
         // The revision jumps, so watchers must find out that theirs is compacted.
         this.#feed.interrupt();
       }
       if (request.type === 'setting') {
-        this.#settings.clear();
+        this.#forgetSettings();
       }
       this.#feed.onApplied(applied, response);
       for (const lease of leasesIn(request)) {
@@ -126,7 +132,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   /** Like `range`, for a transaction that only compares and reads and therefore needs no log entry. */
   readTransaction(request: TransactionRequest): TransactionResponse {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
-    return this.#read((state) => readTransaction(state, request));
+    return this.#read((state) => inOneStep(readTransaction(new Cursor(state), request, state.revision)));
   }
 
   /** The current revision and the oldest retained revision on this node. */
@@ -144,14 +150,14 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#read((state) => state.lease(lease));
   }
 
-  /** Returns all leases in the local state, ordered by unsigned ID. */
-  leases(): readonly LeaseState[] {
-    return this.#read((state) => [...state.leases()]);
+  /** Returns up to `limit` leases of the local state, ordered by unsigned ID and starting after the ID `after`. */
+  leases(after?: bigint, limit: number = Number.POSITIVE_INFINITY): readonly LeaseState[] {
+    return this.#read((state) => firstOf(state.leases(after), limit));
   }
 
-  /** Returns the keys that are attached to a lease, in key order. */
-  leasedKeys(lease: bigint): readonly Uint8Array[] {
-    return this.#read((state) => Array.from(state.leasedKeys(lease), keyBytes));
+  /** Returns up to `limit` keys that are attached to a lease, in key order and starting at the key `from`. */
+  leasedKeys(lease: bigint, from?: Uint8Array, limit: number = Number.POSITIVE_INFINITY): readonly Uint8Array[] {
+    return this.#read((state) => firstOf(state.leasedKeys(lease, from && keyText(from)), limit).map(keyBytes));
   }
 
   /** True while a deferred deletion needs further `SweepRequest`s. See `DeleteRequest.keysPerStep`. */
@@ -179,13 +185,19 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return setting;
   }
 
+  /** The number of changes to all settings in the local state, from a cache. See `SingleRequest`. */
+  get settingsVersion(): number {
+    this.#settingsVersion ??= this.#read((state) => state.settingsVersion);
+    return this.#settingsVersion;
+  }
+
   /** Registers the only tracker. A second one would not see the first one's renewals and would expire live leases. */
   trackLeases(tracker: LeaseTracker): void {
     if (this.#leaseTracker !== null) {
       throw new TypeError('`coordinate` was already called for this node; share the object that it returned');
     }
     this.#leaseTracker = tracker;
-    this.#resetLeases();
+    tracker.reset();
   }
 
   /**
@@ -201,7 +213,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
 
   async open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState | undefined> {
     this.#feed.open();
-    this.#settings.clear();
+    this.#forgetSettings();
     const applied = await this.#machine.open(identity, options);
     this.#requireLayout();
     return applied ?? undefined;
@@ -228,9 +240,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.#machine.restore(meta, codecId, chunks);
     this.#requireLayout();
-    this.#settings.clear();
+    this.#forgetSettings();
     this.#feed.interrupt();
-    this.#resetLeases();
+    this.#leaseTracker?.reset();
   }
 
   close(): Promise<void> {
@@ -248,8 +260,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     }
   }
 
-  #resetLeases(): void {
-    this.#leaseTracker?.reset(this.#read((state) => [...state.leases()]));
+  #forgetSettings(): void {
+    this.#settings.clear();
+    this.#settingsVersion = null;
   }
 
   #read<T>(read: (state: StateReader) => T): T {

@@ -19,7 +19,7 @@ class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesM
   }
 
   readTables<T>(read: (tables: ReadTables) => T): T {
-    return this.read(read);
+    return this.read((transaction) => read({ table: (name) => transaction.table(name), returnsCopies: true }));
   }
 }
 

@@ -40,6 +40,7 @@ export class MemoryTables implements Tables {
     return {
       // The casts are safe: a table returns the keys and values that were put into it.
       get: (key) => tree.get(key) as Value | undefined,
+      count: (range) => countRows(tree, range),
       range: (range = {}) => scan(tree.clone(), range) as IterableIterator<readonly [Key, Value]>,
       put: (key, value) => void tree.set(key, value),
       remove: (key) => void tree.delete(key),
@@ -61,13 +62,23 @@ export class MemoryTables implements Tables {
   }
 }
 
+function countRows(tree: Tree, { from = tree.minKey(), to }: TableRange<TableKey>): number {
+  const end = to ?? tree.maxKey();
+  return from === undefined || end === undefined || compareKeys(from, end) > 0
+    ? 0
+    : tree.forRange(from, end, to === undefined);
+}
+
 function* scan(
   tree: Tree,
-  { from, to, limit = Number.POSITIVE_INFINITY }: TableRange<TableKey>,
+  { from, to, limit = Number.POSITIVE_INFINITY, reverse = false }: TableRange<TableKey>,
 ): IterableIterator<Row> {
+  const isBeyond = reverse
+    ? (key: TableKey) => from !== undefined && compareKeys(key, from) < 0
+    : (key: TableKey) => to !== undefined && compareKeys(key, to) >= 0;
   let count = 0;
-  for (const row of tree.entries(from)) {
-    if (count >= limit || (to !== undefined && compareKeys(row[0], to) >= 0)) {
+  for (const row of reverse ? tree.entriesReversed(to, undefined, to !== undefined) : tree.entries(from)) {
+    if (count >= limit || isBeyond(row[0])) {
       return;
     }
     count += 1;

@@ -4,7 +4,7 @@
  * block the node.
  */
 import type { Change } from '../core/rows.ts';
-import type { StateReader } from '../core/state.ts';
+import type { ChangeKey, StateReader } from '../core/state.ts';
 import { RevisionCompactedError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { Watcher } from './watcher.ts';
@@ -25,10 +25,8 @@ export class CatchUpReader {
   readonly #onCurrent: (watcher: Watcher) => void;
   /** In the order in which they will be served. */
   readonly #behind = new Set<Watcher>();
-  /** The watchers whose next revision is that of an unfinished deletion. */
+  /** The watchers that have read all changes of an unfinished deletion so far, and need more of them. */
   readonly #waiting = new Set<Watcher>();
-  /** The changes that were read so far, of revisions that take more than one tick to read. */
-  readonly #partial = new Map<number, Change[]>();
   #isScheduled = false;
 
   /**
@@ -97,9 +95,6 @@ export class CatchUpReader {
           watcher.fail(error);
         }
       }
-      if (this.#behind.size === 0) {
-        this.#partial.clear();
-      }
       this.#schedule();
     });
   }
@@ -107,8 +102,9 @@ export class CatchUpReader {
   /** Removes the longest-waiting watcher and all watchers that are close enough to share a chunk with it. */
   #takeNext(): readonly Watcher[] {
     const [first] = this.#behind;
-    const isNear = ({ nextRevision }: Watcher): boolean =>
-      Math.abs(nextRevision - (first?.nextRevision ?? 0)) < KEYS_PER_TICK;
+    const isNear = ({ nextRevision, nextChange }: Watcher): boolean =>
+      nextChange === first?.nextChange &&
+      Math.abs(nextRevision - first.nextRevision) < (nextChange === 0 ? KEYS_PER_TICK : 1);
     const served = [...this.#behind].filter(isNear);
     for (const watcher of served) {
       this.#behind.delete(watcher);
@@ -127,55 +123,60 @@ export class CatchUpReader {
         fromRevision = Math.min(fromRevision, watcher.nextRevision);
       }
     }
-    const nextRevision = index.size === 0 ? 0 : this.#offerFrom(fromRevision, state, index);
+    const nextChange = served[0]?.nextChange ?? 0;
+    if (index.size > 0 && (nextChange > 0 || isUnfinished(state, fromRevision) || isLarge(state, fromRevision))) {
+      this.#offerPart(state, [fromRevision, nextChange], index);
+      return;
+    }
+    const nextRevision = index.size === 0 ? 0 : offerFrom(fromRevision, state, index);
     for (const watcher of index.clear()) {
       watcher.skipTo(nextRevision);
-      if (nextRevision > state.revision) {
-        this.#onCurrent(watcher);
-      } else if (isUnfinished(state, watcher.nextRevision)) {
-        this.#waiting.add(watcher);
-      } else {
-        this.#behind.add(watcher);
-      }
+      this.#continue(watcher, state);
     }
   }
 
-  /** Offers one chunk of history. Returns the first revision that was not offered. */
-  #offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex): number {
-    if (isUnfinished(state, fromRevision)) {
-      return fromRevision;
+  /** Offers the next changes of a large or unfinished revision. */
+  #offerPart(state: StateReader, [revision, nextChange]: ChangeKey, index: WatcherIndex): void {
+    for (const watcher of index.clear(({ nextRevision }) => nextRevision > revision)) {
+      this.#behind.add(watcher);
     }
-    if (this.#partial.has(fromRevision)) {
-      return this.#offerLarge(fromRevision, state, index);
-    }
-    let keyCount = 0;
-    for (const [revision, changes] of state.history(fromRevision, KEYS_PER_TICK)) {
-      if (keyCount >= KEYS_PER_TICK || index.size === 0 || isUnfinished(state, revision)) {
-        return revision;
-      }
+    const changes = state.changesBy(revision, nextChange, KEYS_PER_TICK);
+    index.offerPart(state, changes);
+    for (const watcher of index.clear()) {
       if (changes.length === KEYS_PER_TICK) {
-        this.#partial.set(revision, this.#partial.get(revision) ?? [...changes]);
-        return revision;
+        this.#behind.add(watcher);
+      } else if (watcher.mustWaitFor(revision, state.deletions)) {
+        this.#waiting.add(watcher);
+      } else if (watcher.endParts()) {
+        this.#continue(watcher, state);
       }
-      keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;
     }
-    return state.revision + 1;
   }
 
-  /**
-   * Reads more of a large revision, and offers it once it is complete. Returns the first revision that was not offered.
-   */
-  #offerLarge(revision: number, state: StateReader, index: WatcherIndex): number {
-    const changes = this.#partial.get(revision) ?? [];
-    const more = state.changesBy(revision, changes.length, KEYS_PER_TICK);
-    changes.push(...more);
-    if (more.length === KEYS_PER_TICK) {
+  #continue(watcher: Watcher, state: StateReader): void {
+    if (watcher.nextRevision > state.revision) {
+      this.#onCurrent(watcher);
+    } else {
+      this.#behind.add(watcher);
+    }
+  }
+}
+
+/** Offers one chunk of history. Returns the first revision that was not offered. */
+function offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex): number {
+  let keyCount = 0;
+  for (const [revision, changes] of state.history(fromRevision, KEYS_PER_TICK)) {
+    const needsParts = changes.length === KEYS_PER_TICK || isUnfinished(state, revision);
+    if (keyCount >= KEYS_PER_TICK || index.size === 0 || needsParts) {
       return revision;
     }
-    this.#partial.delete(revision);
-    index.offer(state, revision, changes);
-    return revision + 1;
+    keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;
   }
+  return state.revision + 1;
+}
+
+function isLarge(state: StateReader, revision: number): boolean {
+  return state.changesBy(revision, KEYS_PER_TICK - 1, 1).length > 0;
 }
 
 function isUnfinished({ deletions }: StateReader, revision: number): boolean {

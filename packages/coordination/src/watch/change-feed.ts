@@ -108,10 +108,11 @@ export class ChangeFeed {
       return;
     }
     if (state.deletions.at(-1)?.revision === revision) {
-      // Most changes of this revision do not exist yet. The watchers wait for them in the history.
-      this.interrupt();
-      this.#appliedRevision = revision;
-      return;
+      // The watchers of the keys that have no change yet wait for them in the history.
+      for (const watcher of this.#synced.clear((each) => each.mustWaitFor(revision, state.deletions))) {
+        watcher.skipTo(revision);
+        watcher.wake();
+      }
     }
     try {
       this.#synced.offer(state, revision, state.changesBy(revision));

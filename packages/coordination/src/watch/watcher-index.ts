@@ -44,9 +44,9 @@ export class WatcherIndex {
     }
   }
 
-  /** Removes and returns all watchers. */
-  clear(): readonly Watcher[] {
-    const all = [...this.#all];
+  /** Removes and returns all watchers, or those that `select` accepts. */
+  clear(select: (watcher: Watcher) => boolean = () => true): readonly Watcher[] {
+    const all = [...this.#all].filter(select);
     for (const watcher of all) {
       this.delete(watcher);
     }
@@ -63,6 +63,15 @@ export class WatcherIndex {
       }
     }
     return affected.size;
+  }
+
+  /** Offers a part of their next revision to all watchers. */
+  offerPart(state: Pick<StateReader, 'rowOf'>, changes: readonly Change[]): void {
+    const rowOf = memoizeRows(state);
+    const affected = this.affectedBy(changes);
+    for (const watcher of this.#all) {
+      watcher.offerPart(changes.length, affected.get(watcher) ?? [], rowOf);
+    }
   }
 
   /** Maps each watcher that may be affected to the changes that may match it. */

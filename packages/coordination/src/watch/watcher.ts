@@ -1,4 +1,5 @@
 /** The state of one watch: its position in the history and its queue of undelivered events. */
+import type { DeferredDeletion } from '../core/deferred-deletion.ts';
 import type { KeyRange, KeyValue } from '../core/requests.ts';
 import {
   type Change,
@@ -10,6 +11,7 @@ import {
   type KeyText,
   keyBytes,
   keyValueOf,
+  overlaps,
   type Row,
   rowAfter,
   type Span,
@@ -58,7 +60,9 @@ interface KeyChange {
 
 interface QueuedRevision {
   readonly revision: number;
-  readonly changes: readonly KeyChange[];
+  readonly bytes: number;
+  /** Copies the keys and values, which watchers share until then. */
+  readonly events: () => readonly KeyEvent[];
 }
 
 /** The changes that can match a watcher: those of one key, of a prefix, or any. */
@@ -75,6 +79,8 @@ export class Watcher {
   readonly #queue: QueuedRevision[] = [];
   #queuedBytes = 0;
   #nextRevision: number;
+  /** The part of the next revision that has been offered, if it is offered in parts. */
+  #partial: { changeCount: number; bytes: number; readonly events: KeyEvent[] } | null = null;
   #wake: (() => void) | null = null;
   #failure: { readonly error: unknown } | null = null;
   #isEnded = false;
@@ -89,6 +95,17 @@ export class Watcher {
   /** The next revision to offer. All matching events before it have been queued. */
   get nextRevision(): number {
     return this.#nextRevision;
+  }
+
+  /** The sub-revision of the next change to offer. */
+  get nextChange(): number {
+    return this.#partial?.changeCount ?? 0;
+  }
+
+  /** True if the revision still lacks changes that may match. */
+  mustWaitFor(revision: number, deletions: readonly DeferredDeletion[]): boolean {
+    const isWanted = revision >= this.#nextRevision && this.#request.only !== 'put';
+    return isWanted && deletions.some((each) => each.revision === revision && overlaps(each.span, this.#span));
   }
 
   /** True if the reader has emptied the queue and is waiting for more. */
@@ -125,24 +142,35 @@ export class Watcher {
       return true;
     }
     this.#nextRevision = revision;
-    const { only, withPrevious = false } = this.#request;
-    const changes = all
-      .filter(([key, value]) => isWithin(key, this.#span) && only !== (value === null ? 'put' : 'delete'))
-      .map((change) => {
-        const before = withPrevious ? headBefore(change) : undefined;
-        return { key: change[0], before: before && rowOf(before), after: rowAfter(change, revision) };
-      });
-    const isProgress = this.#request.withProgress === true && revision % PROGRESS_REVISIONS === 0;
-    if (changes.length > 0 || isProgress) {
-      if (this.#queue.length >= QUEUED_REVISIONS_MAX || this.#queuedBytes >= QUEUED_BYTES_MAX) {
+    const changes = this.#matching(all, rowOf);
+    if (changes.length > 0 || this.#isProgressDue) {
+      if (this.#isFull) {
         return false;
       }
-      this.#queue.push({ revision, changes });
-      this.#queuedBytes += sizeOf(changes);
-      this.wake();
+      this.#enqueue(sizeOf(changes), () => changes.map(eventOf));
     }
     this.#nextRevision = revision + 1;
     return true;
+  }
+
+  /** Offers the next `changeCount` changes of the next revision, of which only `own` may match. */
+  offerPart(changeCount: number, own: readonly Change[], rowOf: (head: Head) => Row): void {
+    const changes = this.#matching(own, rowOf);
+    this.#partial ??= { changeCount: 0, bytes: 0, events: [] };
+    this.#partial.changeCount += changeCount;
+    this.#partial.bytes += sizeOf(changes);
+    this.#partial.events.push(...changes.map(eventOf));
+  }
+
+  /** Queues the revision that was offered in parts. Returns `false` if the queue is full afterwards. */
+  endParts(): boolean {
+    const { bytes = 0, events = [] } = this.#partial ?? {};
+    if (events.length > 0 || this.#isProgressDue) {
+      this.#enqueue(bytes, () => events);
+    }
+    this.#partial = null;
+    this.#nextRevision += 1;
+    return !this.#isFull;
   }
 
   take(newestRevision: number): WatchedRevision | null {
@@ -153,9 +181,8 @@ export class Watcher {
     if (next === undefined) {
       return null;
     }
-    const { revision, changes } = next;
-    this.#queuedBytes -= sizeOf(changes);
-    return { revision, newestRevision, events: changes.map((change) => this.#eventOf(change)) };
+    this.#queuedBytes -= next.bytes;
+    return { revision: next.revision, newestRevision, events: next.events() };
   }
 
   /** Resolves when the queue is not empty, or at the next `wake`. */
@@ -173,13 +200,38 @@ export class Watcher {
     this.#wake = null;
   }
 
-  #eventOf({ key, before, after }: KeyChange): KeyEvent {
-    const previous = before === undefined ? null : keyValueOf(key, before);
-    if (after === undefined) {
-      return { type: 'delete', key: keyBytes(key), previous };
-    }
-    return { type: 'put', keyValue: keyValueOf(key, after), previous };
+  get #isFull(): boolean {
+    return this.#queue.length >= QUEUED_REVISIONS_MAX || this.#queuedBytes >= QUEUED_BYTES_MAX;
   }
+
+  get #isProgressDue(): boolean {
+    return this.#request.withProgress === true && this.#nextRevision % PROGRESS_REVISIONS === 0;
+  }
+
+  /** Selects from the changes of the next revision. */
+  #matching(all: readonly Change[], rowOf: (head: Head) => Row): readonly KeyChange[] {
+    const { only, withPrevious = false } = this.#request;
+    return all
+      .filter(([key, value]) => isWithin(key, this.#span) && only !== (value === null ? 'put' : 'delete'))
+      .map((change) => {
+        const before = withPrevious ? headBefore(change) : undefined;
+        return { key: change[0], before: before && rowOf(before), after: rowAfter(change, this.#nextRevision) };
+      });
+  }
+
+  #enqueue(bytes: number, events: QueuedRevision['events']): void {
+    this.#queue.push({ revision: this.#nextRevision, bytes, events });
+    this.#queuedBytes += bytes;
+    this.wake();
+  }
+}
+
+function eventOf({ key, before, after }: KeyChange): KeyEvent {
+  const previous = before === undefined ? null : keyValueOf(key, before);
+  if (after === undefined) {
+    return { type: 'delete', key: keyBytes(key), previous };
+  }
+  return { type: 'put', keyValue: keyValueOf(key, after), previous };
 }
 
 function scopeOf(span: Span, { withProgress }: WatchRequest): WatchScope {

@@ -166,8 +166,8 @@ describe('ranges', () => {
     }
     let reads = 0;
     class WatchedReader extends StateReader {
-      override *range(...given: Parameters<StateReader['range']>): ReturnType<StateReader['range']> {
-        for (const each of super.range(...given)) {
+      override *visit(...given: Parameters<StateReader['visit']>): ReturnType<StateReader['visit']> {
+        for (const each of super.visit(...given)) {
           reads += 1;
           yield each;
         }

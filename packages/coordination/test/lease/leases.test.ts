@@ -401,3 +401,24 @@ test('a new leader restarts all TTLs without a pass over the leases', async (t) 
   assert.equal(node.clock.leftMs(LEASE), TTL_MS);
   assert.equal(mock.callCount(), 2);
 });
+
+test('loads many leases in steps, and renews and expires those that it has not loaded yet', async (t) => {
+  const machine = await Machine.open(backends.memory());
+  t.after(() => machine.end());
+  const ids = Array.from({ length: 2500 }, (_, index) => BigInt(index + 1));
+  const grants = ids.map((lease) => ({ type: 'grant', lease, ttlMs: lease > 2498n ? 1000 : 60_000 }) as const);
+  await machine.apply({ type: 'batch', requests: grants });
+  const pages = t.mock.method(machine.state, 'leases');
+  const node = new FakeNode(machine);
+  node.lead(true);
+  assert.deepEqual(await node.clock.renew([2500n, 2501n], {}), [2500n]);
+  assert.deepEqual(
+    pages.mock.calls.map(({ result }) => result?.length),
+    [1000],
+  );
+  await node.advance(2000);
+  assert.deepEqual(
+    machine.state.leases().map(({ lease }) => lease),
+    ids.slice(0, 2498),
+  );
+});

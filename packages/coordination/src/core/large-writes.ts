@@ -1,0 +1,97 @@
+/**
+ * The reads that belong to a large write, which its proposer does in steps so that no node has to do them while it
+ * applies the write: scanning its ranges beforehand, and reading its deferred results afterwards.
+ */
+import type { Comparison, DeleteRequest, KeyRange, Operation, OperationResponse } from './requests.ts';
+import { type Head, isSingleKey, isWithin, type KeyText, keyBytes, type Span, spanOf } from './rows.ts';
+import { holdsFor } from './run-operation.ts';
+import { type Part, readRange } from './run-range.ts';
+import type { Cursor, Steps } from './steps.ts';
+
+/** Returns the operation with a `ScannedPart` for each comparison and delete that would visit many keys in vain. */
+export function* withScannedParts(cursor: Cursor, operation: Operation, revision: number): Steps<Operation> {
+  if (operation.type === 'delete') {
+    return yield* withScannedPart(cursor, operation, revision, () => false);
+  }
+  if (operation.type !== 'transaction') {
+    return operation;
+  }
+  const scanned = { ...operation, compare: [] as Comparison[], success: [] as Operation[], failure: [] as Operation[] };
+  for (const each of operation.compare) {
+    scanned.compare.push(yield* withScannedPart(cursor, each, revision, (head) => holdsFor(cursor.state, head, each)));
+  }
+  for (const branch of ['success', 'failure'] as const) {
+    for (const each of operation[branch]) {
+      scanned[branch].push(yield* withScannedParts(cursor, each, revision));
+    }
+  }
+  return scanned;
+}
+
+function* withScannedPart<Range extends Comparison | DeleteRequest>(
+  cursor: Cursor,
+  range: Range,
+  revision: number,
+  canSkip: (head: Head) => boolean,
+): Steps<Range> {
+  const span = spanOf(range);
+  if (isSingleKey(span)) {
+    return range;
+  }
+  const { resumedAt } = yield* cursor.scan(span, revision, (_key, head) => canSkip(head));
+  // What follows the last pause fits into one step.
+  return resumedAt === span.from ? range : { ...range, scanned: { revision, key: keyBytes(resumedAt) } };
+}
+
+/**
+ * Returns the response to an applied operation with its deferred results.
+ * @param written The keys that the earlier operations of the same transaction have changed. It is extended.
+ * @throws RevisionCompactedError if the revision before the operation is compacted
+ */
+export function* withDeferredResults(
+  cursor: Cursor,
+  operation: Operation,
+  response: OperationResponse,
+  written: Span[] = [],
+): Steps<OperationResponse> {
+  const { revision } = response;
+  if (operation.type === 'transaction' && response.type === 'transaction') {
+    const responses: OperationResponse[] = [];
+    for (const [index, each] of (response.succeeded ? operation.success : operation.failure).entries()) {
+      // Safe: there is one response for each operation that ran.
+      responses.push(yield* withDeferredResults(cursor, each, response.responses[index] as OperationResponse, written));
+    }
+    return { ...response, responses };
+  }
+  if (operation.type === 'range' && 'isDeferred' in response) {
+    const isPlain = written.length === 0 || Boolean(operation.revision);
+    return yield* readRange(cursor, operation, revision, isPlain ? undefined : partsOf(operation, written, revision));
+  }
+  if (operation.type === 'delete' && 'isDeferred' in response) {
+    const range = { ...operation, type: 'range', withCount: true, isCountOnly: !operation.withPrevious } as const;
+    const { count, keyValues } = yield* readRange(cursor, range, revision, partsOf(operation, written, revision));
+    written.push(spanOf(operation));
+    return { type: 'delete', revision, deleted: count ?? 0, previous: keyValues };
+  }
+  if (
+    operation.type !== 'transaction' &&
+    (response.type === 'put' || ('deleted' in response && response.deleted > 0))
+  ) {
+    written.push(spanOf(operation));
+  }
+  return response;
+}
+
+/**
+ * A transaction changes a key at most once. An operation therefore sees the keys that were written before it as of the
+ * transaction's revision, and all others as of the revision before.
+ */
+function partsOf(range: KeyRange, written: readonly Span[], revision: number): readonly Part[] {
+  const span = spanOf(range);
+  const bounds = written.flatMap(({ from, to }) => [from, to ?? from]).filter((key) => isWithin(key, span));
+  const starts: readonly KeyText[] = [...new Set([span.from, ...bounds])].sort();
+  return starts.map((from, index) => [
+    { from, to: starts[index + 1] ?? span.to },
+    written.some((each) => isWithin(from, each)) ? revision : revision - 1,
+  ]);
+}

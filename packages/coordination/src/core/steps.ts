@@ -1,0 +1,69 @@
+/**
+ * Reads that can pause, so that a large one does not hold the event loop. They are generators over a `Cursor`. The
+ * same code runs in one step, with a cursor that has no limit.
+ */
+import { type Head, type KeyText, nextKey, type Span } from './rows.ts';
+import type { StateReader } from './state.ts';
+
+/** Each `yield` ends a step, and receives the state for the next one. No table iterator may be open across it. */
+export type Steps<T> = Generator<undefined, T, StateReader>;
+
+interface ScanEnd {
+  readonly isComplete: boolean;
+  /** The key at which the last step of the scan began. */
+  readonly resumedAt: KeyText;
+}
+
+/** The state of the current step, and the work that was done in it. */
+export class Cursor {
+  state: StateReader;
+  /** The oldest revision that is being read. */
+  revision: number;
+  readonly #rowsPerStep: number;
+  #rowCount = 0;
+
+  constructor(state: StateReader, rowsPerStep: number = Number.POSITIVE_INFINITY) {
+    this.state = state;
+    this.revision = state.revision;
+    this.#rowsPerStep = rowsPerStep;
+  }
+
+  /** Records work that costs as much as reading this many rows. Returns true if the step is over. */
+  spend(rows: number): boolean {
+    this.#rowCount += rows;
+    return this.#rowCount > this.#rowsPerStep;
+  }
+
+  /** @throws RevisionCompactedError if `revision` was compacted meanwhile */
+  *pause(): Steps<void> {
+    this.state = yield;
+    this.#rowCount = 0;
+    this.state.checkRevision(this.revision);
+  }
+
+  /** Passes the keys of a span to `accept` in order. It stops early if that returns false. */
+  *scan({ from, to }: Span, revision: number, accept: (key: KeyText, head: Head) => boolean): Steps<ScanEnd> {
+    for (let first = from; ; yield* this.pause()) {
+      let next: KeyText | null = null;
+      for (const [key, head] of this.state.visit({ from: first, to }, revision)) {
+        if (head !== undefined && !accept(key, head)) {
+          return { isComplete: false, resumedAt: first };
+        }
+        if (this.spend(1)) {
+          next = nextKey(key);
+          break;
+        }
+      }
+      if (next === null || next === to) {
+        return { isComplete: true, resumedAt: first };
+      }
+      first = next;
+    }
+  }
+}
+
+/** Runs a read whose cursor has no limit. */
+export function inOneStep<T>(steps: Steps<T>): T {
+  // Safe: such a read never pauses.
+  return steps.next().value as T;
+}

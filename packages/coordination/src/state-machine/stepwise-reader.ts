@@ -1,0 +1,105 @@
+/** Runs reads of any size in bounded steps, and yields to the event loop between them. */
+import { checkRequest, KEYS_PER_STEP } from '../core/check-request.ts';
+import { withDeferredResults, withScannedParts } from '../core/large-writes.ts';
+import type {
+  DeleteRequest,
+  DeleteResponse,
+  RangeRequest,
+  RangeResponse,
+  TransactionRequest,
+  TransactionResponse,
+} from '../core/requests.ts';
+import { readTransaction } from '../core/run-operation.ts';
+import { readRange } from '../core/run-range.ts';
+import type { StateReader } from '../core/state.ts';
+import { Cursor, type Steps } from '../core/steps.ts';
+import { RevisionCompactedError } from '../errors.ts';
+import type { Ports } from '../system/system-ports.ts';
+
+interface StepwiseDeps extends Pick<Ports, 'timers'> {
+  readState<T>(read: (state: StateReader) => T): T;
+}
+
+type Read<T> = (cursor: Cursor, revision: number) => Steps<T>;
+
+/**
+ * A read that a compaction overtakes starts again at the newest revision. The last attempt runs in one
+ * step, so that constant compactions cannot starve it.
+ */
+const ATTEMPTS_MAX = 3;
+
+/**
+ * Reads the local state without holding the event loop, for a server whose clients choose the size of a read. Each
+ * result shows one revision, which was current at some time during the call.
+ */
+export class StepwiseReader {
+  readonly #deps: StepwiseDeps;
+
+  /** @internal Use `CoordinationStateMachine.stepwise`. */
+  constructor(deps: StepwiseDeps) {
+    this.#deps = deps;
+  }
+
+  /** Like `CoordinationStateMachine.range`. */
+  async range(request: RangeRequest): Promise<RangeResponse> {
+    checkRequest(request);
+    return await this.#runAtNewest((cursor, revision) => readRange(cursor, request, revision));
+  }
+
+  /** Like `CoordinationStateMachine.readTransaction`. */
+  async readTransaction(request: TransactionRequest): Promise<TransactionResponse> {
+    checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
+    return await this.#runAtNewest((cursor, revision) => readTransaction(cursor, request, revision));
+  }
+
+  /**
+   * Returns an equivalent write that takes about one step to apply. Pass its response to `complete`.
+   * @throws CoordinationError with a code of `checkRequest`
+   */
+  async prepare<Write extends DeleteRequest | TransactionRequest>(request: Write): Promise<Write> {
+    checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
+    const scanned = await this.#runAtNewest((cursor, revision) => withScannedParts(cursor, request, revision));
+    // Safe: the operation keeps its type.
+    return { ...scanned, keysPerStep: KEYS_PER_STEP } as Write;
+  }
+
+  /**
+   * Reads the results that a write has deferred. This node must have applied the write.
+   * @throws RevisionCompactedError if the revision before the write has been compacted
+   */
+  async complete<Response extends DeleteResponse | TransactionResponse>(
+    request: DeleteRequest | TransactionRequest,
+    response: Response,
+  ): Promise<Response> {
+    const read: Read<unknown> = (cursor) => withDeferredResults(cursor, request, response);
+    // Safe: the response keeps its type.
+    return (await this.#run(read, KEYS_PER_STEP)) as Response;
+  }
+
+  async #runAtNewest<T>(read: Read<T>): Promise<T> {
+    for (let attempt = 1; attempt < ATTEMPTS_MAX; attempt += 1) {
+      try {
+        return await this.#run(read, KEYS_PER_STEP);
+      } catch (error) {
+        if (!(error instanceof RevisionCompactedError)) {
+          throw error;
+        }
+      }
+    }
+    return await this.#run(read, Number.POSITIVE_INFINITY);
+  }
+
+  async #run<T>(read: Read<T>, rowsPerStep: number): Promise<T> {
+    let steps: Steps<T> | undefined;
+    for (;;) {
+      const step = this.#deps.readState((state) => {
+        steps ??= read(new Cursor(state, rowsPerStep), state.revision);
+        return steps.next(state);
+      });
+      if (step.done === true) {
+        return step.value;
+      }
+      await new Promise<void>((resolve) => this.#deps.timers.scheduleImmediate(resolve));
+    }
+  }
+}
