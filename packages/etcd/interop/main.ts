@@ -79,10 +79,7 @@ async function client({ module }: SuiteOptions): Promise<void> {
 async function benchmark({ module }: SuiteOptions): Promise<void> {
   const [tool, etcdctl] = [await module.program('benchmark'), await module.program('etcdctl')];
   const perSecond = async ({ addresses }: Cluster, load: string): Promise<number> => {
-    const { stdout } = await promisify(execFile)(tool, [
-      `--endpoints=${addresses}`,
-      ...load.split(' '),
-    ]);
+    const { stdout } = await promisify(execFile)(tool, [`--endpoints=${addresses}`, ...load.split(' ')]);
     const [, rate] = /Requests\/sec:\s+([0-9.]+)/.exec(stdout) ?? [];
     if (rate === undefined || stdout.includes('Error distribution')) {
       throw new Error(`benchmark ${load} failed:\n${stdout}`);

@@ -1,9 +1,7 @@
 /** Runs the test suites of etcd, Kubernetes and OpenStack, and kubeadm, against one server. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { cpSync, createWriteStream, mkdtempSync, rmSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { appendFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
-import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { Cluster } from '../test/support/cluster.ts';
 import { type GoModule, installKubernetes, installPython, ownProgram, run } from './tools.ts';
@@ -25,11 +23,11 @@ export async function common(options: SuiteOptions): Promise<void> {
   if (against !== 'etcd') {
     cpSync(etcdctl, join(dirname(server), 'etcdctl'));
   }
-  // `TestAuthority` tests the client, by reading the debug log of Go's HTTP/2 server.
-  const flags = [`-bin-dir=${dirname(server)}`, '-test.skip=^TestAuthority$'];
   await runGoTests(await module.tests('go.etcd.io/etcd/tests/v3/common'), options, {
     server,
-    flags,
+    flags: [`-bin-dir=${dirname(server)}`],
+    // It tests the client, by reading the debug log of Go's HTTP/2 server.
+    excluded: ['TestAuthority'],
     // It sorts a RangeStream, which etcd answers wrongly above 10 keys and zlayer-etcd rejects.
     knownFailures: ['TestKVGetStream'],
   });
@@ -71,35 +69,40 @@ interface GoRun {
   readonly server: string;
   readonly flags?: readonly string[];
   readonly knownFailures?: readonly string[];
+  readonly excluded?: readonly string[];
 }
 
-/** Prints the outcome of each test, and writes the complete output to a file next to the binary. */
+/**
+ * Prints the outcome of each test, and writes the complete output to a file next to the binary. Each test has its own
+ * process, because etcd's framework skips all tests after one that has timed out.
+ */
 async function runGoTests(
   { command, cwd }: Awaited<ReturnType<GoModule['tests']>>,
   { tests }: SuiteOptions,
-  { server, flags = [], knownFailures = [] }: GoRun,
+  { server, flags = [], knownFailures = [], excluded = [] }: GoRun,
 ): Promise<void> {
-  const log = createWriteStream(`${command}.log`);
-  const env = { ...process.env, SERVER_PROGRAM: server };
-  const child = spawn(command, ['-test.v', '-test.timeout=1h', `-test.run=${tests}`, ...flags], { cwd, env });
-  const closed = once(child, 'close');
-  child.stderr.pipe(log, { end: false });
-  const names: Record<string, string[]> = { PASS: [], FAIL: [], SKIP: [] };
-  let isComplete = false;
-  for await (const line of createInterface({ input: child.stdout })) {
-    log.write(`${line}\n`);
-    isComplete ||= line === 'PASS' || line === 'FAIL';
-    const [, outcome = '', name] = /^--- (PASS|FAIL|SKIP): (\S+)/.exec(line) ?? [];
-    if (name !== undefined) {
-      names[outcome]?.push(name);
-      console.log(line);
-    }
+  const options = {
+    cwd,
+    env: { ...process.env, SERVER_PROGRAM: server },
+    encoding: 'utf8',
+    maxBuffer: 2 ** 28,
+  } as const;
+  const [pattern = '', ...subtests] = tests.split('/');
+  const listed = spawnSync(command, [`-test.list=${pattern}`], options).stdout.match(/^Test\w+$/gm) ?? [];
+  const outcomes: Record<string, string[]> = { PASS: [], FAIL: [], SKIP: [] };
+  const log = `${command}.log`;
+  writeFileSync(log, '');
+  for (const name of listed.filter((each) => !excluded.includes(each))) {
+    const selection = `-test.run=${[`^${name}$`, ...subtests].join('/')}`;
+    const { status, stdout, stderr } = spawnSync(command, ['-test.v', selection, ...flags], options);
+    appendFileSync(log, stdout + stderr);
+    const outcome = status === 0 ? (/^--- (SKIP): /m.exec(stdout)?.[1] ?? 'PASS') : 'FAIL';
+    outcomes[outcome]?.push(name);
+    console.log(`${outcome} ${name}`);
   }
-  await closed;
-  log.end();
-  const { PASS: passed = [], FAIL: failed = [], SKIP: skipped = [] } = names;
-  console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped; see ${log.path}`);
-  if (!isComplete || passed.length === 0 || failed.some((name) => !knownFailures.includes(name))) {
+  const { PASS: passed = [], FAIL: failed = [], SKIP: skipped = [] } = outcomes;
+  console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped; see ${log}`);
+  if (passed.length === 0 || failed.some((name) => !knownFailures.includes(name))) {
     throw new Error(`${command} failed`);
   }
 }

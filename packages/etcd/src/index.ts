@@ -1,4 +1,4 @@
-export type { EtcdOptions } from './options.ts';
+export type { EtcdOptions, JwtOptions } from './options.ts';
 export type { RestoreOptions, RestoreReport } from './snapshot/restore-snapshot.ts';
 export { restoreSnapshot } from './snapshot/restore-snapshot.ts';
 export type { Etcd } from './start-etcd.ts';

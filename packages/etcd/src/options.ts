@@ -1,6 +1,18 @@
 /** The options of a member. Most correspond to the etcd flag of the same name. */
 import type { LockOptions } from 'zlayer-consensus/storage/files';
 
+/** How to sign and verify JSON Web Tokens. It must be the same on all members. */
+export interface JwtOptions {
+  /** `RS256`, or any of `HS`, `RS`, `PS` and `ES` with `256`, `384` or `512`. */
+  readonly signMethod: string;
+  /** A PEM file with the public key or a certificate. Default: derived from the private key. */
+  readonly publicKeyFile?: string | undefined;
+  /** A PEM file, or the secret of an `HS` method. Without it, the member only accepts tokens that others have issued. */
+  readonly privateKeyFile?: string | undefined;
+  /** The lifetime of a token in milliseconds. Default 300,000. */
+  readonly ttlMs?: number | undefined;
+}
+
 /** Options of `startEtcd`. */
 export interface EtcdOptions extends LockOptions {
   /** The unique name of this member, from which its node ID is derived. Default `'default'`. */
@@ -60,6 +72,13 @@ export interface EtcdOptions extends LockOptions {
   readonly peerAutoTls?: boolean;
   /** Accepts clients and peers from other machines without certificates. Default `false`. */
   readonly allowUnauthenticated?: boolean;
+  /** Identifies users by JSON Web Tokens, like etcd's `--auth-token jwt`. Default: tokens of this package's own. */
+  readonly jwt?: JwtOptions;
+  /**
+   * In a cluster with several voters, rejects adding a member or removing a voter until this member has had a leader for
+   * 5 s. A change that would cost the quorum is always rejected. Default `false`, unlike in etcd.
+   */
+  readonly strictReconfigCheck?: boolean;
   /** The interval between the leader's heartbeats, in milliseconds. Default 100. */
   readonly heartbeatIntervalMs?: number;
   /** A follower starts an election after one to two times this many milliseconds without a leader. Default 1000. */

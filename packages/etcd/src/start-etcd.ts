@@ -13,6 +13,7 @@ import {
 } from 'zlayer-coordination';
 import { AuditLog } from './auth/audit-log.ts';
 import { guardService, isAuthenticated } from './auth/guard.ts';
+import { jsonWebTokens, OWN_TOKENS, type Tokens } from './auth/tokens.ts';
 import { withAutoTls } from './auto-tls.ts';
 import { httpEndpoints } from './http/endpoints.ts';
 import { Database } from './member/database-space.ts';
@@ -64,6 +65,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const resolved = resolveOptions(await withAutoTls(options));
   const { node: nodeOptions, clientPorts, metricsPorts, times } = resolved;
   const logger = loggerOf(options);
+  const tokens = options.jwt === undefined ? OWN_TOKENS : await jsonWebTokens(options.jwt);
   const database = await createDatabase(nodeOptions.directory, options);
   const state = stateMachineOf(database, options);
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
@@ -79,7 +81,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
   const member = new Member({ keys, state, database, times, logger });
   startBackgroundTasks(member, options);
-  const api = grpcServer(member, new AuditLog(logger), options);
+  const api = grpcServer(member, tokens, new AuditLog(logger), options);
   const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
     for (const port of open) {
@@ -96,7 +98,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
       accept: server.accept.bind(server),
       listener: httpEndpoints(member, server, api),
       // The metrics ports take no token.
-      isAuthenticated: (headers) => server === api && isAuthenticated(member, headers),
+      isAuthenticated: (headers) => server === api && isAuthenticated(member, tokens, headers),
       logger,
     };
     for (const port of ports) {
@@ -180,17 +182,23 @@ function log(line: string): void {
 
 function grpcServer(
   member: Member,
+  tokens: Tokens,
   audit: AuditLog,
-  { maxRequestBytes = REQUEST_BYTES_MAX, maxTxnOps = OPERATIONS_MAX, clientCertAuth = false }: EtcdOptions,
+  {
+    maxRequestBytes = REQUEST_BYTES_MAX,
+    maxTxnOps = OPERATIONS_MAX,
+    clientCertAuth = false,
+    strictReconfigCheck = false,
+  }: EtcdOptions,
 ): GrpcServer {
   const server = new GrpcServer(maxRequestBytes);
   const add = (name: string, service: Service): void =>
-    server.add(name, guardService({ member, audit, acceptsCertificates: clientCertAuth }, name, service));
-  add('etcdserverpb.Auth', authService(member));
+    server.add(name, guardService({ member, audit, tokens, acceptsCertificates: clientCertAuth }, name, service));
+  add('etcdserverpb.Auth', authService(member, tokens));
   add('etcdserverpb.KV', kvService(member, maxTxnOps));
   add('etcdserverpb.Watch', watchService(member));
   add('etcdserverpb.Lease', leaseService(member));
-  add('etcdserverpb.Cluster', clusterService(member));
+  add('etcdserverpb.Cluster', clusterService(member, strictReconfigCheck));
   add('etcdserverpb.Maintenance', maintenanceService(member));
   add('v3lockpb.Lock', lockService(member));
   add('v3electionpb.Election', electionService(member));

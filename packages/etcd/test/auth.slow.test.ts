@@ -5,13 +5,16 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
 import { credentials, Metadata } from '@grpc/grpc-js';
+import { ChangeQueue, type SingleRequest } from 'zlayer-coordination';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
-import { issueToken, userOfToken } from '../src/auth/credentials.ts';
+import { Passwords } from '../src/auth/passwords.ts';
 import { RULES } from '../src/auth/rules.ts';
+import { jsonWebTokens, OWN_TOKENS } from '../src/auth/tokens.ts';
 import { ROUTES } from '../src/http/json-gateway.ts';
 import { GrpcServer } from '../src/rpc/grpc-server.ts';
 import { status } from '../src/rpc/status.ts';
+import { restoreSnapshot } from '../src/snapshot/restore-snapshot.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { rawCall } from './support/raw-call.ts';
@@ -182,12 +185,15 @@ test('applies key permissions to nested transactions, leases, locks, elections, 
   const { address, client } = await startEnabled(t);
   const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
   await client.call('Lease.LeaseGrant', { ID: 7, TTL: 600 }, root);
-  await client.call('KV.Put', { ...keys('x'), lease: 7 }, root);
+  for (const key of ['a', 'b', 'w', 'x']) {
+    await client.call('KV.Put', { ...keys(key), lease: 7 }, root);
+  }
   const name = Buffer.from('x');
   for (const [method, request] of Object.entries({
     'KV.Txn': { success: [{ requestTxn: { failure: [{ requestDeleteRange: keys('x') }] } }] },
     'Lease.LeaseTimeToLive': { ID: 7, keys: true },
     'Lease.LeaseLeases': {},
+    'Lease.LeaseRevoke': { ID: 7 },
     'Maintenance.Alarm': { action: 1, alarm: 1 },
     'Lock.Lock': { name },
     'Lock.Unlock': keys('x'),
@@ -199,6 +205,8 @@ test('applies key permissions to nested transactions, leases, locks, elections, 
     assert.equal(reply.code, status.PERMISSION_DENIED, method);
   }
   assert.ok('key' in (await client.call('Lock.Lock', { name: Buffer.from('a') }, alice)));
+  await client.call('KV.DeleteRange', keys('x'), root);
+  assert.ok('header' in (await client.call('Lease.LeaseRevoke', { ID: 7 }, alice)));
 
   const watch = client.openStream('Watch.Watch', alice).on('error', () => undefined);
   watch.write({ createRequest: keys('x') });
@@ -257,12 +265,12 @@ test('identifies a user by certificate only with clientCertAuth', async (t) => {
 });
 
 test('rejects a token after its expiry, or with another key', () => {
-  const user = { name: 'a', password: { salt: 's', hash: 'h' }, roles: [] };
-  const auth = { tokenKey: 'key', users: [user], roles: [] };
-  const token = issueToken('key', user);
-  assert.equal(userOfToken(auth, token, 0), user);
-  assert.throws(() => userOfToken(auth, token, Number.MAX_SAFE_INTEGER), /invalid auth token/);
-  assert.throws(() => userOfToken({ ...auth, tokenKey: 'other' }, token, 0), /invalid auth token/);
+  const user = { name: 'a', password: 'hash', roles: [] };
+  const auth = { tokenKey: 'key', revision: 1, users: [user], roles: [] };
+  const token = OWN_TOKENS.issue(auth, user, 0);
+  assert.equal(OWN_TOKENS.userOf(auth, token, 0), user);
+  assert.throws(() => OWN_TOKENS.userOf(auth, token, 3_600_000), /invalid auth token/);
+  assert.throws(() => OWN_TOKENS.userOf({ ...auth, tokenKey: 'other' }, token, 0), /invalid auth token/);
 });
 
 test('logs administrative calls with their user and result, rejections at a limited rate, and no password', async (t) => {
@@ -302,4 +310,106 @@ test('lets the group read all files only with groupReadable', { skip: process.pl
       assert.ok(stats.isSocket() || (stats.mode & 0o047) === (groupReadable ? 0o040 : 0), name);
     }
   }
+});
+
+test('does not apply a write that was admitted before a revocation', async (t) => {
+  const { client } = await startEnabled(t);
+  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
+  await client.call('Lease.LeaseGrant', { ID: 7, TTL: 600 }, root);
+  const { propose } = ChangeQueue.prototype;
+  const proposals = t.mock.method(ChangeQueue.prototype, 'propose');
+  /** Lets another call overtake the next proposal, as it would if the member that checks the write lagged. */
+  const overtaken = async (other: () => Promise<unknown>, method: string, request: object) => {
+    proposals.mock.mockImplementationOnce(async function (this: ChangeQueue, write: SingleRequest) {
+      await other();
+      return await propose.call(this, write);
+    });
+    const { code = status.OK }: { code?: number } = await client.call(method, request, alice);
+    return code;
+  };
+  const revoke = () => client.call('Auth.UserRevokeRole', { name: 'alice', role: 'app' }, root);
+  for (const [method, request] of Object.entries({
+    'KV.Put': keys('a'),
+    'KV.Txn': { success: [{ requestPut: keys('a') }] },
+    'KV.DeleteRange': keys('a', 'c'),
+    'Lock.Lock': { name: Buffer.from('a'), lease: 7 },
+  })) {
+    assert.equal(await overtaken(revoke, method, request), status.PERMISSION_DENIED, method);
+    await client.call('Auth.UserGrantRole', { user: 'alice', role: 'app' }, root);
+  }
+  assert.equal(
+    await overtaken(() => client.call('Auth.RoleAdd', { name: 'other' }, root), 'KV.Put', keys('b')),
+    status.OK,
+  );
+  const { header }: { header?: { revision: bigint } } = await client.call('KV.Range', keys('b'), root);
+  assert.equal(header?.revision, 2n);
+});
+
+test('accepts a bcrypt hash in place of a password, and rejects a password that bcrypt would truncate', async (t) => {
+  const { client } = await startEnabled(t);
+  const root = await login(client, 'root');
+  const add = async (fields: object) =>
+    ((await client.call('Auth.UserAdd', { name: 'bob', ...fields }, root)) as { code?: number }).code;
+  assert.equal(await add({ hashedPassword: btoa('bob') }), status.INVALID_ARGUMENT);
+  assert.equal(await add({ password: 'x'.repeat(73) }), status.INVALID_ARGUMENT);
+  assert.equal(await add({ hashedPassword: btoa(await new Passwords().hash('bob')) }), undefined);
+  await login(client, 'bob');
+  assert.ok('code' in (await client.call('Auth.Authenticate', { name: 'bob', password: '' })));
+});
+
+test('accepts a JSON Web Token until it expires or the users change, and only with the configured key', async (t) => {
+  const folder = quickDirectory();
+  t.after(() => rmSync(folder, { recursive: true }));
+  const fileOf = (name: string, content: string): string => {
+    writeFileSync(join(folder, name), content);
+    return join(folder, name);
+  };
+  const { cert, key } = makeCertificate('issuer');
+  const [publicKeyFile, privateKeyFile] = [fileOf('cert', cert), fileOf('key', key)];
+  const otherKeyFile = fileOf('other', makeCertificate('other').key);
+  const signMethod = 'ES256';
+  const user = { name: 'a', password: null, roles: [] };
+  const auth = { tokenKey: 'key', revision: 5, users: [user], roles: [] };
+  const verifier = await jsonWebTokens({ signMethod, publicKeyFile });
+  const token = (await jsonWebTokens({ signMethod, privateKeyFile, ttlMs: 2000 })).issue(auth, user, 1000);
+  assert.equal(verifier.userOf(auth, token, 2999), user);
+  assert.throws(() => verifier.userOf(auth, token, 3000), /invalid auth token/);
+  assert.throws(() => verifier.userOf({ ...auth, revision: 6 }, token, 1000), /revision of auth store is old/);
+  assert.throws(() => verifier.issue(auth, user, 1000), /verification only/);
+  const foreign = (await jsonWebTokens({ signMethod, privateKeyFile: otherKeyFile })).issue(auth, user, 1000);
+  assert.throws(() => verifier.userOf(auth, foreign, 1000), /invalid auth token/);
+  await assert.rejects(jsonWebTokens({ signMethod, publicKeyFile, privateKeyFile: otherKeyFile }), { code: 'CONFIG' });
+  await assert.rejects(jsonWebTokens({ signMethod: 'none' }), { code: 'CONFIG' });
+});
+
+test('carries users, roles and passwords to etcd and back in snapshots', { skip }, async (t) => {
+  const folder = quickDirectory();
+  const save = async (client: ApiClient, name: string): Promise<string> => {
+    const parts = await client.listen('Maintenance.Snapshot', {}, await login(client, 'root')).toArray();
+    writeFileSync(join(folder, name), Buffer.concat(parts.map(({ blob }) => blob)));
+    return join(folder, name);
+  };
+  const steps: readonly Step[] = [
+    [null, 'KV.Range', keys('a')],
+    ['alice', 'KV.Put', keys('a')],
+    ['alice', 'KV.Put', keys('d')],
+    ['root', 'Auth.RoleGet', { role: 'app' }],
+    ['root', 'Auth.UserGet', { name: 'alice' }],
+  ];
+  const { client } = await startEnabled(t);
+  const expected = await run(client, steps);
+  const real = await RealEtcd.start(await save(client, 'own.db'));
+  const realClient = new ApiClient(real.address);
+  t.after(() => {
+    realClient.close();
+    return real.stop();
+  });
+  assert.deepEqual(await run(realClient, steps), expected);
+  await run(realClient, [['root', 'Auth.UserAdd', { name: 'bob', password: 'bob' }]]);
+  const dataDir = join(folder, 'data');
+  await restoreSnapshot({ file: await save(realClient, 'etcd.db'), dataDir });
+  const restored = await startMember(t, { dataDir, listenPeerUrls: ['http://127.0.0.1:0'] });
+  t.after(() => rmSync(folder, { recursive: true }));
+  assert.deepEqual(await run(restored.client, steps), expected);
+  await login(restored.client, 'bob');
 });

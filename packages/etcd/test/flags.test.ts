@@ -96,3 +96,14 @@ test("accepts Go's boolean spellings and the experimental prefix in variables", 
     watchProgressIntervalMs: 5000,
   });
 });
+
+test('reads the options of JSON Web Tokens, and rejects unknown ones', () => {
+  const read = (value: string) => readFlags([`--auth-token=${value}`], {}).options;
+  assert.deepEqual(read('simple'), {});
+  assert.deepEqual(read('jwt,pub-key=a,priv-key=b,sign-method=RS256,ttl=3s'), {
+    jwt: { signMethod: 'RS256', publicKeyFile: 'a', privateKeyFile: 'b', ttlMs: 3000 },
+  });
+  for (const value of ['jwt', 'other,sign-method=RS256', 'jwt,sign-method=RS256,audience=a']) {
+    assert.throws(() => read(value), /must be simple, or jwt/);
+  }
+});

@@ -8,6 +8,7 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { startEtcd } from '../src/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
+import { startMember } from './support/start-member.ts';
 import { WatchCall } from './support/watch-call.ts';
 
 const key = Buffer.from('a');
@@ -92,11 +93,30 @@ test('returns the count and the previous values of a deletion that the store def
         success: keys.slice(first, first + 100).map((each) => ({ requestPut: { key: each } })),
       });
     }
-    const reply: { deleted?: bigint; prevKvs?: { key: Buffer }[] } = await client.call('KV.DeleteRange', {
-      ...range,
-      prevKv,
-    });
+    type Reply = { deleted?: bigint; prevKvs?: { key: Buffer }[]; responses?: { responseDeleteRange: Reply }[] };
+    const whole: Reply = await (prevKv
+      ? client.call('KV.Txn', { success: [{ requestDeleteRange: { ...range, prevKv } }] })
+      : client.call('KV.DeleteRange', range));
+    const reply = whole.responses?.[0]?.responseDeleteRange ?? whole;
     assert.deepEqual([reply.deleted, reply.prevKvs?.map((each) => each.key)], [1100n, prevKv ? keys : []]);
     assert.equal(((await client.call('KV.Range', range)) as { count: bigint }).count, 0n);
   }
+});
+
+test('lists more leases, and more keys of a lease, than fit into one step', async (t) => {
+  const { client, keys } = await startMember(t, { listenPeerUrls: ['http://127.0.0.1:0'] });
+  const ids = Array.from({ length: 1100 }, (_, index) => BigInt(index + 1));
+  const puts = ids.map((id) => ({ type: 'put', key: Buffer.from(`${1000n + id}`), value: key, lease: 1n }) as const);
+  const grants = ids.map((lease) => ({ type: 'grant', lease, ttlMs: 600_000 }) as const);
+  await keys.node.propose({ type: 'batch', requests: [...grants, ...puts] });
+  const listed: { leases?: { ID: bigint }[] } = await client.call('Lease.LeaseLeases', {});
+  assert.deepEqual(
+    listed.leases?.map(({ ID }) => ID),
+    ids,
+  );
+  const leased: { keys?: Buffer[] } = await client.call('Lease.LeaseTimeToLive', { ID: 1, keys: true });
+  assert.deepEqual(
+    leased.keys,
+    puts.map((put) => put.key),
+  );
 });

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import type { Member } from '../src/member/member.ts';
+import { checkHealthy } from '../src/member/member-changes.ts';
 import { status } from '../src/rpc/status.ts';
 import type { MemberMessage } from '../src/wire/messages.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -87,4 +89,20 @@ test('applies concurrent additions once each, without creating a revision', asyn
   assert.equal(replies.filter(({ code }) => code === status.FAILED_PRECONDITION).length, 3);
   assert.deepEqual((await list(member)).members?.flatMap(({ peerURLs }) => peerURLs).sort(), [own, ...urls].sort());
   assert.equal(await member.keys.put('first', ''), 2);
+});
+
+test('counts several voters as healthy only after 5 s with a leader', () => {
+  // Safe: the check reads only these fields.
+  const memberOf = (voters: number[]) => ({ leaderlessAtMs: 0, node: { voterIds: () => voters } }) as unknown as Member;
+  checkHealthy(memberOf([1]), 0);
+  assert.throws(() => checkHealthy(memberOf([1, 2]), 4999), /unhealthy cluster/);
+  checkHealthy(memberOf([1, 2]), 5000);
+});
+
+test('does not remove the last voter', async (t) => {
+  const member = await startMember(t, { listenPeerUrls: ['http://127.0.0.1:0'] });
+  assert.deepEqual(await call(member, 'Remove', { ID: (await list(member)).header?.memberId }), {
+    code: status.FAILED_PRECONDITION,
+    details: 'etcdserver: re-configuration failed due to not enough started members',
+  });
 });

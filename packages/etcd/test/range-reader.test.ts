@@ -4,20 +4,20 @@ import type { RangeRequest } from 'zlayer-coordination';
 import { Random } from '../../../test/support/random.ts';
 import { backends, Machine } from '../../coordination/test/support/machines.ts';
 import { RangeReader } from '../src/kv/range-reader.ts';
-import { KEYS_PER_PAGE, keyAfter } from '../src/kv/scan-keys.ts';
+import { keyAfter } from '../src/kv/scan-keys.ts';
 
 const KEYS = 2500;
 const keyOf = (index: number) => Buffer.from(`k${String(index).padStart(4, '0')}`);
 const put = (index: number) => ({ type: 'put', key: keyOf(index), value: Buffer.of(1) }) as const;
 const ALL = { type: 'range', key: Buffer.from('k'), end: Buffer.from('l') } as const;
 
-/** Returns a store with `KEYS` keys, and a reader that records how many keys each of its steps has visited. */
+/** Returns a store with `KEYS` keys, and a reader that records how many keys each of its reads has returned or counted. */
 async function filled() {
   const machine = await Machine.open(backends.memory());
   await machine.apply({ type: 'batch', requests: Array.from({ length: KEYS }, (_, index) => put(index)) });
   const visits: number[] = [];
-  const range = (request: RangeRequest) => {
-    const response = machine.state.range(request);
+  const range = async (request: RangeRequest) => {
+    const response = await machine.state.stepwise.range(request);
     visits.push(response.count ?? response.keyValues.length);
     return response;
   };
@@ -41,7 +41,7 @@ test('returns what the store returns for random ranges, limits and revisions', a
   }
 });
 
-test('visits each key at most twice while a client pages through a range, in bounded steps', async () => {
+test('visits each key at most twice while a client pages through a range', async () => {
   const { machine, reader, visits } = await filled();
   let page = await reader.read({ ...ALL, limit: 100 });
   const { revision } = page;
@@ -51,7 +51,6 @@ test('visits each key at most twice while a client pages through a range, in bou
     assert.equal(page.count, left);
   }
   assert.ok(visits.reduce((sum, count) => sum + count) <= 2 * KEYS);
-  assert.equal(Math.max(...visits), KEYS_PER_PAGE);
 });
 
 test('shows one revision despite a write during the scan, and survives a compaction', async () => {

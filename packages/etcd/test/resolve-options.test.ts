@@ -100,5 +100,7 @@ test('rejects generated peer certificates with client certificates, or on a port
 });
 
 test('listens for peers on another port than it advertises', () => {
-  assert.deepEqual(resolveOptions({ listenPeerUrls: ['http://127.0.0.1:1'] }).peerPorts, [{ host: '127.0.0.1', port: 1 }]);
+  assert.deepEqual(resolveOptions({ listenPeerUrls: ['http://127.0.0.1:1'] }).peerPorts, [
+    { host: '127.0.0.1', port: 1 },
+  ]);
 });

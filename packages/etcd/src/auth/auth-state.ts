@@ -17,27 +17,23 @@ export interface AuthRole {
   readonly permissions: readonly Permission[];
 }
 
-/** A password as scrypt has derived it. The salt also identifies this password in tokens. */
-export interface StoredPassword {
-  readonly salt: string;
-  readonly hash: string;
-}
-
 export interface AuthUser {
   readonly name: string;
-  /** `null` for a user who can authenticate only with a certificate. */
-  readonly password: StoredPassword | null;
+  /** A bcrypt hash; `null` for a user who has no password. */
+  readonly password: string | null;
   readonly roles: readonly string[];
 }
 
 export interface AuthState {
-  /** The secret that signs tokens; `null` while authentication is disabled. */
+  /** The secret that signs `OWN_TOKENS`; `null` while authentication is disabled. */
   readonly tokenKey: string | null;
+  /** etcd's auth revision, which increases with every change except `AuthEnable`. */
+  readonly revision: number;
   readonly users: readonly AuthUser[];
   readonly roles: readonly AuthRole[];
 }
 
-export const NO_AUTH: AuthState = { tokenKey: null, users: [], roles: [] };
+export const NO_AUTH: AuthState = { tokenKey: null, revision: 1, users: [], roles: [] };
 
 /** The name of the role that may do everything, and of the user who must have it. */
 export const ROOT = 'root';
@@ -61,6 +57,7 @@ const ERRORS = {
   failed: ['INVALID_ARGUMENT', 'authentication failed, invalid user ID or password'],
   notEnabled: ['FAILED_PRECONDITION', 'authentication is not enabled'],
   invalidToken: ['UNAUTHENTICATED', 'invalid auth token'],
+  oldRevision: ['INVALID_ARGUMENT', 'revision of auth store is old'],
   invalidManagement: ['INVALID_ARGUMENT', 'invalid auth management'],
   tooManyRequests: ['RESOURCE_EXHAUSTED', 'too many requests'],
 } as const;
@@ -71,30 +68,36 @@ export function authError(name: keyof typeof ERRORS): StatusError {
 }
 
 /** True if the permissions of the user's roles together cover all of these keys. */
-export function isPermitted({ roles }: AuthState, user: AuthUser, type: 'read' | 'write', keys: Keys): boolean {
+export function isPermitted(auth: AuthState, user: AuthUser, type: 'read' | 'write', keys: Keys): boolean {
+  const [denied, end] = [firstDenied(auth, user, type, keys.key), endOf(keys)];
+  // As in etcd, even an empty range needs a permission for its first key.
+  return denied === null || (end !== null && Buffer.compare(denied, end) >= 0 && Buffer.compare(denied, keys.key) > 0);
+}
+
+/** Returns the first key from `from` on that no role of the user covers, or `null` if there is none. */
+export function firstDenied(
+  { roles }: AuthState,
+  user: AuthUser,
+  type: 'read' | 'write',
+  from: Uint8Array,
+): Uint8Array | null {
   const granted = roles
     .filter(({ name }) => user.roles.includes(name))
     .flatMap(({ permissions }) => permissions)
     .filter(({ permType }) => permType === PERMISSION_TYPES[type] || permType === PERMISSION_TYPES.readWrite)
     .sort((left, right) => Buffer.compare(left.key, right.key));
-  const wantedEnd = endOf(keys);
-  let uncovered = keys.key;
+  let uncovered = from;
   for (const permission of granted) {
-    const end = endOf(permission);
     if (Buffer.compare(permission.key, uncovered) > 0) {
-      return false;
+      break;
     }
+    const end = endOf(permission);
     if (end === null) {
-      return true;
+      return null;
     }
-    if (Buffer.compare(end, uncovered) > 0) {
-      if (wantedEnd !== null && Buffer.compare(end, wantedEnd) >= 0) {
-        return true;
-      }
-      uncovered = end;
-    }
+    uncovered = Buffer.compare(end, uncovered) > 0 ? end : uncovered;
   }
-  return false;
+  return uncovered;
 }
 
 /** Returns the exclusive upper bound, or `null` if there is none. */

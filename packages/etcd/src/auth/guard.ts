@@ -3,7 +3,8 @@
  *
  * The check uses this member's state, which may lag. A denial is therefore confirmed after a linearizable read, so that
  * a new user or permission works at once on every member, and a read is checked again before it responds, so that it
- * never returns keys after a revocation has completed.
+ * never returns keys after a revocation has completed. A write is checked again if the permissions have changed by the
+ * time that it is applied; see `Member.change`.
  */
 import type { IncomingHttpHeaders } from 'node:http2';
 import { ConsensusError } from 'zlayer-consensus';
@@ -13,9 +14,9 @@ import type { Call, CallListener } from '../rpc/grpc-call.ts';
 import type { Handler, Service } from '../rpc/grpc-server.ts';
 import { nameOfStatus, type StatusError, statusOf } from '../rpc/status.ts';
 import type { AuditLog } from './audit-log.ts';
-import { type AuthState, type AuthUser, authError, isPermitted, ROOT } from './auth-state.ts';
-import { userOfToken } from './credentials.ts';
+import { type AuthState, type AuthUser, authError, firstDenied, isPermitted, ROOT } from './auth-state.ts';
 import { type Access, RULES, type Rule } from './rules.ts';
+import type { Tokens } from './tokens.ts';
 
 /** The number of messages of one call that may wait for a denial to be confirmed. Beyond it, the call fails. */
 const WAITING_MAX = 1000;
@@ -23,6 +24,7 @@ const WAITING_MAX = 1000;
 export interface GuardDeps {
   readonly member: Member;
   readonly audit: AuditLog;
+  readonly tokens: Tokens;
   /** True if the common name of a verified client certificate identifies a user. */
   readonly acceptsCertificates: boolean;
 }
@@ -41,11 +43,11 @@ export function guardService(deps: GuardDeps, name: string, service: Service): S
 }
 
 /** True if authentication is disabled, or if the headers have a valid token. */
-export function isAuthenticated(member: Member, headers: IncomingHttpHeaders): boolean {
+export function isAuthenticated(member: Member, tokens: Tokens, headers: IncomingHttpHeaders): boolean {
   try {
     const auth = member.setting('auth');
     if (auth.tokenKey !== null) {
-      userOfToken(auth, tokenIn(headers) ?? '', systemClock.wallMs());
+      tokens.userOf(auth, tokenIn(headers) ?? '', systemClock.wallMs());
     }
     return true;
   } catch {
@@ -69,8 +71,10 @@ class GuardedCall implements Call {
   /** The messages that arrived since a denial, or `null` for the end of the request. */
   readonly #waiting: (object | null)[] = [];
   #isCancelled = false;
-  /** The request, if it only reads. */
-  #read: object | null = null;
+  /** The first message, which is the only one that the handler of a unary call uses. */
+  #request: object | null = null;
+  /** The version of the settings under which `#request` was admitted. */
+  #admittedVersion = -1;
   /** Present while an administrative call is running. */
   #logResult: ((result: string) => void) | null = null;
 
@@ -105,8 +109,20 @@ class GuardedCall implements Call {
     return this.#call.certificateName();
   }
 
+  readonly authorize = (message?: object): void => {
+    if (message === undefined && this.#deps.member.state.settingsVersion === this.#admittedVersion) {
+      return;
+    }
+    const denial = this.#denialOf(message ?? this.#request ?? {});
+    if (denial !== null) {
+      this.#logRejection(denial);
+      throw denial;
+    }
+  };
+
   send(message: object): void {
-    const denial = this.#read && this.#denialOf(this.#read);
+    const isRead = this.#request !== null && this.#deps.rule.isRead?.(this.#request) === true;
+    const denial = isRead ? this.#denialOf(this.#request ?? {}) : null;
     if (denial === null) {
       this.#call.send(message);
     } else {
@@ -134,16 +150,20 @@ class GuardedCall implements Call {
   }
 
   #receive(message: object | null): void {
-    if (this.#waiting.length === 0 && (message === null || this.#denialOf(message) === null)) {
+    if (this.#waiting.length === 0 && (message === null || this.#isAllowedAtOnce(message))) {
       this.#deliver(message);
     } else if (this.#waiting.length === WAITING_MAX) {
       this.#reject(authError('tooManyRequests'));
     } else if (this.#waiting.push(message) === 1) {
-      this.#confirmDenial().catch((error: unknown) => this.#reject(error));
+      this.#checkOnceCurrent().catch((error: unknown) => this.#reject(error));
     }
   }
 
-  async #confirmDenial(): Promise<void> {
+  #isAllowedAtOnce(message: object): boolean {
+    return this.#deps.rule.needsCurrentState?.(message) !== true && this.#denialOf(message) === null;
+  }
+
+  async #checkOnceCurrent(): Promise<void> {
     await this.#deps.member.read('linearizable', () => null);
     for (const message of this.#waiting.splice(0)) {
       const denial = message && this.#denialOf(message);
@@ -175,8 +195,10 @@ class GuardedCall implements Call {
       this.#inner.onEnd();
       return;
     }
-    // The handler of a read uses only the first message.
-    this.#read ??= this.#deps.rule.isRead?.(message) === true ? message : null;
+    if (this.#request === null) {
+      this.#request = message;
+      this.#admittedVersion = this.#deps.member.state.settingsVersion;
+    }
     if (this.#logResult === null && !this.hasEnded && this.#deps.rule.isAudited?.(message) === true) {
       const { audit, member, method } = this.#deps;
       const auth = member.setting('auth');
@@ -210,7 +232,12 @@ class GuardedCall implements Call {
       }
       const user = this.#userOf(auth);
       const isRoot = user.roles.includes(ROOT);
-      const access: Access = { user, state: member.state, may: (type, keys) => isPermitted(auth, user, type, keys) };
+      const access: Access = {
+        user,
+        state: member.state,
+        may: (type, keys) => isPermitted(auth, user, type, keys),
+        firstDenied: (type, from) => firstDenied(auth, user, type, from),
+      };
       const identity = { name: user.name, role: isRoot ? 'admin' : 'write', address: '' } as const;
       const authorize = (): boolean => isRoot || (rule.allows?.(access, message) ?? true);
       checkAccess({ identity, isAnonymous: false, authorize }, { method, role: rule.role });
@@ -225,7 +252,7 @@ class GuardedCall implements Call {
   #userOf(auth: AuthState): AuthUser {
     const token = tokenIn(this.headers);
     if (token !== null) {
-      return userOfToken(auth, token, this.#startedAtMs);
+      return this.#deps.tokens.userOf(auth, token, this.#startedAtMs);
     }
     const name = this.#deps.acceptsCertificates ? this.certificateName() : null;
     const user = auth.users.find((each) => each.name === name);

@@ -14,8 +14,10 @@ import type { AuthUser, Keys } from './auth-state.ts';
 /** A user who does not have the role `root`. */
 export interface Access {
   readonly user: AuthUser;
-  readonly state: Pick<CoordinationStateMachine, 'leasedKeys' | 'leases'>;
+  readonly state: Pick<CoordinationStateMachine, 'leasedKeys'>;
   may(type: 'read' | 'write', keys: Keys): boolean;
+  /** See `firstDenied`. */
+  firstDenied(type: 'read' | 'write', from: Uint8Array): Uint8Array | null;
 }
 
 export interface Rule<Message = never> {
@@ -25,6 +27,8 @@ export interface Rule<Message = never> {
   readonly allows?: (access: Access, message: Message) => boolean;
   /** True if the call changes nothing. It is then checked again before each response. */
   readonly isRead?: (message: Message) => boolean;
+  /** True if the member must catch up before it checks the call, because the change is not checked when applied. */
+  readonly needsCurrentState?: (message: Message) => boolean;
   /** True if the call is logged as an administrative action. */
   readonly isAudited?: (message: Message) => boolean;
 }
@@ -40,6 +44,7 @@ interface LeaderMessage {
 
 const OPEN: Rule = { role: null };
 const ADMIN: Rule = { role: 'admin', isAudited: () => true };
+const CLUSTER_ADMIN: Rule = { ...ADMIN, needsCurrentState: () => true };
 const USER: Rule = { role: 'write' };
 
 const reading = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({
@@ -56,8 +61,17 @@ function contendersOf(name: Uint8Array): Keys {
   return { key: Buffer.concat([name, Buffer.from('/')]), rangeEnd: Buffer.concat([name, Buffer.from('0')]) };
 }
 
+/** Skips each permitted range as a whole, so the time does not depend on the number of keys that the lease has. */
 function mayUseLease(access: Access, type: 'read' | 'write', lease: bigint): boolean {
-  return lease === 0n || access.state.leasedKeys(lease).every((key) => access.may(type, single(key)));
+  let from: Uint8Array | null = lease === 0n ? null : Uint8Array.of(0);
+  while (from !== null) {
+    const [key] = access.state.leasedKeys(lease, from, 1);
+    if (key !== undefined && !access.may(type, single(key))) {
+      return false;
+    }
+    from = key === undefined ? null : access.firstDenied(type, key);
+  }
+  return true;
 }
 
 function mayRead(access: Access, keys: Keys): boolean {
@@ -114,6 +128,7 @@ const listsAlarms = ({ action }: { readonly action: number }): boolean => action
 const ALARM: Rule<{ readonly action: number }> = {
   ...writing((_access, message) => listsAlarms(message)),
   isAudited: (message) => !listsAlarms(message),
+  needsCurrentState: (message) => !listsAlarms(message),
 };
 
 const adminOnly = (...methods: readonly string[]) => Object.fromEntries(methods.map((method) => [method, ADMIN]));
@@ -136,17 +151,24 @@ export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
     LeaseTimeToLive: reading(
       (access, { ID, keys }: LeaseTimeToLiveMessage) => !keys || mayUseLease(access, 'read', ID),
     ),
-    LeaseLeases: reading((access) => access.state.leases().every(({ lease }) => mayUseLease(access, 'read', lease))),
+    // The request is empty. The handler submits each page of leases that it finds.
+    LeaseLeases: reading((access, { leases = [] }: { readonly leases?: readonly LeaseMessage[] }) =>
+      leases.every(({ ID }) => mayUseLease(access, 'read', ID)),
+    ),
   },
   'etcdserverpb.Cluster': {
     MemberList: USER,
-    ...adminOnly('MemberAdd', 'MemberRemove', 'MemberUpdate', 'MemberPromote'),
+    MemberAdd: CLUSTER_ADMIN,
+    MemberRemove: CLUSTER_ADMIN,
+    MemberUpdate: CLUSTER_ADMIN,
+    MemberPromote: CLUSTER_ADMIN,
   },
   'etcdserverpb.Maintenance': {
     Status: USER,
     Alarm: ALARM,
     Snapshot: { ...ADMIN, isRead: () => true },
-    ...adminOnly('Defragment', 'Hash', 'HashKV', 'MoveLeader'),
+    MoveLeader: CLUSTER_ADMIN,
+    ...adminOnly('Defragment', 'Hash', 'HashKV'),
   },
   'etcdserverpb.Auth': {
     Authenticate: OPEN,

@@ -29,6 +29,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
     'quota-backend-bytes',
     (value, name) => ({ quotaBackendBytes: numberOf(value.replace(/^-\d+$/, '0'), name, 'bytes') }),
   ],
+  ['auth-token', tokenOptionsOf],
   ['max-txn-ops', (value, name) => ({ maxTxnOps: numberOf(value, name, 'operations') })],
   ['auto-compaction-mode', () => ({})],
   ['auto-compaction-retention', (value, name, all) => retentionOf(value, name, all.get('auto-compaction-mode'))],
@@ -38,6 +39,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
 const SWITCHES = new Map<string, (isOn: boolean) => EtcdOptions>([
   ['client-cert-auth', (clientCertAuth) => ({ clientCertAuth })],
   ['allow-unauthenticated', (allowUnauthenticated) => ({ allowUnauthenticated })],
+  ['strict-reconfig-check', (strictReconfigCheck) => ({ strictReconfigCheck })],
   ['auto-tls', (autoTls) => ({ autoTls })],
   ['peer-auto-tls', (peerAutoTls) => ({ peerAutoTls })],
   ['in-memory', (inMemory) => ({ inMemory })],
@@ -52,7 +54,7 @@ const IGNORED_SETTINGS: ReadonlySet<string> = new Set([
 ]);
 /** Boolean flags that are accepted and ignored. With peer TLS, peers always need a client certificate. */
 const IGNORED_SWITCHES: ReadonlySet<string> = new Set([
-  ...['pre-vote', 'strict-reconfig-check', 'enable-v2', 'enable-grpc-gateway', 'initial-election-tick-advance'],
+  ...['pre-vote', 'enable-v2', 'enable-grpc-gateway', 'initial-election-tick-advance'],
   ...['peer-client-cert-auth', 'debug', 'initial-corrupt-check', 'unsafe-no-fsync'],
 ]);
 
@@ -221,6 +223,24 @@ function retentionOf(value: string, name: string, mode = 'periodic'): EtcdOption
   }
   const retentionMs = durationOf(/^[0-9]+$/.test(value) ? `${value}h` : value, name);
   return retentionMs === 0 ? {} : { retentionMs };
+}
+
+/** Parses `simple`, or `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m`. */
+function tokenOptionsOf(value: string, name: string): EtcdOptions {
+  if (value === 'simple') {
+    return {};
+  }
+  const [type, ...parts] = value.split(',');
+  const entries = parts.map((part) => /^(sign-method|pub-key|priv-key|ttl)=(.+)$/s.exec(part)?.slice(1) ?? []);
+  const given = new Map(entries.map(([key, text]) => [key, text]));
+  const [signMethod, ttl] = [given.get('sign-method'), given.get('ttl')];
+  if (type !== 'jwt' || signMethod === undefined || given.has(undefined)) {
+    throw new TypeError(
+      `--${name} must be simple, or jwt,sign-method=METHOD with pub-key, priv-key or ttl, not ${value}`,
+    );
+  }
+  const ttlMs = ttl === undefined ? undefined : durationOf(ttl, name);
+  return { jwt: { signMethod, publicKeyFile: given.get('pub-key'), privateKeyFile: given.get('priv-key'), ttlMs } };
 }
 
 function clusterStateOf(value: string): 'new' | 'existing' {

@@ -37,6 +37,8 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
   --auto-compaction-mode revision     interpret the retention as a number of revisions
   --max-request-bytes N               Default: 1572864; requests above 8 MiB are always rejected
   --quota-backend-bytes N             raise the NOSPACE alarm above this size in use. Default: no quota
+  --auth-token jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m   issue and accept JSON Web Tokens
+  --strict-reconfig-check             change the membership only after 5 s with a leader
   --max-txn-ops N                     Default: 128
   --watch-progress-notify-interval TIME   Default: 10m
 

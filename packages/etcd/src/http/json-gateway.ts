@@ -4,8 +4,10 @@ import { isError } from 'zlayer-consensus/internal';
 import { type Call, checkRequestSize } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';
+import { Outbox } from '../rpc/outbox.ts';
 import { StatusError, status, statusOf } from '../rpc/status.ts';
-import { jsonToBinary, splitObjects, toJson } from '../wire/json.ts';
+import { JSON_TEXT } from '../wire/encode-in-steps.ts';
+import { jsonToBinary, splitObjects } from '../wire/json.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 import { bodyStreamOf, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
 
@@ -139,12 +141,19 @@ class JsonCall implements Call {
   readonly #response: HttpResponse;
   readonly #body: Writable;
   readonly #method: MethodDescription;
+  readonly #outbox: Outbox<string>;
 
   constructor({ headers: { authorization } }: HttpRequest, response: HttpResponse, method: MethodDescription) {
     this.headers = authorization === undefined ? {} : { authorization };
     this.#response = response;
     this.#body = bodyStreamOf(response);
     this.#method = method;
+    this.#outbox = new Outbox({
+      format: JSON_TEXT,
+      type: method.response.type,
+      write: (json) => this.#write(200, method.isResponseStream ? `{"result":${json}}` : json),
+      fail: (error) => this.fail(error),
+    });
   }
 
   get hasEnded(): boolean {
@@ -161,29 +170,31 @@ class JsonCall implements Call {
   }
 
   send(message: object): void {
-    const json = toJson(this.#method.response, message);
-    this.#write(200, this.#method.isResponseStream ? { result: json } : json);
+    this.#outbox.send(message);
   }
 
   async whenWritable(): Promise<void> {
+    await this.#outbox.whenEmpty;
     if (this.#body.writableNeedDrain && !this.hasEnded) {
       await whenDrained(this.#body);
     }
   }
 
   end(): void {
-    this.code = this.hasEnded ? this.code : status.OK;
-    this.#response.end();
+    this.#outbox.enqueue(() => {
+      this.code = this.hasEnded ? this.code : status.OK;
+      this.#response.end();
+    });
   }
 
   fail(error: unknown): void {
     const { code, details } = statusOf(error);
     this.code = this.hasEnded ? this.code : code;
-    this.#write(HTTP_CODES.get(code) ?? 500, { error: details, message: details, code });
+    this.#write(HTTP_CODES.get(code) ?? 500, JSON.stringify({ error: details, message: details, code }));
     this.#response.end();
   }
 
-  #write(httpCode: number, body: object): void {
+  #write(httpCode: number, json: string): void {
     if (this.hasEnded) {
       return;
     }
@@ -192,6 +203,6 @@ class JsonCall implements Call {
     }
     // The two kinds of response have incompatible overloads of `write`, but both are writable streams.
     const response: Writable = this.#response;
-    response.write(`${JSON.stringify(body)}${this.#method.isResponseStream ? '\n' : ''}`);
+    response.write(`${json}${this.#method.isResponseStream ? '\n' : ''}`);
   }
 }

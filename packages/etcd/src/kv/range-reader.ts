@@ -1,20 +1,18 @@
 /**
- * Reads a range in key order without holding the event loop.
+ * Reads a range with the count that etcd's responses always have.
  *
- * A response with a limit must still count all keys of its range, and the store has no index for that. A client that
- * pages through a range asks for the same revision and the same end each time, so the count of one page follows from
- * that of an earlier one, and the range is scanned once instead of once per page.
+ * The store counts quickly only near its current revision. A client that pages through a range asks for the same
+ * revision and the same end each time, so the count of one page follows from that of an earlier one.
  */
 import {
-  type CoordinationStateMachine,
   type RangeRequest,
   type RangeResponse,
   RevisionCompactedError,
+  type StepwiseReader,
 } from 'zlayer-coordination';
-import { nextTurn } from '../system/timers.ts';
-import { KEYS_PER_PAGE, keyAfter, scanKeys } from './scan-keys.ts';
+import { keyAfter } from './scan-keys.ts';
 
-type State = Pick<CoordinationStateMachine, 'range'>;
+type State = Pick<StepwiseReader, 'range'>;
 
 /** The number of keys from `key` to the end of a range. */
 interface KnownCount {
@@ -39,40 +37,21 @@ export class RangeReader {
    * @throws CoordinationError as `state.range` does
    */
   async read(request: RangeRequest): Promise<RangeResponse> {
-    const { end } = request;
-    if (end !== undefined && isPlainScan(request)) {
+    const { key, end } = request;
+    if (end !== undefined && isPage(request)) {
+      const page = await this.#state.range({ ...request, withCount: false });
+      const read = { key, next: keyAfter(page.keyValues.at(-1)?.key ?? key), count: page.keyValues.length };
       try {
-        return await this.#readInPages(request, end);
+        const count = page.hasMore ? await this.#countAll(read, end, request.revision || page.revision) : read.count;
+        return { ...page, count };
       } catch (error) {
-        // A compaction overtook the scan. A read of the current revision must not fail for that, so repeat it in one
-        // step. Its result is newer, and still falls within the call.
+        // A read of the current revision must not fail because a compaction overtook it, so it is repeated.
         if (!(error instanceof RevisionCompactedError)) {
           throw error;
         }
       }
     }
-    return this.#state.range({ ...request, withCount: true });
-  }
-
-  async #readInPages(request: RangeRequest, end: Uint8Array): Promise<RangeResponse> {
-    const { isCountOnly = false } = request;
-    const limit = isCountOnly ? 1 : request.limit || Number.POSITIVE_INFINITY;
-    const uncounted = { ...request, withCount: false, isCountOnly: false };
-    const first = this.#state.range({ ...uncounted, limit: Math.min(limit, KEYS_PER_PAGE) });
-    const revision = request.revision || first.revision;
-    const keyValues = [...first.keyValues];
-    const nextKey = (): Uint8Array => keyAfter(keyValues.at(-1)?.key ?? request.key);
-    let { hasMore } = first;
-    while (hasMore && keyValues.length < limit) {
-      await nextTurn();
-      const pageKeys = Math.min(limit - keyValues.length, KEYS_PER_PAGE);
-      const page = this.#state.range({ ...uncounted, key: nextKey(), revision, limit: pageKeys });
-      keyValues.push(...page.keyValues);
-      ({ hasMore } = page);
-    }
-    const read = { key: request.key, next: nextKey(), count: keyValues.length };
-    const count = hasMore ? await this.#countAll(read, end, revision) : read.count;
-    return isCountOnly ? { ...first, keyValues: [], hasMore: false, count } : { ...first, keyValues, hasMore, count };
+    return await this.#state.range({ ...request, withCount: true });
   }
 
   /** Counts the keys in `[read.key, end)`, of which the `read.count` before `read.next` have been read. */
@@ -85,11 +64,11 @@ export class RangeReader {
     const known = this.#counts.get(name);
     let count: number;
     if (known === undefined) {
-      count = read.count + (await this.#scan(read.next, end, revision));
+      count = read.count + (await this.#count(read.next, end, revision));
     } else if (Buffer.compare(known.key, read.key) <= 0) {
-      count = known.count - (await this.#scan(known.key, read.key, revision));
+      count = known.count - (await this.#count(known.key, read.key, revision));
     } else {
-      count = known.count + (await this.#scan(read.key, known.key, revision));
+      count = known.count + (await this.#count(read.key, known.key, revision));
     }
     this.#counts.delete(name);
     this.#counts.set(name, { key: read.next, count: count - read.count });
@@ -100,18 +79,19 @@ export class RangeReader {
     return count;
   }
 
-  async #scan(key: Uint8Array, end: Uint8Array, revision: number): Promise<number> {
-    let count = 0;
-    for await (const page of scanKeys(this.#state, revision, { key, end, isKeysOnly: true })) {
-      count += page.length;
+  async #count(key: Uint8Array, end: Uint8Array, revision: number): Promise<number> {
+    // An end of one zero byte would mean no upper bound.
+    if (Buffer.compare(key, end) === 0) {
+      return 0;
     }
-    return count;
+    const { count } = await this.#state.range({ type: 'range', key, end, revision, isCountOnly: true });
+    return count ?? 0;
   }
 }
 
-/** True if the request returns the first keys of its range, so that it can be continued after any key. */
-function isPlainScan({ sortBy = 'key', isDescending = false, ...request }: RangeRequest): boolean {
+/** True if the request returns the first keys of its range, so that it can be continued after the last of them. */
+function isPage({ sortBy = 'key', isDescending = false, isCountOnly = false, ...request }: RangeRequest): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   const isFiltered = Boolean(minModRevision || maxModRevision || minCreateRevision || maxCreateRevision);
-  return sortBy === 'key' && !isDescending && !isFiltered;
+  return sortBy === 'key' && !isDescending && !isFiltered && !isCountOnly;
 }

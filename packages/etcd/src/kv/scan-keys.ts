@@ -1,35 +1,45 @@
-/** Scans keys at one revision, yielding to the event loop between pages. */
+/** Scans keys and leases, yielding to the event loop between pages. */
 
 import { crc32 } from 'node:zlib';
-import type { CoordinationStateMachine, KeyValue, RangeRequest } from 'zlayer-coordination';
+import { type CoordinationStateMachine, KEYS_PER_STEP, type KeyValue, type LeaseState } from 'zlayer-coordination';
 import { nextTurn } from '../system/timers.ts';
 
 const ZERO = Uint8Array.of(0);
-const ALL_KEYS = { key: ZERO, end: ZERO };
-export const KEYS_PER_PAGE = 1000;
 
 /** Returns the smallest key that is greater than `key`. */
 export function keyAfter(key: Uint8Array): Uint8Array {
   return Buffer.concat([key, ZERO]);
 }
 
-/** @throws RevisionCompactedError if the revision is compacted during the scan */
-export async function* scanKeys(
-  state: Pick<CoordinationStateMachine, 'range'>,
-  revision: number,
-  range: Pick<RangeRequest, 'key' | 'end' | 'isKeysOnly'> = ALL_KEYS,
-): AsyncGenerator<readonly KeyValue[], void, undefined> {
-  let { key } = range;
-  for (;;) {
-    const { keyValues, hasMore } = state.range({ ...range, type: 'range', key, revision, limit: KEYS_PER_PAGE });
-    yield keyValues;
-    const last = keyValues.at(-1);
-    if (!hasMore || last === undefined) {
+/** Yields the pages that `read` returns, each after the last item of the one before, until one is not full. */
+async function* pagesOf<Item>(
+  read: (last: Item | undefined) => readonly Item[] | Promise<readonly Item[]>,
+): AsyncGenerator<readonly Item[], void, undefined> {
+  for (let page = await read(undefined); ; page = await read(page.at(-1))) {
+    yield page;
+    if (page.length < KEYS_PER_STEP) {
       return;
     }
-    key = keyAfter(last.key);
     await nextTurn();
   }
+}
+
+/** Yields all keys at one revision. @throws RevisionCompactedError if it is compacted during the scan */
+export function scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
+  return pagesOf(async (last: KeyValue | undefined) => {
+    const key = last === undefined ? ZERO : keyAfter(last.key);
+    return (await state.stepwise.range({ type: 'range', key, end: ZERO, revision, limit: KEYS_PER_STEP })).keyValues;
+  });
+}
+
+/** Yields the leases. One that is granted or revoked during the scan may be missing. */
+export function scanLeases(state: CoordinationStateMachine): AsyncIterable<readonly LeaseState[]> {
+  return pagesOf((last: LeaseState | undefined) => state.leases(last?.lease, KEYS_PER_STEP));
+}
+
+/** Yields the keys of a lease. One that is attached or detached during the scan may be missing. */
+export function scanLeasedKeys(state: CoordinationStateMachine, lease: bigint): AsyncIterable<readonly Uint8Array[]> {
+  return pagesOf((last: Uint8Array | undefined) => state.leasedKeys(lease, last && keyAfter(last), KEYS_PER_STEP));
 }
 
 /**

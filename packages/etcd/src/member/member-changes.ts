@@ -6,6 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, MembershipError } from 'zlayer-consensus';
+import { systemClock } from 'zlayer-consensus/internal';
 import { StatusError, status } from '../rpc/status.ts';
 import { every, randomId } from '../system/timers.ts';
 import type { Member } from './member.ts';
@@ -21,6 +22,16 @@ import {
 import { formatMembershipError } from './operator-messages.ts';
 
 const CHECK_INTERVAL_MS = 500;
+
+/** etcd's `HealthInterval`. */
+const HEALTHY_MS = 5000;
+
+/** etcd's `--strict-reconfig-check`. @throws StatusError if there are several voters, and a leader only recently */
+export function checkHealthy(member: Member, nowMs: number = systemClock.nowMs()): void {
+  if (member.node.voterIds().length > 1 && nowMs - member.leaderlessAtMs < HEALTHY_MS) {
+    throw new StatusError(status.UNAVAILABLE, 'etcdserver: unhealthy cluster');
+  }
+}
 
 /** @throws StatusError if a URL is invalid or already belongs to a member */
 export async function addMember(
@@ -57,6 +68,10 @@ export async function removeMember(member: Member, id: bigint): Promise<void> {
     recordsOf(findMember(members, id).node === null ? members.filter(({ ID }) => ID !== id) : members),
   );
   const { node } = findMember(before, id);
+  if (!before.some((other) => other.ID !== id && other.node !== null && !other.isLearner)) {
+    const details = 'etcdserver: re-configuration failed due to not enough started members';
+    throw new StatusError(status.FAILED_PRECONDITION, details);
+  }
   if (node !== null) {
     await member.node.removeMember(node.id).catch((error: unknown) => {
       throw withListedIds(error, before);

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
+import { systemClock } from 'zlayer-consensus/internal';
 import {
   ChangeQueue,
   type Coordination,
@@ -21,7 +22,7 @@ import { clusterIdOf } from './member-id.ts';
 import { type ListedMember, listedIdOf, type MemberRecord, membersOf } from './member-list.ts';
 
 /** The response type of a request. Requests without a response type of their own return a `DoneResponse`. */
-type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['type']
+export type ResponseTo<R extends SingleRequest> = R['type'] extends SingleResponse['type']
   ? Extract<SingleResponse, { readonly type: R['type'] }>
   : DoneResponse;
 
@@ -34,6 +35,18 @@ interface Settings {
 }
 
 const FIRST_SETTINGS: Settings = { members: [], alarms: [], auth: NO_AUTH };
+
+/** The client on whose behalf a write is made. */
+export interface Caller {
+  /** Aborts when the client cancels the call. */
+  readonly signal?: AbortSignal;
+  /**
+   * Checks the request again, against this member's current users and roles.
+   * @param message What to check in place of the request, if the method's rule depends on what the call finds.
+   * @throws StatusError if it is denied
+   */
+  readonly authorize?: ((message?: object) => void) | undefined;
+}
 
 export interface MemberTimeouts {
   /** The request timeout. It is longer than an election, so a leader change causes latency rather than errors. */
@@ -59,6 +72,8 @@ export class Member {
   readonly space: DatabaseSpace;
   /** By node ID, the number of samples in which this member was the leader and could not reach that node. */
   readonly sendFailures: Map<number, number> = new Map();
+  /** The monotonic time at which this member started, or was last seen without a leader. */
+  leaderlessAtMs: number = systemClock.nowMs();
   readonly times: MemberTimeouts;
   readonly logger: Logger;
   readonly #changes: ChangeQueue;
@@ -83,24 +98,34 @@ export class Member {
 
   /**
    * Applies a write at most once, even if it is retried across leader changes. After a timeout, the write may or may
-   * not have been applied. Aborting `signal` cancels a write that is still waiting for a leader: the client may have
+   * not have been applied. The caller's signal cancels a write that is still waiting for a leader: the client may have
    * switched to another member, and a late write could overwrite what it wrote there.
+   *
+   * A caller's write is applied only under the permissions and alarms that admitted it. If they have changed by then,
+   * perhaps because this member lags, it is checked again.
    * @throws StatusError if the write is rejected or times out
    */
-  async change<R extends SingleRequest>(request: R, signal?: AbortSignal): Promise<ResponseTo<R>> {
+  async change<R extends SingleRequest>(request: R, { signal, authorize }: Caller = {}): Promise<ResponseTo<R>> {
     if (signal !== undefined) {
       // Wait for a leader before the write joins a batch, which is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
     }
-    if (this.space.mayReject(request)) {
-      await this.space.check();
+    for (;;) {
+      const { settingsVersion } = this.state;
+      authorize?.();
+      if (this.space.mayReject(request)) {
+        await this.space.check();
+      }
+      const response = await this.#propose(authorize === undefined ? request : { ...request, settingsVersion }, signal);
+      if (response.type !== 'rejected') {
+        // Safe: a response that is not a rejection has the type of its request.
+        return response as ResponseTo<R>;
+      }
+      if (response.code !== 'SETTING_CHANGED') {
+        throw rejection(response.code, response.message);
+      }
+      await this.read('linearizable', () => null);
     }
-    const response = await this.#propose(request, signal);
-    if (response.type === 'rejected') {
-      throw rejection(response.code, response.message);
-    }
-    // Safe: a response that is not a rejection has the type of its request.
-    return response as ResponseTo<R>;
   }
 
   /** Returns a setting from this member's current state. */

@@ -1,11 +1,13 @@
 /** Takes the measurements that no request triggers. */
+import { systemClock } from 'zlayer-consensus/internal';
 import { every } from '../system/timers.ts';
 import type { Member } from './member.ts';
 
 const SAMPLE_INTERVAL_MS = 1000;
 
-/** Measures the database and counts the peers that the leader cannot reach. Returns a function that stops it. */
-export function samplePeriodically({ node, space, logger, sendFailures }: Member): () => void {
+/** Measures the database, and notes a missing leader and unreachable peers. Returns a function that stops it. */
+export function samplePeriodically(member: Member): () => void {
+  const { node, space, logger, sendFailures } = member;
   let isMeasuring = false;
   const measure = async (): Promise<void> => {
     isMeasuring = true;
@@ -20,6 +22,9 @@ export function samplePeriodically({ node, space, logger, sendFailures }: Member
   return every(SAMPLE_INTERVAL_MS, () => {
     for (const [nodeId, { isReachable }] of node.metrics().replication ?? []) {
       sendFailures.set(nodeId, (sendFailures.get(nodeId) ?? 0) + (isReachable ? 0 : 1));
+    }
+    if (node.leaderId() === null) {
+      member.leaderlessAtMs = systemClock.nowMs();
     }
     if (!isMeasuring) {
       void measure();

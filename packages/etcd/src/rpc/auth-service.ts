@@ -1,4 +1,5 @@
 /** `etcdserverpb.Auth`: manages users and roles, and issues tokens. `auth/guard.ts` enforces them. */
+import { systemClock } from 'zlayer-consensus/internal';
 import {
   type AuthRole,
   type AuthState,
@@ -10,12 +11,12 @@ import {
   type Permission,
   ROOT,
 } from '../auth/auth-state.ts';
-import { issueToken, Passwords } from '../auth/credentials.ts';
-import type { Member } from '../member/member.ts';
+import { decodeHash, Passwords } from '../auth/passwords.ts';
+import type { Tokens } from '../auth/tokens.ts';
+import type { Caller, Member } from '../member/member.ts';
 import { randomSecret } from '../system/timers.ts';
 import type { Service } from './grpc-server.ts';
 import { unary } from './methods.ts';
-import { StatusError, status } from './status.ts';
 
 type Named<Field extends string> = Readonly<Record<Field, string>>;
 
@@ -25,56 +26,62 @@ interface PasswordMessage extends Named<'name' | 'password' | 'hashedPassword'> 
 
 const ROOT_PERMISSION = { permType: PERMISSION_TYPES.readWrite, key: new Uint8Array(0), rangeEnd: Uint8Array.of(0) };
 
-export function authService(member: Member): Service {
+export function authService(member: Member, tokens: Tokens): Service {
   const passwords = new Passwords();
-  return { ...sessionMethods(member, passwords), ...userMethods(member, passwords), ...roleMethods(member) };
+  return { ...sessionMethods(member, passwords, tokens), ...userMethods(member, passwords), ...roleMethods(member) };
 }
 
-function sessionMethods(member: Member, passwords: Passwords): Service {
+function sessionMethods(member: Member, passwords: Passwords, tokens: Tokens): Service {
   return {
-    AuthEnable: unary(() =>
-      change(member, ({ users, tokenKey }) => {
+    AuthEnable: unary((_message, caller) =>
+      change(member, caller, ({ users, tokenKey, revision }) => {
         const root = users.find(({ name }) => name === ROOT);
         if (root?.roles.includes(ROOT) !== true) {
           throw authError(root === undefined ? 'noRootUser' : 'noRootRole');
         }
-        return { tokenKey: tokenKey ?? randomSecret() };
+        // A token that was signed elsewhere for this revision must work from the start.
+        return { tokenKey: tokenKey ?? randomSecret(), revision };
       }),
     ),
-    AuthDisable: unary(() => change(member, () => ({ tokenKey: null }))),
+    AuthDisable: unary((_message, caller) =>
+      change(member, caller, (auth) => (auth.tokenKey === null ? auth : { tokenKey: null })),
+    ),
     AuthStatus: unary(() =>
-      read(member, ({ tokenKey }) => ({
-        enabled: tokenKey !== null,
-        authRevision: member.state.setting('auth').version + 1,
-      })),
+      read(member, ({ tokenKey, revision }) => ({ enabled: tokenKey !== null, authRevision: revision })),
     ),
     Authenticate: unary(async ({ name, password }: PasswordMessage) => {
-      const { tokenKey, users } = await member.read('linearizable', () => member.setting('auth'));
-      if (tokenKey === null) {
+      const auth = await member.read('linearizable', () => member.setting('auth'));
+      if (auth.tokenKey === null) {
         throw authError('notEnabled');
       }
-      const user = users.find((each) => each.name === name);
+      const user = auth.users.find((each) => each.name === name);
       if (!(await passwords.matches(password, user?.password ?? null)) || user === undefined) {
         throw authError('failed');
       }
-      return { header: member.header(), token: issueToken(tokenKey, user) };
+      return { header: member.header(), token: tokens.issue(auth, user, systemClock.wallMs()) };
     }),
   };
 }
 
 function userMethods(member: Member, passwords: Passwords): Service {
   const store = async ({ password, hashedPassword, options }: PasswordMessage): Promise<AuthUser['password']> => {
-    if (hashedPassword !== '') {
-      throw new StatusError(status.UNIMPLEMENTED, 'hashedPassword is not supported; send the password');
+    if (options?.noPassword === true) {
+      return null;
     }
-    return options?.noPassword === true ? null : await passwords.store(password);
+    return password === '' && hashedPassword !== '' ? decodeHash(hashedPassword) : await passwords.hash(password);
   };
-  const changeUser = (name: string, update: (user: AuthUser, auth: AuthState) => Partial<AuthUser> | null) =>
-    change(member, (auth) => ({ users: updated(auth.users, userOf(auth, name), (user) => update(user, auth)) }));
+  const changeUser = (
+    caller: Caller,
+    name: string,
+    update: (user: AuthUser, auth: AuthState) => Partial<AuthUser> | null,
+  ) =>
+    change(member, caller, (auth) => ({
+      users: updated(auth.users, userOf(auth, name), (user) => update(user, auth)),
+    }));
   return {
-    UserAdd: unary(async (message: PasswordMessage) => {
+    UserAdd: unary(async (message: PasswordMessage, caller) => {
       const user = { name: message.name, password: await store(message), roles: [] };
-      return await change(member, ({ users }) => {
+      return await change(member, caller, ({ users }) => {
         if (user.name === '' || users.some(({ name }) => name === user.name)) {
           throw authError(user.name === '' ? 'userEmpty' : 'userExists');
         }
@@ -83,20 +90,20 @@ function userMethods(member: Member, passwords: Passwords): Service {
     }),
     UserGet: unary(({ name }: Named<'name'>) => read(member, (auth) => ({ roles: userOf(auth, name).roles }))),
     UserList: unary(() => read(member, ({ users }) => ({ users: users.map(({ name }) => name).sort() }))),
-    UserDelete: unary(({ name }: Named<'name'>) => changeUser(name, () => null)),
-    UserChangePassword: unary(async (message: PasswordMessage) => {
+    UserDelete: unary(({ name }: Named<'name'>, caller) => changeUser(caller, name, () => null)),
+    UserChangePassword: unary(async (message: PasswordMessage, caller) => {
       const password = await store(message);
       // As in etcd, a user who was added without a password never gets one.
-      return await changeUser(message.name, (user) => ({ password: user.password && password }));
+      return await changeUser(caller, message.name, (user) => ({ password: user.password && password }));
     }),
-    UserGrantRole: unary(({ user: name, role }: Named<'user' | 'role'>) =>
-      changeUser(name, ({ roles }, auth) => {
+    UserGrantRole: unary(({ user: name, role }: Named<'user' | 'role'>, caller) =>
+      changeUser(caller, name, ({ roles }, auth) => {
         const granted = role === ROOT ? role : roleOf(auth, role).name;
         return { roles: [...new Set([...roles, granted])].sort() };
       }),
     ),
-    UserRevokeRole: unary(({ name, role }: Named<'name' | 'role'>) =>
-      changeUser(name, (user) => {
+    UserRevokeRole: unary(({ name, role }: Named<'name' | 'role'>, caller) =>
+      changeUser(caller, name, (user) => {
         if (!user.roles.includes(role)) {
           throw authError('roleNotGranted');
         }
@@ -107,13 +114,17 @@ function userMethods(member: Member, passwords: Passwords): Service {
 }
 
 function roleMethods(member: Member): Service {
-  const changePermissions = (name: string, update: (permissions: readonly Permission[]) => readonly Permission[]) =>
-    change(member, (auth) => ({
+  const changePermissions = (
+    caller: Caller,
+    name: string,
+    update: (permissions: readonly Permission[]) => readonly Permission[],
+  ) =>
+    change(member, caller, (auth) => ({
       roles: updated(auth.roles, roleOf(auth, name), ({ permissions }) => ({ permissions: update(permissions) })),
     }));
   return {
-    RoleAdd: unary(({ name }: Named<'name'>) =>
-      change(member, ({ roles }) => {
+    RoleAdd: unary(({ name }: Named<'name'>, caller) =>
+      change(member, caller, ({ roles }) => {
         if (name === '' || roles.some((role) => role.name === name)) {
           throw authError(name === '' ? 'roleEmpty' : 'roleExists');
         }
@@ -127,13 +138,13 @@ function roleMethods(member: Member): Service {
       }),
     ),
     RoleList: unary(() => read(member, ({ roles }) => ({ roles: roles.map(({ name }) => name).sort() }))),
-    RoleDelete: unary(({ role }: Named<'role'>) =>
-      change(member, (auth) => ({
+    RoleDelete: unary(({ role }: Named<'role'>, caller) =>
+      change(member, caller, (auth) => ({
         users: auth.users.map((user) => withoutRole(user, role)),
         roles: updated(auth.roles, roleOf(auth, role), () => null),
       })),
     ),
-    RoleGrantPermission: unary(({ name, perm }: Named<'name'> & { readonly perm: Permission | null }) => {
+    RoleGrantPermission: unary(({ name, perm }: Named<'name'> & { readonly perm: Permission | null }, caller) => {
       if (perm === null) {
         throw authError('permissionNotGiven');
       }
@@ -141,12 +152,12 @@ function roleMethods(member: Member): Service {
       if (perm.key.byteLength === 0 || (end !== null && Buffer.compare(perm.key, end) >= 0)) {
         throw authError('invalidManagement');
       }
-      return changePermissions(name, (permissions) =>
+      return changePermissions(caller, name, (permissions) =>
         [...except(permissions, perm), perm].sort((left, right) => Buffer.compare(left.key, right.key)),
       );
     }),
-    RoleRevokePermission: unary((message: Named<'role'> & Keys) =>
-      changePermissions(message.role, (permissions) => {
+    RoleRevokePermission: unary((message: Named<'role'> & Keys, caller) =>
+      changePermissions(caller, message.role, (permissions) => {
         if (except(permissions, message).length === permissions.length) {
           throw authError('permissionNotGranted');
         }
@@ -161,10 +172,15 @@ function read(member: Member, query: (auth: AuthState) => object): Promise<objec
 }
 
 /** Rejects a change that would leave authentication enabled without a root user. */
-async function change(member: Member, update: (auth: AuthState) => Partial<AuthState>): Promise<object> {
+async function change(
+  member: Member,
+  caller: Caller,
+  update: (auth: AuthState) => Partial<AuthState>,
+): Promise<object> {
   await member.changeSetting('auth', () => {
+    caller.authorize?.();
     const before = member.setting('auth');
-    const after = { ...before, ...update(before) };
+    const after = { ...before, revision: before.revision + 1, ...update(before) };
     if (after.tokenKey !== null && !after.users.some(({ name, roles }) => name === ROOT && roles.includes(ROOT))) {
       throw authError('invalidManagement');
     }

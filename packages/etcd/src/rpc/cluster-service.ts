@@ -1,19 +1,26 @@
 /** `etcdserverpb.Cluster`: lists and changes the members. */
 
 import type { Member } from '../member/member.ts';
-import { addMember, promoteMember, removeMember, updateMember } from '../member/member-changes.ts';
+import { addMember, checkHealthy, promoteMember, removeMember, updateMember } from '../member/member-changes.ts';
+import { findMember } from '../member/member-list.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { unary } from './methods.ts';
 
-export function clusterService(member: Member): Service {
+export function clusterService(member: Member, isStrict: boolean): Service {
   const list = () => ({ header: member.header(), members: member.members() });
   return {
     MemberAdd: unary(async ({ peerURLs, isLearner }: Pick<MemberMessage, 'peerURLs' | 'isLearner'>) => {
+      if (isStrict) {
+        checkHealthy(member);
+      }
       const added = await addMember(member, peerURLs, isLearner);
       return { ...list(), member: added };
     }),
     MemberRemove: unary(async ({ ID }: Pick<MemberMessage, 'ID'>) => {
+      if (isStrict && !findMember(member.members(), ID).isLearner) {
+        checkHealthy(member);
+      }
       await removeMember(member, ID);
       // A member that has removed itself may never receive that entry.
       return { header: member.header(), members: member.members().filter((each) => each.ID !== ID) };

@@ -2,9 +2,11 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 import { gunzipSync } from 'node:zlib';
 import { isError } from 'zlayer-consensus/internal';
+import { BINARY } from '../wire/encode-in-steps.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { CallMetrics } from './call-metrics.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
+import { Outbox } from './outbox.ts';
 import { StatusError, status, statusOf } from './status.ts';
 
 /** Each message is preceded by a compression flag and a 4-byte length. */
@@ -32,6 +34,8 @@ export interface Call {
   readonly headers: IncomingHttpHeaders;
   /** True if the call has ended. Further messages are dropped. */
   readonly hasEnded: boolean;
+  /** See `Caller`. The guard adds it. */
+  readonly authorize?: (message?: object) => void;
   /** Returns the IP address of the client. */
   remoteAddress(): string;
   /** Returns the common name of the client's verified certificate, or `null` if it does not identify the caller. */
@@ -49,7 +53,7 @@ export class GrpcCall implements Call {
   /** The status with which the call has ended, unless the client cancelled it. */
   code: number = status.CANCELED;
   readonly #stream: ServerStream;
-  readonly #method: MethodDescription;
+  readonly #outbox: Outbox<Buffer>;
   #hasBegun = false;
 
   constructor(stream: ServerStream, headers: IncomingHttpHeaders, method: MethodDescription, metrics: CallMetrics) {
@@ -57,7 +61,12 @@ export class GrpcCall implements Call {
     this.metrics = metrics;
     this.#stream = stream;
     this.headers = headers;
-    this.#method = method;
+    this.#outbox = new Outbox({
+      format: BINARY,
+      type: method.response.type,
+      write: (encoded) => this.#write(encoded),
+      fail: (error) => this.fail(error),
+    });
   }
 
   get hasEnded(): boolean {
@@ -73,11 +82,14 @@ export class GrpcCall implements Call {
   }
 
   send(message: object): void {
+    this.#outbox.send(message);
+  }
+
+  #write(encoded: Buffer): void {
     if (!this.#hasBegun) {
       this.#hasBegun = true;
       this.#stream.sendHeaders(RESPONSE);
     }
-    const encoded = this.#method.response.encode(message);
     const bytes = Buffer.allocUnsafe(PREFIX_BYTES + encoded.byteLength);
     bytes[0] = 0;
     bytes.writeUInt32BE(encoded.byteLength, 1);
@@ -87,12 +99,15 @@ export class GrpcCall implements Call {
   }
 
   async whenWritable(): Promise<void> {
+    await this.#outbox.whenEmpty;
     await this.#stream.whenWritable();
   }
 
   end(): void {
-    this.code = this.hasEnded ? this.code : status.OK;
-    this.#stream.end({ 'grpc-status': '0' });
+    this.#outbox.enqueue(() => {
+      this.code = this.hasEnded ? this.code : status.OK;
+      this.#stream.end({ 'grpc-status': '0' });
+    });
   }
 
   fail(error: unknown): void {

@@ -4,8 +4,10 @@ import {
   checkRequest,
   type DeleteRequest,
   type DeleteResponse,
-  KEYS_PER_STEP,
   type Operation,
+  type OperationResponse,
+  type TransactionRequest,
+  type TransactionResponse,
 } from 'zlayer-coordination';
 import {
   compactRequest,
@@ -20,14 +22,14 @@ import {
 } from '../kv/convert.ts';
 import { RangeReader } from '../kv/range-reader.ts';
 import { rangeStream } from '../kv/range-stream.ts';
-import type { Member } from '../member/member.ts';
+import type { Caller, Member, ResponseTo } from '../member/member.ts';
 import type { CompactionMessage, DeleteRangeMessage, PutMessage, RangeMessage, TxnMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { cancellable, stream, unary } from './methods.ts';
 import { unknownOutcome } from './status.ts';
 
 export function kvService(member: Member, operationsMax: number): Service {
-  const reader = new RangeReader(member.state);
+  const reader = new RangeReader(member.state.stepwise);
   return {
     Range: unary(async (message: RangeMessage) => {
       const request = rangeRequest(message);
@@ -36,26 +38,28 @@ export function kvService(member: Member, operationsMax: number): Service {
       return rangeMessage(response, member.header(response.revision));
     }),
     RangeStream: stream((message: RangeMessage) => rangeStream(member, reader, message)),
-    Put: cancellable(async (message: PutMessage, signal) => {
-      const response = await member.change(putRequest(message), signal);
+    Put: cancellable(async (message: PutMessage, caller) => {
+      const response = await member.change(putRequest(message), caller);
       return putMessage(response, member.header(response.revision));
     }),
-    DeleteRange: cancellable(async (message: DeleteRangeMessage, signal) => {
-      const request = { ...deleteRequest(message), keysPerStep: KEYS_PER_STEP };
-      const response = await member.change(request, signal);
-      const deleted = response.isDeferred ? await readDeleted(member, reader, request, response) : response;
-      return deleteMessage(deleted, member.header(response.revision));
+    DeleteRange: cancellable(async (message: DeleteRangeMessage, caller) => {
+      const response = await changeInSteps(member, deleteRequest(message), caller);
+      return deleteMessage(response, member.header(response.revision));
     }),
-    Txn: cancellable(async (message: TxnMessage, signal) => {
+    Txn: cancellable(async (message: TxnMessage, caller) => {
       const request = transactionRequest(message);
       checkRequest(request, { operationsMax });
-      const response = await (isRead(request)
-        ? member.read(isSerializable(message) ? 'stale' : 'linearizable', (state) => state.readTransaction(request))
-        : member.change(request, signal));
+      const isReadOnly = isRead(request);
+      if (isReadOnly) {
+        await member.read(isSerializable(message) ? 'stale' : 'linearizable', () => null);
+      }
+      const response = await (isReadOnly
+        ? member.state.stepwise.readTransaction(request)
+        : changeInSteps(member, request, caller));
       return transactionMessage(response, member.header(response.revision));
     }),
-    Compact: unary(async (message: CompactionMessage) => {
-      const response = await member.change(compactRequest(message));
+    Compact: unary(async (message: CompactionMessage, caller) => {
+      const response = await member.change(compactRequest(message), caller);
       const reclaimed = member.space.reclaim();
       if (message.physical) {
         await reclaimed;
@@ -70,29 +74,43 @@ export function kvService(member: Member, operationsMax: number): Service {
 }
 
 /**
- * Completes the response to a deferred deletion from the revision before it.
- * @throws StatusError if that fails, for example after a compaction; with a code that no client retries
+ * Applies a write that may cover any number of keys.
+ * @throws StatusError with a code that no client retries, if the write was applied but its results cannot be read
  */
-async function readDeleted(
+async function changeInSteps<Write extends DeleteRequest | TransactionRequest>(
   member: Member,
-  reader: RangeReader,
-  { type: _type, withPrevious = false, ...range }: DeleteRequest,
-  response: DeleteResponse,
-): Promise<DeleteResponse> {
+  request: Write,
+  caller: Caller,
+): Promise<ResponseTo<Write>> {
+  const { stepwise } = member.state;
+  const prepared = hasRange(request) ? await stepwise.prepare(request) : request;
+  // Safe: this only tells the compiler which responses these requests have.
+  const response = (await member.change(prepared, caller)) as ResponseTo<Write> &
+    (DeleteResponse | TransactionResponse);
+  if (!hasDeferred(response)) {
+    return response;
+  }
   try {
-    const revision = response.revision - 1;
     if (member.state.revisions.newest < response.revision) {
       await member.read('linearizable', () => null);
     }
-    const { count, keyValues } = await reader.read({ ...range, type: 'range', revision, isCountOnly: !withPrevious });
-    return { ...response, deleted: count ?? 0, previous: keyValues };
+    return await stepwise.complete(request, response);
   } catch (error) {
-    member.logger.warn(
-      { error },
-      `failed to count the keys that revision ${response.revision} deleted: ${String(error)}`,
-    );
+    member.logger.warn({ error }, `failed to read the results of revision ${response.revision}: ${String(error)}`);
     throw unknownOutcome();
   }
+}
+
+function hasRange(operation: Operation): boolean {
+  if (operation.type !== 'transaction') {
+    return 'end' in operation;
+  }
+  const { compare, success, failure } = operation;
+  return compare.some((comparison) => 'end' in comparison) || success.some(hasRange) || failure.some(hasRange);
+}
+
+function hasDeferred(response: OperationResponse): boolean {
+  return response.type === 'transaction' ? response.responses.some(hasDeferred) : 'isDeferred' in response;
 }
 
 function isRead(operation: Operation): boolean {

@@ -1,5 +1,6 @@
 /** `etcdserverpb.Lease`: grants, renews and revokes leases. */
 
+import { scanLeasedKeys, scanLeases } from '../kv/scan-keys.ts';
 import type { Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
 import type { LeaseGrantMessage, LeaseMessage, LeaseTimeToLiveMessage } from '../wire/messages.ts';
@@ -9,25 +10,26 @@ import { rejection } from './status.ts';
 
 export function leaseService(member: Member): Service {
   return {
-    LeaseGrant: unary(async ({ TTL, ID }: LeaseGrantMessage) => {
+    LeaseGrant: unary(async ({ TTL, ID }: LeaseGrantMessage, caller) => {
       const lease = ID === 0n ? randomId() : ID;
       const ttlMs = Math.max(Number(TTL) * 1000, member.times.leaseMsMin);
-      const { revision } = await member.change({ type: 'grant', lease, ttlMs });
+      const { revision } = await member.change({ type: 'grant', lease, ttlMs }, caller);
       return { header: member.header(revision), ID: lease, TTL: ttlMs / 1000 };
     }),
-    LeaseRevoke: cancellable(async ({ ID }: LeaseMessage, signal) => {
+    LeaseRevoke: cancellable(async ({ ID }: LeaseMessage, caller) => {
       if (ID === 0n) {
         throw rejection('LEASE_NOT_FOUND', 'lease ID 0 is invalid');
       }
-      const { revision } = await member.change({ type: 'revoke', lease: ID }, signal);
+      const { revision } = await member.change({ type: 'revoke', lease: ID }, caller);
       return { header: member.header(revision) };
     }),
     LeaseKeepAlive: bidiStream(member, (call) => keepAlive(member, call)),
     LeaseTimeToLive: unary(async ({ ID, keys }: LeaseTimeToLiveMessage) => {
-      const { lease, leased } = await member.read('linearizable', (state) => ({
-        lease: state.lease(ID),
-        leased: keys ? state.leasedKeys(ID) : [],
-      }));
+      const lease = await member.read('linearizable', (state) => state.lease(ID));
+      const leased: Uint8Array[] = [];
+      for await (const page of keys ? scanLeasedKeys(member.state, ID) : []) {
+        leased.push(...page);
+      }
       const leftMs = await member.keys.leaseLeftMs(ID, { timeoutMs: member.times.requestMs });
       const times =
         lease === undefined || leftMs === null
@@ -35,9 +37,15 @@ export function leaseService(member: Member): Service {
           : { TTL: Math.floor(leftMs / 1000), grantedTTL: lease.ttlMs / 1000 };
       return { header: member.header(), ID, ...times, keys: leased };
     }),
-    LeaseLeases: unary(async () => {
-      const leases = await member.read('linearizable', (state) => state.leases());
-      return { header: member.header(), leases: leases.map(({ lease }) => ({ ID: lease })) };
+    LeaseLeases: unary(async (_message, caller) => {
+      await member.read('linearizable', () => null);
+      const leases: LeaseMessage[] = [];
+      for await (const page of scanLeases(member.state)) {
+        const part = page.map(({ lease }) => ({ ID: lease }));
+        caller.authorize?.({ leases: part });
+        leases.push(...part);
+      }
+      return { header: member.header(), leases };
     }),
   };
 }

@@ -10,7 +10,7 @@ import {
   type TransactionResponse,
   type WatchRequest,
 } from 'zlayer-coordination';
-import type { Member } from '../member/member.ts';
+import type { Caller, Member } from '../member/member.ts';
 import { randomId } from '../system/timers.ts';
 import { StatusError, status } from './status.ts';
 
@@ -39,8 +39,9 @@ export class LockQueue {
    * the client might hold the lock through a retry.
    * @throws StatusError if the lease has expired
    */
-  async acquire(givenLease: bigint, value: Uint8Array, signal: AbortSignal): Promise<Contender> {
-    const lease = givenLease === 0n ? await this.#grant(signal) : givenLease;
+  async acquire(givenLease: bigint, value: Uint8Array, caller: Required<Caller>): Promise<Contender> {
+    const { signal, authorize } = caller;
+    const lease = givenLease === 0n ? await this.#grant(caller) : givenLease;
     const key = Buffer.concat([this.#prefix, Buffer.from(lease.toString(16))]);
     const own = { type: 'range', key } as const;
     const isNew = { key, is: '=', field: 'createRevision', operand: 0 } as const;
@@ -48,14 +49,14 @@ export class LockQueue {
     const entry = { type: 'transaction', compare: [isNew], success, failure: [own] } as const;
     await this.#member.whenLeaderKnown(signal);
     // No signal here: after an abort it would be unknown whether the key exists and must be deleted.
-    const { responses, revision } = await this.#member.change(entry);
+    const { responses, revision } = await this.#member.change(entry, { authorize });
     const found = responses.at(-1);
     const [entered] = found?.type === 'range' ? found.keyValues : [];
     const createRevision = entered?.createRevision ?? 0;
     const contender = { key, createRevision, lease, revision };
     if (entered !== undefined && Buffer.compare(entered.value, value) !== 0) {
       // The client campaigned before with the same lease and now has a different value.
-      await changeIfOwned(this.#member, contender, { type: 'put', key, value, lease });
+      await changeIfOwned(this.#member, contender, { type: 'put', key, value, lease }, { authorize });
     }
     try {
       await this.#whenFirst(createRevision, signal);
@@ -139,9 +140,9 @@ export class LockQueue {
     }
   }
 
-  async #grant(signal: AbortSignal): Promise<bigint> {
+  async #grant(caller: Caller): Promise<bigint> {
     const lease = randomId();
-    await this.#member.change({ type: 'grant', lease, ttlMs: LEASE_MS }, signal);
+    await this.#member.change({ type: 'grant', lease, ttlMs: LEASE_MS }, caller);
     return lease;
   }
 }
@@ -151,8 +152,8 @@ export async function changeIfOwned(
   member: Member,
   { key, createRevision }: Pick<Contender, 'key' | 'createRevision'>,
   operation: Operation,
-  signal?: AbortSignal,
+  caller?: Caller,
 ): Promise<TransactionResponse> {
   const isOwn = { key, is: '=', field: 'createRevision', operand: createRevision } as const;
-  return await member.change({ type: 'transaction', compare: [isOwn], success: [operation], failure: [] }, signal);
+  return await member.change({ type: 'transaction', compare: [isOwn], success: [operation], failure: [] }, caller);
 }

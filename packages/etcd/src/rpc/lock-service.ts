@@ -31,12 +31,12 @@ const NOTHING = new Uint8Array(0);
 
 export function lockService(member: Member): Service {
   return {
-    Lock: cancellable(async ({ name, lease }: LockMessage, signal) => {
-      const { key } = await new LockQueue(member, name).acquire(lease, NOTHING, signal);
+    Lock: cancellable(async ({ name, lease }: LockMessage, caller) => {
+      const { key } = await new LockQueue(member, name).acquire(lease, NOTHING, caller);
       return { header: member.header(), key };
     }),
-    Unlock: cancellable(async ({ key }: { readonly key: Uint8Array }, signal) => {
-      const { revision } = await member.change({ type: 'delete', key }, signal);
+    Unlock: cancellable(async ({ key }: { readonly key: Uint8Array }, caller) => {
+      const { revision } = await member.change({ type: 'delete', key }, caller);
       return { header: member.header(revision) };
     }),
   };
@@ -44,19 +44,19 @@ export function lockService(member: Member): Service {
 
 export function electionService(member: Member): Service {
   return {
-    Campaign: cancellable(async ({ name, lease, value }: LockMessage & ValueMessage, signal) => {
-      const won = await new LockQueue(member, name).acquire(lease, value, signal);
+    Campaign: cancellable(async ({ name, lease, value }: LockMessage & ValueMessage, caller) => {
+      const won = await new LockQueue(member, name).acquire(lease, value, caller);
       const leader = { name, key: won.key, rev: won.createRevision, lease: won.lease };
       return { header: member.header(won.revision), leader };
     }),
-    Proclaim: cancellable(async ({ leader, value }: LeaderMessage & ValueMessage, signal) => {
+    Proclaim: cancellable(async ({ leader, value }: LeaderMessage & ValueMessage, caller) => {
       const { key, lease, rev } = requireLeader(leader);
       const put = { type: 'put', key, value, lease } as const;
       const { succeeded, revision } = await changeIfOwned(
         member,
         { key, createRevision: revisionOf(rev) },
         put,
-        signal,
+        caller,
       );
       if (!succeeded) {
         throw new StatusError(status.UNKNOWN, 'election: not leader');
@@ -75,13 +75,13 @@ export function electionService(member: Member): Service {
         yield { header: member.header(), kv };
       }
     }),
-    Resign: cancellable(async ({ leader }: LeaderMessage, signal) => {
+    Resign: cancellable(async ({ leader }: LeaderMessage, caller) => {
       const { key, rev } = requireLeader(leader);
       const { revision } = await changeIfOwned(
         member,
         { key, createRevision: revisionOf(rev) },
         { type: 'delete', key },
-        signal,
+        caller,
       );
       return { header: member.header(revision) };
     }),

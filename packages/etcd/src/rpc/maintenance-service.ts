@@ -93,7 +93,7 @@ async function changeAlarms(member: Member, { action, memberID, alarm }: AlarmMe
 /** Streams a database that etcd can restore, followed by its SHA-256, which `etcdctl` appends to the file. */
 async function* snapshot(member: Member): AsyncGenerator<object, void, undefined> {
   await member.read('linearizable', () => null);
-  const { bytes, chunks } = await etcdDatabase(member.state);
+  const { bytes, chunks } = await etcdDatabase(member.state, member.setting('auth'));
   const hash = createHash('sha256');
   let remainingBytes = bytes;
   for (const blob of chunks) {

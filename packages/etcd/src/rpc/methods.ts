@@ -1,24 +1,24 @@
 /** Adapters that turn plain functions into handlers for unary, server-streaming and bidirectional gRPC methods. */
 import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
-import type { Member } from '../member/member.ts';
+import type { Caller, Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
 import type { Call } from './grpc-call.ts';
 import type { Handler } from './grpc-server.ts';
 import { StatusError, status } from './status.ts';
 
 /** Handles one request. A thrown error ends the call with the status from `statusOf`. */
-export type Unary<Request> = (request: Request) => object | Promise<object>;
+export type Unary<Request> = (request: Request, caller: Caller) => object | Promise<object>;
 
 export function unary<Request>(handle: Unary<Request>): Handler {
   return single<Request>(async (request, call) => {
-    call.send(await handle(request));
+    call.send(await handle(request, { authorize: call.authorize }));
   });
 }
 
-/** Like `unary`, for writes and long waits. The signal aborts when the client cancels the call. */
-export function cancellable<Request>(handle: (request: Request, signal: AbortSignal) => Promise<object>): Handler {
+/** Like `unary`, for writes and long waits. The caller has a signal. */
+export function cancellable<Request>(handle: (request: Request, caller: Required<Caller>) => Promise<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
-    call.send(await handle(request, signal));
+    call.send(await handle(request, { signal, authorize: call.authorize }));
   });
 }
 

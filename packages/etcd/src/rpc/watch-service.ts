@@ -1,5 +1,11 @@
 /** `etcdserverpb.Watch`. One call multiplexes any number of watches, each identified by its watch ID. */
-import { type KeyEvent, RevisionCompactedError, type Watch, type WatchRequest } from 'zlayer-coordination';
+import {
+  type KeyEvent,
+  type KeyValue,
+  RevisionCompactedError,
+  type Watch,
+  type WatchRequest,
+} from 'zlayer-coordination';
 import { keyRange, revisionOf } from '../kv/convert.ts';
 import type { Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
@@ -215,11 +221,8 @@ function fragmentsOf(events: readonly KeyEvent[]): readonly (readonly KeyEvent[]
 }
 
 function bytesOf(event: KeyEvent): number {
-  const own = event.type === 'put' ? [event.keyValue.key, event.keyValue.value] : [event.key];
-  return [...own, event.previous?.key, event.previous?.value].reduce(
-    (sum, part) => sum + (part?.byteLength ?? 0),
-    EVENT_BYTES,
-  );
+  const sizeOf = (pair: KeyValue | null): number => (pair === null ? 0 : pair.key.byteLength + pair.value.byteLength);
+  return EVENT_BYTES + (event.type === 'put' ? sizeOf(event.keyValue) : event.key.byteLength) + sizeOf(event.previous);
 }
 
 /** Converts an event to etcd's form, in which a deletion carries its revision as `modRevision`. */

@@ -1,8 +1,11 @@
-/** Exports the current keys and leases as an etcd database that is compacted to the current revision. */
+/** Exports the current keys, leases, users and roles as an etcd database that is compacted to the current revision. */
 import type { CoordinationStateMachine } from 'zlayer-coordination';
-import { scanKeys } from '../kv/scan-keys.ts';
+import type { AuthState } from '../auth/auth-state.ts';
+import { scanKeys, scanLeases } from '../kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
+import { authBuckets } from './auth-buckets.ts';
 import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
+import type { BoltRow } from './bolt-reader.ts';
 
 /** etcd stores a key-value pair under its last revision and a sub-revision. */
 interface StoredKey {
@@ -14,13 +17,22 @@ interface StoredKey {
 /**
  * @throws RevisionCompactedError if the revision is compacted during the export, including while the chunks are read
  */
-export async function etcdDatabase(state: CoordinationStateMachine): Promise<BoltFile> {
+export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthState): Promise<BoltFile> {
   const revision = state.revisions.newest;
-  const leases = [...state.leases()];
+  const leaseRows = new Map<bigint, BoltRow>();
+  for await (const leases of scanLeases(state)) {
+    for (const { lease, ttlMs } of leases) {
+      leaseRows.set(lease, leaseRow(lease, ttlMs));
+    }
+  }
   const storedKeys: StoredKey[] = [];
   for await (const keyValues of scanKeys(state, revision)) {
     for (const keyValue of keyValues) {
-      const { key, modRevision } = keyValue;
+      const { key, modRevision, lease } = keyValue;
+      if (lease !== 0n && !leaseRows.has(lease)) {
+        // The lease was revoked during its scan. Without it, the key would never expire.
+        leaseRows.set(lease, leaseRow(lease, 1));
+      }
       storedKeys.push({ key, modRevision, valueBytes: encodeMessage('KeyValue', keyValue).byteLength });
     }
   }
@@ -33,14 +45,14 @@ export async function etcdDatabase(state: CoordinationStateMachine): Promise<Bol
   };
   const compacted = revisionBytes(revision, 0);
   return boltFile([
-    ...['alarm', 'auth', 'authRoles', 'authUsers', 'cluster'].map(emptyBucket),
+    emptyBucket('alarm'),
+    ...Object.entries(authBuckets(auth)).map(([name, rows]) => bucketOf(name, rows)),
+    emptyBucket('cluster'),
     { name: 'key', entries: entriesOf(storedKeys), value: valueAt },
+    // The scan has sorted all but a few of them.
     bucketOf(
       'lease',
-      leases.map(({ lease, ttlMs }) => {
-        const value = encodeMessage('StoredLease', { ID: lease, TTL: Math.ceil(ttlMs / 1000) });
-        return [leaseBytes(lease), value];
-      }),
+      [...leaseRows.values()].sort(([left], [right]) => Buffer.compare(left, right)),
     ),
     ...['members', 'members_removed'].map(emptyBucket),
     bucketOf('meta', [
@@ -75,8 +87,8 @@ function revisionBytes(main: number, sub: number): Buffer {
   return bytes;
 }
 
-function leaseBytes(lease: bigint): Buffer {
-  const bytes = Buffer.alloc(8);
-  bytes.writeBigInt64BE(lease);
-  return bytes;
+function leaseRow(lease: bigint, ttlMs: number): BoltRow {
+  const key = Buffer.alloc(8);
+  key.writeBigInt64BE(lease);
+  return [key, encodeMessage('StoredLease', { ID: lease, TTL: Math.ceil(ttlMs / 1000) })];
 }

@@ -18,6 +18,7 @@ import type { EtcdOptions } from '../options.ts';
 import { dataDirOf, resolveOptions } from '../resolve-options.ts';
 import type { LeaseGrantMessage } from '../wire/messages.ts';
 import { decodeMessage } from '../wire/schema.ts';
+import { readAuth } from './auth-buckets.ts';
 import { BoltReader, corrupt } from './bolt-reader.ts';
 
 /** Options of `restoreSnapshot`. Start the member with the same `name`, `dataDir` and `initialClusterToken`. */
@@ -43,9 +44,10 @@ const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
 
 /**
  * Restores a snapshot of etcd or of `zlayer-etcd` as a cluster with one member. Keys keep their revisions, versions and
- * leases, and every lease starts its TTL again. History, alarms, members, users and roles are not restored.
+ * leases, and every lease starts its TTL again. Users and roles are restored, and so is whether authentication is
+ * enabled. History, alarms and members are not.
  * @returns What was restored. The data directory appears only once it is complete.
- * @throws ConfigError if the data directory is not empty, or if the snapshot has authentication enabled
+ * @throws ConfigError if the data directory is not empty
  * @throws CorruptionError if the file is damaged or is not a snapshot
  * @throws CoordinationError `KEY_TOO_LONG` if a key exceeds the limit of this package
  */
@@ -57,7 +59,9 @@ export async function restoreSnapshot({ file, ...options }: RestoreOptions): Pro
   const handle = await open(file);
   try {
     const bolt = new BoltReader(handle.fd, await verifiedBytes(handle));
-    checkContent(bolt, file);
+    if (!bolt.hasBucket('key')) {
+      throw corrupt('it has no bucket for keys');
+    }
     await mkdir(dirname(dataDir), { recursive: true });
     const staging = await mkdtemp(`${dataDir}.restoring-`);
     try {
@@ -102,16 +106,6 @@ async function verifiedBytes(handle: FileHandle): Promise<number> {
   return bytes;
 }
 
-function checkContent(bolt: BoltReader, file: string): void {
-  if (!bolt.hasBucket('key')) {
-    throw corrupt('it has no bucket for keys');
-  }
-  if ([...bolt.rows('auth')].some(([name, value]) => name.toString() === 'authEnabled' && value[0] === 1)) {
-    const rule = 'has authentication enabled, and its keys would be unprotected; save it after etcdctl auth disable';
-    throw new ConfigError([{ field: 'file', value: file, rule }]);
-  }
-}
-
 async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReader): Promise<RestoreReport> {
   const propose = async (requests: readonly SingleRequest[]): Promise<void> => {
     const response = await node.propose({ type: 'batch', requests });
@@ -121,6 +115,7 @@ async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReade
       }
     }
   };
+  await propose([{ type: 'setting', name: 'auth', version: 0, value: readAuth(bolt) }]);
   // Safe: this is the type of the message.
   const leases = Array.from(
     bolt.rows('lease'),

@@ -28,7 +28,7 @@ export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
 }
 
 /** Converts a message that `encode` would accept. */
-export function toJson({ type }: MessageCodec, message: object): object {
+export function toJson({ type }: Pick<MessageCodec, 'type'>, message: object): object {
   return protojson.toJson(type, type.fromObject(message));
 }
 

@@ -70,14 +70,18 @@ export interface MessageCodec {
   readonly decode: (bytes: Buffer) => object;
 }
 
+export function encodeAs(type: Type, message: object): Buffer {
+  // Safe: on Node.js, protobufjs returns a Buffer.
+  return type.encode(type.fromObject(message)).finish() as Buffer;
+}
+
 function codecOf(type: Type | null): MessageCodec {
   if (type === null) {
     throw new TypeError('the schema does not define the message type of a method');
   }
   return {
     type,
-    // Safe: on Node.js, protobufjs returns a Buffer.
-    encode: (message) => type.encode(type.fromObject(message)).finish() as Buffer,
+    encode: (message) => encodeAs(type, message),
     // Absent fields get their defaults, except in a `oneof`.
     decode: (bytes) => type.toObject(type.decode(bytes), { longs: BigInt, defaults: true }),
   };
