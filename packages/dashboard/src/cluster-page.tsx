@@ -6,6 +6,7 @@ import { formatCount, formatDuration } from './format.ts';
 import { Members, Reason } from './members.tsx';
 import { spareVoters, summarize } from './summary.ts';
 import { Timeline } from './timeline.tsx';
+import { TimersAndEffects } from './timers-and-effects.tsx';
 import type { Watched } from './watched.ts';
 
 interface ClusterPageProps {
@@ -58,6 +59,7 @@ export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPage
         <Figures status={status} isCurrent={isCurrent} />
       </section>
       <Members status={status} servedBy={own.nodeId} isCurrent={isCurrent} mayAct={mayAct} token={token} />
+      {status.app !== null && <TimersAndEffects app={status.app} nowMs={status.atMs} />}
       <Charts
         samples={(leader === null ? watched.own : watched.leader).samples}
         nowMs={status.atMs}

@@ -1,6 +1,6 @@
 /** Judges the health of each member and of the cluster. */
-import type { ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
-import { plural } from './format.ts';
+import type { AppStatus, ClusterStatus, MemberStatus, StatusUpdate } from 'zlayer-consensus/operations';
+import { formatCount, formatDuration, plural } from './format.ts';
 
 export type Level = 'good' | 'risk' | 'bad' | 'unknown';
 
@@ -85,6 +85,29 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   return { level: 'risk', title: 'The leader is not responding', advice };
 }
 
+/** A timer that is less late than this may be about to commit, or the clocks may differ. */
+const OVERDUE_MS = 10_000;
+
+/** Returns how late the earliest timer is, or `null` if it is on time. */
+export function overdueMs({ nextTimerMs }: AppStatus, nowMs: number): number | null {
+  return nextTimerMs !== null && nowMs - nextTimerMs > OVERDUE_MS ? nowMs - nextTimerMs : null;
+}
+
+function appFindings({ app, atMs }: ClusterStatus): readonly string[] {
+  if (app === null) {
+    return [];
+  }
+  const effects = (['failing', 'dead'] as const).flatMap((stage) => {
+    const count = app.effects.reduce((sum, effect) => sum + effect[stage], 0);
+    return count === 0 ? [] : [`${formatCount(count)} ${stage}`];
+  });
+  const lateMs = overdueMs(app, atMs);
+  return [
+    lateMs !== null && `A timer is ${formatDuration(lateMs)} late.`,
+    effects.length > 0 && `Effects: ${effects.join(', ')}.`,
+  ].filter((finding) => finding !== false);
+}
+
 /** The verdict names this many members; the table shows all. */
 const NAMED_MAX = 4;
 
@@ -95,6 +118,7 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if (troubled.length > NAMED_MAX) {
     findings.push(`See below for ${troubled.length - NAMED_MAX} more.`);
   }
+  findings.push(...appFindings(status));
   const verdict = (level: Level, title: string, outlook: string): Summary => ({
     level,
     title,
@@ -117,5 +141,8 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if (spare === 0 && members.filter(({ role }) => role !== 'learner').length > 2) {
     return verdict('risk', 'At risk', outlook);
   }
-  return troubled.length === 0 ? verdict('good', 'Healthy', outlook) : verdict('risk', 'Degraded', outlook);
+  if (troubled.length > 0) {
+    return verdict('risk', 'Degraded', outlook);
+  }
+  return findings.length > 0 ? verdict('risk', 'Needs attention', outlook) : verdict('good', 'Healthy', outlook);
 }

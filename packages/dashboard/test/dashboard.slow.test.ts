@@ -74,7 +74,12 @@ function manyMembers(node: Node): string {
     health: 'healthy',
     details: { ...member?.details, reasons: index === 50 ? [{ code: 'STATE_DIVERGED', message: MARKUP }] : [] },
   }));
-  const status = { ...own, members, faultTolerance: 4 };
+  const app = {
+    pendingTimers: 1234,
+    nextTimerMs: null,
+    effects: [{ name: 'webhook', pending: 1, failing: 2, dead: 3 }],
+  };
+  const status = { ...own, members, faultTolerance: 4, app };
   const line = (history: readonly object[]): string => {
     const update = { status, history, samples: [] };
     return `${JSON.stringify({ ...update, leader: { ...update, ageMs: 0 }, leaderError: null, mayAct: true })}\n`;
@@ -122,6 +127,8 @@ async function showLargeClusterThatFreezes(t: TestContext, page: Page, node: Nod
   await page.clock.runFor(200);
   await page.getByRole('button', { name: 'Promote node 109' }).waitFor();
   await page.getByText('long ago').waitFor();
+  await page.getByRole('region', { name: 'Timers' }).getByText('1,234').waitFor();
+  await page.getByRole('row', { name: 'webhook 1 2 3' }).waitFor();
   await page.getByText('Node 51 has diverged').waitFor();
   const heightPx = await page.evaluate<number>('document.documentElement.scrollHeight');
   assert.ok(heightPx < 2500, 'the list scrolls by itself');

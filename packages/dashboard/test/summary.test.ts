@@ -35,7 +35,13 @@ function memberOf({ code, ...given }: Member, index: number): MemberStatus {
 
 /** An update of node 2, whose leader is node 1. `given` overrides the leader's status. */
 function updateOf(members: readonly Member[], given: Partial<ClusterStatus> = {}): StatusUpdate {
-  const common = { leader: { id: 1, address: 'n1:1' }, term: 1, health: { ready: true, reasons: [] } };
+  const common = {
+    leader: { id: 1, address: 'n1:1' },
+    term: 1,
+    atMs: 100_000,
+    app: null,
+    health: { ready: true, reasons: [] },
+  };
   const statusOf = (fields: object): ClusterStatus => ({ ...common, ...fields }) as unknown as ClusterStatus;
   const status = statusOf({ nodeId: 1, state: 'leader', faultTolerance: 1, members: members.map(memberOf), ...given });
   return {
@@ -52,6 +58,11 @@ const HEALTHY = updateOf([{}, {}, {}]);
 const DEAD: Member = { health: 'unreachable', details: null };
 const STALLED = { ready: false, reasons: [{ code: 'LOG_STALLED', message: '' }] } as const;
 
+const withApp = (nextTimerMs: number, failing: number, dead: number): StatusUpdate =>
+  updateOf([{}, {}, {}], {
+    app: { pendingTimers: 1, nextTimerMs, effects: [{ name: 'mail', pending: 5, failing, dead }] },
+  });
+
 const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a healthy cluster', HEALTHY, /^good Healthy: Writes survive the failure of 1 voter\.$/],
   ['a single node', updateOf([{}], { faultTolerance: 0 }), /^good Healthy: One more voter failure can stop writes/],
@@ -64,6 +75,9 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a diverged log', updateOf([{}, {}, { code: 'LOG_DIVERGED', health: 'lagging' }]), /^bad Replicas differ/],
   ["a follower's warning", updateOf([{}, {}, { code: 'DISK_SLOW' }]), /^risk Degraded: Node 3 needs attention/],
   ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],
+  ['pending timers and effects', withApp(99_000, 0, 0), /^good Healthy/],
+  ['a late timer', withApp(70_000, 0, 0), /^risk Needs attention: A timer is 30 s late\./],
+  ['failing effects', withApp(99_000, 2, 1), /^risk Needs attention: Effects: 2 failing, 1 dead\./],
   ['an outdated view', { ...HEALTHY, leaderError: 'timed out' }, /^risk The leader is not responding: .*timed out$/],
   ['a lost leader', { ...HEALTHY, status: { ...HEALTHY.status, leader: null }, leaderError: '' }, /^bad No leader/],
 ];

@@ -1,0 +1,71 @@
+/** The pending timers of an application, and its effects by stage. */
+import type { AppStatus } from 'zlayer-consensus/operations';
+import { formatCount, formatDuration } from './format.ts';
+import { overdueMs } from './summary.ts';
+
+interface TimersAndEffectsProps {
+  readonly app: AppStatus;
+  /** The time of the status. */
+  readonly nowMs: number;
+}
+
+export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
+  const { pendingTimers, nextTimerMs, effects } = app;
+  const lateMs = overdueMs(app, nowMs);
+  return (
+    <div class="app">
+      <section aria-labelledby="timers">
+        <h2 id="timers">Timers</h2>
+        <dl class="figures">
+          <div>
+            <dt>Pending</dt>
+            <dd>{formatCount(pendingTimers)}</dd>
+          </div>
+          <div>
+            <dt>Next</dt>
+            {lateMs === null ? (
+              <dd>{nextTimerMs === null ? '–' : `in ${formatDuration(nextTimerMs - nowMs)}`}</dd>
+            ) : (
+              <dd class="risk">{formatDuration(lateMs)} late</dd>
+            )}
+          </div>
+        </dl>
+      </section>
+      <Effects effects={effects} />
+    </div>
+  );
+}
+
+function Effects({ effects }: Pick<AppStatus, 'effects'>) {
+  const cell = (count: number, level: string) => <td class={count === 0 ? 'quiet' : level}>{formatCount(count)}</td>;
+  return (
+    <section aria-labelledby="effects">
+      <h2 id="effects">Effects</h2>
+      {effects.length === 0 ? (
+        <p class="quiet">The application defines none.</p>
+      ) : (
+        <table class="effects">
+          <thead>
+            <tr>
+              <th scope="col">Name</th>
+              <th scope="col">Pending</th>
+              <th scope="col">Failing</th>
+              <th scope="col">Dead</th>
+            </tr>
+          </thead>
+          {effects.map((effect) => (
+            <tbody key={effect.name}>
+              <tr>
+                <th scope="row">{effect.name}</th>
+                {cell(effect.pending, '')}
+                {cell(effect.failing, 'risk')}
+                {cell(effect.dead, 'bad')}
+              </tr>
+            </tbody>
+          ))}
+        </table>
+      )}
+      {effects.some(({ dead }) => dead > 0) && <small>To retry or discard dead letters, use node.deadLetters.</small>}
+    </section>
+  );
+}
