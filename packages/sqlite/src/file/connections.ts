@@ -137,16 +137,26 @@ interface Defensive {
 export class SchemaVersion {
   readonly #database: DatabaseSync & Defensive;
   readonly #read: StatementSync;
+  readonly #reload: StatementSync;
   readonly #randomVersion: StatementSync;
 
   constructor(database: DatabaseSync) {
     this.#database = database;
     this.#read = database.prepare('PRAGMA schema_version');
+    this.#reload = database.prepare('SELECT 1 FROM main.sqlite_schema LIMIT 0');
     this.#randomVersion = database.prepare('SELECT 1 + abs(random() % 0x7ffffffe) AS drawn');
   }
 
   read(): unknown {
     return this.#read.get()?.['schema_version'];
+  }
+
+  /**
+   * Makes the connection discard its cached schema if that is outdated. SQLite checks only when it runs a statement that
+   * uses a table, so it would reject CREATE INDEX for an index that was undone, or that another node has dropped.
+   */
+  reload(): void {
+    this.#reload.get();
   }
 
   /** Randomizes the version if it differs from `before`. Call it at the end of a transaction. */

@@ -197,6 +197,7 @@ export class ReplicaFile {
       // The whole WAL is checkpointed, so SQLite may restart it at the next write.
       this.#pages.clearIndex();
     }
+    this.#schema.reload();
     this.#schemaBefore = { version: this.#schema.read() };
     return this.#lock.database;
   }

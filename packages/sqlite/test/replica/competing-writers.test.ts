@@ -77,3 +77,16 @@ describe('statements on nodes that compete for the write token', () => {
     });
   }
 });
+
+test('compiles a schema change against the current schema, after it lost or another node changed that', async (t) => {
+  const nodes = await openNodes(t, 2);
+  const [own, other] = nodes;
+  assert.ok(other !== undefined);
+  const create = sql`CREATE INDEX by_balance ON account (balance)`;
+  const winner = other.send(sql`INSERT INTO account (balance) VALUES (1)`).done;
+  await applyUntil(nodes, Promise.all([winner, own.send(create).done]));
+  await applyUntil(nodes, other.send(sql`DROP INDEX by_balance`).done);
+  await applyAll(nodes);
+  await applyUntil(nodes, own.send(create).done);
+  assert.equal(own.file.reader.prepare('PRAGMA index_list(account)').all().length, 1);
+});
