@@ -8,6 +8,7 @@ const UNSTEADY = ['reads by another process', 'undone after a crash'];
 test('two nodes retain exactly the confirmed batches under concurrent reads, checkpoints and crashes', async () => {
   const tally = await runModels({ seed: 1, steps: 800 });
   assert.ok((tally.get('replicated') ?? 0) > 300);
+  assert.ok(tally.has('crashes in an open transaction'));
 });
 
 test('the model takes the same steps for the same seed', async () => {

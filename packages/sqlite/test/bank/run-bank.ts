@@ -53,6 +53,7 @@ export async function runBank(
       const victims = random.once(8) ? IDS : [random.pick<number>(IDS)];
       // Every third single victim dies inside an async transaction, with the write lease.
       const signal = victims.length === 1 && kill % 3 === 0 ? 'SIGHUP' : 'SIGKILL';
+      bank.count(signal === 'SIGHUP' ? 'kills in an async transaction' : 'kills at any point');
       await Promise.all(victims.map((id) => bank.end(id, signal)));
       for (const id of victims) {
         bank.count(tearLog(random, bank.pathOf(id)) ? 'torn logs' : 'logs that were synced');

@@ -9,5 +9,5 @@ const { seed, points } = program
   .option('--points <n>', 'number of crash points', integer({ min: 1 }), 10_000)
   .parse()
   .opts<{ seed: number; points: number }>();
-await runCrashPoints(seed, points);
-console.log(`${points} crash points from seed ${seed}: every node recovered to the expected file`);
+const openCount = await runCrashPoints(seed, points);
+console.log(`${points} crash points from seed ${seed}, ${openCount} in an async transaction: every node recovered`);

@@ -1,7 +1,7 @@
 /**
- * Two nodes write concurrently through an in-memory log. After each step, one node's files are copied as a crash or
- * power failure would leave them. A node started on that copy must need no entry from before its last snapshot, and
- * must end up byte-identical to a node that only applied the log.
+ * Two nodes write concurrently through an in-memory log, also in transactions that stay open for several steps. After
+ * each step, one node's files are copied as a crash or power failure would leave them. A node started on that copy must
+ * need no entry from before its last snapshot, and must end up byte-identical to a node that only applied the log.
  */
 
 import assert from 'node:assert/strict';
@@ -14,6 +14,7 @@ import type { Entry } from 'zlayer-consensus/ports';
 import { Random } from '../../../../test/support/random.ts';
 import { PAGE_BYTES } from '../../src/file/database-file.ts';
 import { FRAME_HEADER_BYTES } from '../../src/file/wal-format.ts';
+import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { type Copied, crash, readSalt } from '../model/crash.ts';
@@ -27,9 +28,13 @@ interface Node {
   readonly machine: SqliteStateMachine;
   snapshotIndex: number;
   synced: Copied;
+  /** An async transaction that a later step ends. */
+  open: OpenTransaction | null;
 }
 
-export async function runCrashPoints(firstSeed: number, points: number): Promise<void> {
+/** Resolves with the number of points at which the node had an async transaction open. */
+export async function runCrashPoints(firstSeed: number, points: number): Promise<number> {
+  let openCount = 0;
   for (let [seed, left] = [firstSeed, points]; left > 0; seed += 1, left -= POINTS_PER_SEED) {
     const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-crash-'));
     const [random, log] = [new Random(seed), [] as Entry[]];
@@ -39,6 +44,7 @@ export async function runCrashPoints(firstSeed: number, points: number): Promise
       for (let point = 0; point < Math.min(left, POINTS_PER_SEED); point += 1) {
         const node = random.pick(nodes);
         await step(random, node, log);
+        openCount += Number(node.open !== null);
         await checkCrash(random, node, { witness, log });
       }
     } catch (cause) {
@@ -48,6 +54,7 @@ export async function runCrashPoints(firstSeed: number, points: number): Promise
       rmSync(root, { recursive: true });
     }
   }
+  return openCount;
 }
 
 async function start(path: string, log: Entry[]): Promise<Node> {
@@ -60,7 +67,7 @@ async function start(path: string, log: Entry[]): Promise<Node> {
     },
   });
   await machine.open({ nodeId: 1, clusterName: 'a', instanceId: 'a', clusterId: 'a' });
-  return { path, machine, snapshotIndex: 0, synced: { salt: '', frames: 0 } };
+  return { path, machine, snapshotIndex: 0, synced: { salt: '', frames: 0 }, open: null };
 }
 
 async function step(random: Random, node: Node, log: readonly Entry[]): Promise<void> {
@@ -68,8 +75,11 @@ async function step(random: Random, node: Node, log: readonly Entry[]): Promise<
   if (random.once(2)) {
     const text = `CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, body);
       REPLACE INTO item VALUES (${random.below(5)}, randomblob(${random.below(30_000)})); PRAGMA incremental_vacuum`;
-    // Some transactions are still pending when the node is closed.
-    machine.transaction((writer) => writer.exec(text)).catch(({ code }) => assert.match(code, /STOPPED|INDETERMINATE/));
+    const done = random.once(6) ? leaveOpen(node, text) : machine.transaction((writer) => writer.exec(text));
+    done.catch(assertExpected);
+  }
+  if (node.open !== null && random.once(2)) {
+    endOpen(node, random.once(2)).catch(assertExpected);
   }
   applyEntries(machine, log.slice(indexOf(node), indexOf(node) + random.below(6)));
   await setImmediate();
@@ -78,6 +88,24 @@ async function step(random: Random, node: Node, log: readonly Entry[]): Promise<
     node.snapshotIndex = indexOf(node);
     node.synced = { salt: readSalt(path), frames: framesOf(node) };
   }
+}
+
+/** Some transactions are still pending when the node is closed, and nothing renews the write lease. */
+function assertExpected({ code }: { readonly code: string }): void {
+  assert.match(code, /STOPPED|INDETERMINATE|TIMEOUT/);
+}
+
+/** The small cache makes SQLite write uncommitted pages to the WAL. */
+async function leaveOpen(node: Node, text: string): Promise<void> {
+  const open = await node.machine.openTransaction(3_600_000, {});
+  open.writer.exec(`PRAGMA cache_size = 2; ${text}; PRAGMA cache_size = 2000`);
+  node.open = open;
+}
+
+async function endOpen(node: Node, commits: boolean): Promise<void> {
+  const { open } = node;
+  node.open = null;
+  await (commits ? open?.commit().done : open?.rollBack());
 }
 
 async function checkCrash(

@@ -46,7 +46,9 @@ export function crash(random: Random, options: Crash): void {
   const isSameWal = wal.toString('hex', 16, 24) === copied.salt;
   const syncedBytes = isSameWal && copied.frames > 0 ? frameOffset(copied.frames + 1, pageBytes) : 0;
   tearCopiedPages(random, to, wal.subarray(0, tearsPages ? syncedBytes : 0), pageBytes);
-  const cut = syncedBytes + random.below(frameOffset(frameCount + 1, pageBytes) - syncedBytes + 1);
+  // An open transaction may have restarted the WAL.
+  const endBytes = Math.min(wal.byteLength, frameOffset(frameCount + 1, pageBytes));
+  const cut = syncedBytes + random.below(endBytes - syncedBytes + 1);
   writeFileSync(`${to}-wal`, tearTail(random, wal, cut));
 }
 

@@ -107,6 +107,9 @@ export class Model {
       await this.#crash();
     } else if (kind < 368) {
       await this.#replace();
+    } else if (kind < 372) {
+      this.#settle(this.#random.once(2));
+      await this.#crash({ isInTransaction: true });
     } else {
       this.#write();
     }
@@ -262,8 +265,8 @@ export class Model {
     this.#verifyFile(node);
   }
 
-  async #crash(): Promise<void> {
-    if (this.#pending === null && this.#random.once(2)) {
+  async #crash({ isInTransaction = false } = {}): Promise<void> {
+    if (!isInTransaction && this.#pending === null && this.#random.once(2)) {
       this.#pending = this.#run(this.#random.pick(this.#nodes), false);
     }
     const node = this.#pending?.node ?? this.#random.pick(this.#nodes);
@@ -280,11 +283,23 @@ export class Model {
     if (waiting !== null) {
       this.#pending = null;
     }
+    if (isInTransaction) {
+      this.#leaveTransactionOpen(node);
+    }
     // Use a separate generator: the number of values drawn depends on the WAL's length, and so on the readers' timing.
     node.crash(new Random(this.#random.below(2 ** 32)), isPowerCut);
     this.#catchUp(node, isPowerCut ? null : (waiting?.contents ?? this.#contents).nonce);
     this.#verifyFile(node);
     await this.#readElsewhere(this.#random.pick(this.#nodes).path);
+  }
+
+  /** Makes changes that must never become visible, and enough of them that SQLite writes some to the WAL. */
+  #leaveTransactionOpen(node: ModelNode): void {
+    this.#count('crashes in an open transaction');
+    this.#nonce += 1;
+    const database = node.file.begin();
+    changeAtRandom(this.#random, database, this.#contents, this.#nonce);
+    database.exec('PRAGMA cache_size = 5; CREATE TABLE spilled AS SELECT zeroblob(200000)');
   }
 
   /** Replaces one node's file with a copy of the other's, which is read in chunks while both keep writing. */
