@@ -59,8 +59,8 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 /** Like `openDatabase`, with the Raft node on the given thread. */
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
   const { from, migrations: given = {}, rememberedMax = 100_000, ...others } = options;
-  const { functions, aggregates, extensions, ...nodeOptions } = others;
-  const code = { functions, aggregates, extensions };
+  const { functions, aggregates, extensions, doubleQuotedStrings, ...nodeOptions } = others;
+  const code = { functions, aggregates, extensions, doubleQuotedStrings };
   const { directory, config, signal } = options;
   const logger = adaptLogger(options.logger ?? consoleLogger);
   if (typeof directory !== 'string' || directory === '') {

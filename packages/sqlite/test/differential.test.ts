@@ -1,17 +1,27 @@
 /** The same calls on this package and on better-sqlite3. The guide lists the differences that these tests leave out. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3';
 import BetterSqlite from 'better-sqlite3';
 import { sql as drizzleSql, eq } from 'drizzle-orm';
 import { drizzle as drizzleOnBetter } from 'drizzle-orm/better-sqlite3';
 import { blob, integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
+import { defineRelations, sql as v1Sql } from 'drizzle-orm-v1';
+import { drizzle as v1OnBetter } from 'drizzle-orm-v1/better-sqlite3';
+import * as v1 from 'drizzle-orm-v1/sqlite-core';
+import { drizzle as v1OnProxy } from 'drizzle-orm-v1/sqlite-proxy';
 import knex, { type Knex } from 'knex';
 import { CompiledQuery, Kysely, SqliteDialect } from 'kysely';
 import { Random } from '../../../test/support/random.ts';
 import { drizzle } from '../src/orm/drizzle.ts';
+import { connectDrizzle } from '../src/orm/drizzle-v1.ts';
 import { knexConfig } from '../src/orm/knex.ts';
 import { ReplicatedDialect } from '../src/orm/kysely.ts';
+import { PrismaReplicated } from '../src/orm/prisma.ts';
+import { getPrismaClientClass } from './orm/fixtures/prisma/class.ts';
+import { BOOKS_SCHEMA } from './orm/fixtures/prisma/migration.ts';
 import { openAlone } from './support/databases.ts';
+import { newPath } from './support/replica.ts';
 
 const SCHEMA = `CREATE TABLE item (id INTEGER PRIMARY KEY, name TEXT UNIQUE, data BLOB, count INTEGER CHECK (count IS NOT 13));
   CREATE TABLE part (item NOT NULL REFERENCES item, later REFERENCES item DEFERRABLE INITIALLY DEFERRED);
@@ -218,3 +228,114 @@ test('Drizzle behaves as on better-sqlite3', async (t) => {
     }
   }
 });
+
+test('Drizzle 1.0 behaves as on better-sqlite3', async (t) => {
+  const { ours, better } = await openBoth(t);
+  const item = v1.sqliteTable('item', {
+    id: v1.integer().primaryKey(),
+    name: v1.text(),
+    data: v1.blob({ mode: 'buffer' }),
+  });
+  const relations = defineRelations({ item });
+  const theirs = v1OnBetter({ client: better, relations });
+  const own = connectDrizzle(ours, (executors) => v1OnProxy(executors, { relations }));
+  // The cast lets one function call both.
+  const pair = [own as unknown as typeof theirs, theirs] as const;
+  await compare(pair, [
+    (db) =>
+      db
+        .insert(item)
+        .values({ name: 'built', data: Buffer.of(1) })
+        .returning(),
+    (db) => db.insert(item).values({ name: 'other' }),
+    (db) => db.select().from(item),
+    (db) => db.select({ name: item.name }).from(item).get(),
+    (db) => db.query.item.findMany(),
+    (db) => db.query.item.findFirst({ where: { id: 77 } }),
+    (db) => db.$count(item),
+  ]);
+  for (const [query, ...values] of [...statements(), ...ORM_ONLY]) {
+    const parts = query.split('?');
+    if (parts.length === values.length + 1) {
+      const raw = v1Sql(Object.assign(parts, { raw: parts }), ...values.map((value) => v1Sql.param(value)));
+      await compare(
+        pair,
+        returnsRows(query)
+          ? [(db) => db.get(raw), (db) => db.all(raw), (db) => db.values(raw)]
+          : [async (db) => changesOf(query, await db.run(raw))],
+      );
+    }
+  }
+});
+
+const PrismaClient = getPrismaClientClass();
+type Prisma = InstanceType<typeof PrismaClient>;
+
+const DECLARED_TYPES = ['MEDIUMINT', 'INT8', 'SERIAL', 'NVARCHAR', 'NUMERIC', 'FLOAT', 'BOOLEAN', 'DATETIME', 'OTHER'];
+const PRISMA_SCHEMA = `${SCHEMA}; ${BOOKS_SCHEMA}
+  CREATE TABLE declared (${DECLARED_TYPES.map((type) => `a_${type} ${type}`)});
+  INSERT INTO declared VALUES (${DECLARED_TYPES.map(() => 1)})`;
+
+/** Prisma's own code is the same for all errors of raw SQL, so this keeps what the adapter has made of them. */
+function withDetails(call: (prisma: Prisma) => Promise<unknown>): (prisma: Prisma) => Promise<unknown> {
+  const detailed = (prisma: Prisma) =>
+    call(prisma).catch(({ name, code, meta }) => {
+      const { extendedCode: _differs, ...cause } = meta?.driverAdapterError?.cause ?? {};
+      return { name, code, cause };
+    });
+  return Object.assign(detailed, { toString: () => `${call}` });
+}
+
+for (const timestampFormat of ['iso8601', 'unixepoch-ms'] as const) {
+  test(`Prisma behaves as on better-sqlite3, with dates in ${timestampFormat}`, async (t) => {
+    const url = newPath(t);
+    new BetterSqlite(url).exec(PRISMA_SCHEMA).close();
+    const ours = await openAlone(t, { migrations: { '001': PRISMA_SCHEMA } });
+    const transactionOptions = { maxWait: 600_000, timeout: 600_000 };
+    const pair = [
+      new PrismaClient({
+        adapter: new PrismaReplicated(ours, { timestampFormat, limitMs: 600_000 }),
+        transactionOptions,
+      }),
+      new PrismaClient({ adapter: new PrismaBetterSqlite3({ url }, { timestampFormat }), transactionOptions }),
+    ] as const;
+    t.after(() => Promise.all(pair.map((prisma) => prisma.$disconnect())));
+    const at = new Date('2026-12-22T17:00:00.123Z');
+    const book = {
+      title: 'é',
+      isRead: true,
+      pages: 2n ** 60n,
+      price: '2.25',
+      weight: 2,
+      cover: Uint8Array.of(0, 1),
+      at,
+    };
+    const calls: ((prisma: Prisma) => Promise<unknown>)[] = [
+      (db) => db.shelf.create({ data: { name: 'first', books: { create: book } }, include: { books: true } }),
+      (db) => db.book.createManyAndReturn({ data: [{ title: 'b', shelfId: 1, at: new Date(0) }] }),
+      (db) => db.book.findMany({ where: { at: { gt: new Date(5) } } }),
+      (db) => db.book.aggregate({ _count: true, _sum: { price: true, pages: true }, _max: { at: true, weight: true } }),
+      (db) => db.book.groupBy({ by: ['isRead'], _avg: { id: true }, orderBy: { isRead: 'asc' } }),
+      (db) => db.book.updateMany({ data: { weight: { increment: 0.5 } } }),
+      (db) => db.shelf.upsert({ where: { name: 'first' }, create: { name: 'first' }, update: { name: 'renamed' } }),
+      (db) => db.shelf.create({ data: { name: 'renamed' } }),
+      (db) => db.book.create({ data: { title: 'c', shelfId: 77 } }),
+      (db) => db.$transaction([db.book.deleteMany(), db.shelf.create({ data: { name: 'renamed' } })]),
+      (db) => db.$transaction(async (tx) => await tx.book.count()),
+      (db) => db.$queryRaw`SELECT at, at || '' AS stored, pages, price FROM Book WHERE at = ${at}`,
+      (db) => db.$queryRaw`SELECT * FROM declared`,
+      (db) => db.$queryRaw`SELECT absent FROM Book`,
+      (db) => db.$executeRaw`INSERT INTO Shelf (absent) VALUES (1)`,
+      (db) => db.shelf.deleteMany().then(() => db.book.count()),
+    ];
+    // Prisma's adapter cannot return a blob that has no declared type.
+    const raw = [...statements(), ...ORM_ONLY]
+      .filter(([query]) => !/AS value|x''/.test(query))
+      .map(
+        ([query, ...values]) =>
+          (db: Prisma) =>
+            returnsRows(query) ? db.$queryRawUnsafe(query, ...values) : db.$executeRawUnsafe(query, ...values),
+      );
+    await compare<Prisma>(pair, [...calls, ...(timestampFormat === 'iso8601' ? raw : [])].map(withDetails));
+  });
+}

@@ -124,3 +124,11 @@ describe('an imported database', () => {
     assert.deepEqual([column(database, 'SELECT text FROM item'), database.position > position], [['a'], true]);
   });
 });
+
+test('strings in double quotes are rejected, unless the option allows them', async (t) => {
+  const [strict, lenient] = [await openAlone(t), await openAlone(t, { doubleQuotedStrings: true })];
+  const insert = sql`INSERT INTO item (text) VALUES ("word")`;
+  await assert.rejects(strict.run(insert), { code: 'SQLITE_ERROR' });
+  await lenient.run(insert);
+  assert.deepEqual(lenient.all(sql`SELECT "id" FROM item WHERE text = "word"`), [{ id: 1 }]);
+});

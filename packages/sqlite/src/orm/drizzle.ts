@@ -48,8 +48,8 @@ interface DrizzleInternals {
 
 /**
  * Creates a Drizzle database. Results of `db.run` have `changes` and `lastInsertRowid`. A `batch` is one transaction. A
- * `tx`, nested or not, rejects every query once its callback has settled. It also rejects queries and nested
- * transactions while one of its nested transactions is open.
+ * `tx`, nested or not, rejects every query once its callback has settled. It also rejects all but SELECT, and nested
+ * transactions, while one of its nested transactions is open.
  * @param database an open database, which the caller remains responsible for closing
  * @param config Drizzle's configuration, plus `OrmOptions`
  */

@@ -90,17 +90,21 @@ class KnexConnection extends ExclusiveSession {
   }
 
   prepare(text: string): unknown {
-    return this.#database.prepare(text);
+    return this.configure(text) ? { run: () => ({ changes: 0, lastInsertRowid: 0 }) } : this.#database.prepare(text);
   }
 
   pragma(text: string, { simple = false }: { readonly simple?: boolean } = {}): unknown {
+    if (this.configure(`PRAGMA ${text}`)) {
+      return simple ? undefined : [];
+    }
     const result = this.#database.execute(toSql(`PRAGMA ${text}`, [], false));
     return simple ? result.rows[0]?.[0] : toObjects(result);
   }
 
   /** Runs a statement without parameters. As in sqlite3, an error without a callback ends the process. */
   run(text: string, callback?: (error: unknown) => void): void {
-    void new Session(this.#database, {}).execute(text).then(() => callback?.(null), callback);
+    const done = this.configure(text) ? Promise.resolve() : new Session(this.#database, {}).execute(text);
+    void done.then(() => callback?.(null), callback);
   }
 }
 
@@ -123,7 +127,7 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
  * know the name Client_BetterSQLite3.
  */
 function clientClass(database: Database, options: OrmOptions): typeof Knex.Client {
-  const defaults = { enforcesForeignKeys: true };
+  const defaults: SessionDefaults = { enforcesForeignKeys: null };
   return class Client_SQLite3 extends Dialect {
     constructor(config: Knex.Config) {
       super({ ...config, client: 'better-sqlite3' });
@@ -176,6 +180,10 @@ function clientClass(database: Database, options: OrmOptions): typeof Knex.Clien
 
 /** Runs `query` and stores its result in it. */
 async function runQuery(client: Knex.Client, session: ExclusiveSession, query: KnexQuery): Promise<void> {
+  if (query.sql === '') {
+    // Knex's own drivers use this message, for example for an insert of no rows.
+    throw new TypeError('The query is empty');
+  }
   const control = query.method === undefined ? TRANSACTION_CONTROL.get(query.sql) : undefined;
   if (control !== undefined) {
     await control(session);

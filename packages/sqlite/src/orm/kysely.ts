@@ -47,7 +47,8 @@ export class ReplicatedDialect implements Dialect {
   }
 
   createDriver(): Driver {
-    return new ReplicatedDriver(() => new ExclusiveSession(this.#database, this.#options));
+    const defaults = { enforcesForeignKeys: null };
+    return new ReplicatedDriver(() => new ExclusiveSession(this.#database, this.#options, defaults));
   }
 
   createQueryCompiler(): QueryCompiler {

@@ -32,21 +32,45 @@ export type { OrmOptions } from './session.ts';
 
 const NAME = 'zlayer-sqlite';
 
+/** Options of `PrismaReplicated`. */
+export interface PrismaOptions extends OrmOptions {
+  /**
+   * How a `DateTime` is stored, as in Prisma's own adapters. Use 'unixepoch-ms' for a database that Prisma's built-in
+   * driver has written, or comparisons with its dates are wrong. Default: 'iso8601'.
+   */
+  readonly timestampFormat?: 'iso8601' | 'unixepoch-ms' | undefined;
+}
+
+/** Converts a date to the value that is stored. */
+type FormatDate = (date: Date) => string | number;
+
+const DATE_FORMATS: ReadonlyMap<string, FormatDate> = new Map<string, FormatDate>([
+  ['iso8601', (date) => date.toISOString().replace('Z', '+00:00')],
+  ['unixepoch-ms', (date) => date.getTime()],
+]);
+
 /** A Prisma driver adapter for a replicated database. The caller remains responsible for closing the database. */
 export class PrismaReplicated implements SqlDriverAdapterFactory {
   readonly provider = 'sqlite';
   readonly adapterName: string = NAME;
   readonly #database: Database;
   readonly #options: OrmOptions;
+  readonly #formatDate: FormatDate;
 
-  constructor(database: Database, options: OrmOptions = {}) {
+  /** @throws TypeError for an unknown option or `timestampFormat` */
+  constructor(database: Database, { timestampFormat = 'iso8601', ...options }: PrismaOptions = {}) {
     checkOrmOptions('PrismaReplicated', options);
+    const formatDate = DATE_FORMATS.get(timestampFormat);
+    if (formatDate === undefined) {
+      throw new TypeError(`timestampFormat must be 'iso8601' or 'unixepoch-ms', not ${timestampFormat}`);
+    }
+    this.#formatDate = formatDate;
     this.#database = database;
     this.#options = options;
   }
 
   async connect(): Promise<SqlDriverAdapter> {
-    return new Adapter(new Session(this.#database, this.#options));
+    return new Adapter(new Session(this.#database, this.#options), this.#formatDate);
   }
 }
 
@@ -54,18 +78,20 @@ class Queryable<Kind extends Executor> implements SqlQueryable {
   readonly provider = 'sqlite';
   readonly adapterName: string = NAME;
   protected readonly session: Kind;
+  protected readonly formatDate: FormatDate;
 
-  constructor(session: Kind) {
+  constructor(session: Kind, formatDate: FormatDate) {
+    this.formatDate = formatDate;
     this.session = session;
   }
 
   async queryRaw({ sql, args, argTypes }: SqlQuery): Promise<SqlResultSet> {
-    const values = args.map((value, index) => toSqlValue(value, argTypes[index]));
+    const values = args.map((value, index) => toSqlValue(value, argTypes[index], this.formatDate));
     return toResultSet(await mapped(() => this.session.execute(sql, values, { readsBigInts: true })));
   }
 
   async executeRaw({ sql, args, argTypes }: SqlQuery): Promise<number> {
-    const values = args.map((value, index) => toSqlValue(value, argTypes[index]));
+    const values = args.map((value, index) => toSqlValue(value, argTypes[index], this.formatDate));
     const { changes, rows } = await mapped(() => this.session.execute(sql, values));
     return Number(changes?.changes ?? rows.length);
   }
@@ -80,7 +106,7 @@ class Adapter extends Queryable<Session> implements SqlDriverAdapter {
     if (isolationLevel !== 'SERIALIZABLE') {
       throw new DriverAdapterError({ kind: 'InvalidIsolationLevel', level: isolationLevel });
     }
-    return new OpenTransaction(await mapped(() => this.session.begin()));
+    return new OpenTransaction(await mapped(() => this.session.begin()), this.formatDate);
   }
 
   /** The application owns the database and closes it. */
@@ -128,37 +154,42 @@ const TYPES: ReadonlyMap<string, ColumnType> = new Map<string, ColumnType>([
   ['DECIMAL', ColumnTypeEnum.Numeric],
   ['FLOAT', ColumnTypeEnum.Float],
   ...['DOUBLE', 'DOUBLE PRECISION', 'NUMERIC', 'REAL'].map((name) => [name, ColumnTypeEnum.Double] as const),
-  ...['TINYINT', 'SMALLINT', 'INT', 'INTEGER'].map((name) => [name, ColumnTypeEnum.Int32] as const),
-  ['BIGINT', ColumnTypeEnum.Int64],
+  ...['TINYINT', 'SMALLINT', 'MEDIUMINT', 'INT', 'INT2', 'INTEGER', 'SERIAL'].map(
+    (name) => [name, ColumnTypeEnum.Int32] as const,
+  ),
+  ...['BIGINT', 'UNSIGNED BIG INT', 'INT8'].map((name) => [name, ColumnTypeEnum.Int64] as const),
   ...['DATETIME', 'TIMESTAMP'].map((name) => [name, ColumnTypeEnum.DateTime] as const),
   ['DATE', ColumnTypeEnum.Date],
   ['TIME', ColumnTypeEnum.Time],
-  ...['TEXT', 'VARCHAR', 'CHARACTER', 'CLOB'].map((name) => [name, ColumnTypeEnum.Text] as const),
+  ...['TEXT', 'VARCHAR', 'NVARCHAR', 'CHARACTER', 'NCHAR', 'VARYING CHARACTER', 'NATIVE CHARACTER', 'CLOB'].map(
+    (name) => [name, ColumnTypeEnum.Text] as const,
+  ),
   ['BLOB', ColumnTypeEnum.Bytes],
   ['BOOLEAN', ColumnTypeEnum.Boolean],
   ['JSONB', ColumnTypeEnum.Json],
 ]);
 
 /** Converts a Prisma argument to a SQLite value. */
-function toSqlValue(value: unknown, type: ArgType | undefined): unknown {
+function toSqlValue(value: unknown, type: ArgType | undefined, formatDate: FormatDate): unknown {
   if (typeof value === 'boolean') {
     return value ? 1 : 0;
   }
   if (types.isDate(value)) {
-    return toText(value);
+    return formatDate(value);
   }
   if (typeof value !== 'string') {
     return value;
   }
   switch (type?.scalarType) {
     case 'int':
+      return Number.parseInt(value, 10);
     case 'float':
     case 'decimal':
       return Number(value);
     case 'bigint':
       return BigInt(value);
     case 'datetime':
-      return toText(new Date(value));
+      return formatDate(new Date(value));
     case 'bytes':
       return Buffer.from(value, 'base64');
     default:
@@ -203,10 +234,6 @@ function fromSqlValue(value: SqlValue, type: ColumnType | undefined): unknown {
   return typeof value === 'number' && isWhole ? Math.trunc(value) : value;
 }
 
-function toText(date: Date): string {
-  return date.toISOString().replace('Z', '+00:00');
-}
-
 /**
  * Converts a SQLite error to the form from which Prisma derives codes such as `P2002`. Returns other errors unchanged.
  */
@@ -215,18 +242,26 @@ function toPrismaError(error: unknown): unknown {
     return error;
   }
   const { message } = error;
-  return new DriverAdapterError({ originalMessage: message, ...mapError(Number(error.errcode), message) });
+  const originalCode = String(Object(error).code);
+  return new DriverAdapterError({
+    originalCode,
+    originalMessage: message,
+    ...mapError(Number(error.errcode), message),
+  });
 }
+
+const NO_COLUMN = 'has no column named ';
 
 /** See https://sqlite.org/rescode.html. SQLite reports table and column names only in the message. */
 function mapError(extendedCode: number, message: string): MappedError {
   const [, subject = ''] = message.split(': ');
   // For example: `UNIQUE constraint failed: item.shelf, item.name`.
-  const fields = subject.split(', ').map((column) => column.slice(column.indexOf('.') + 1));
+  const fields = subject.split(', ').map((column) => column.slice(column.lastIndexOf('.') + 1));
+  const table = /^([^,]+)\./.exec(subject)?.[1];
   switch (extendedCode) {
     case 1555:
     case 2067:
-      return { kind: 'UniqueConstraintViolation', constraint: { fields } };
+      return { kind: 'UniqueConstraintViolation', constraint: { fields }, ...(table !== undefined && { table }) };
     case 1299:
       return { kind: 'NullConstraintViolation', constraint: { fields } };
     case 787:
@@ -238,6 +273,9 @@ function mapError(extendedCode: number, message: string): MappedError {
       }
       if (message.startsWith('no such column')) {
         return { kind: 'ColumnNotFound', column: subject };
+      }
+      if (message.includes(NO_COLUMN)) {
+        return { kind: 'ColumnNotFound', column: message.slice(message.indexOf(NO_COLUMN) + NO_COLUMN.length) };
       }
       return { kind: 'sqlite', extendedCode, message };
   }

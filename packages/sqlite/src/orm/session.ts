@@ -61,6 +61,7 @@ const COMMAND = /^\s*(begin|commit|end|rollback)(?:\s+(?:deferred|immediate|excl
 const FOREIGN_KEYS = /^\s*pragma\s+foreign_keys\s*(?:=\s*(?:(on|1|true|yes)|(off|0|false|no))\s*)?;?\s*$/i;
 /** Statements that certainly write. Any other statement is first tried as a read. */
 const WRITE = /^\s*(?:insert|update|delete|replace|create|alter|drop|analyze|reindex)\b/i;
+const SELECT = /^\s*select\b/i;
 
 const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
@@ -157,10 +158,10 @@ export class SessionTransaction implements Executor {
     return this.#child?.innermost ?? this;
   }
 
-  /** @throws TypeError while a nested transaction is open, because its rollback would undo the statement */
+  /** @throws TypeError unless it is a SELECT while a nested transaction is open, whose rollback would undo a write */
   async execute(text: string, values?: readonly unknown[], options?: ExecuteOptions): Promise<StatementResult> {
     this.#assertOpen();
-    if (this.#child !== null) {
+    if (this.#child !== null && !SELECT.test(text)) {
       throw new TypeError('a nested transaction is open: run the statement in it, or await it first');
     }
     return (
@@ -217,7 +218,8 @@ export class SessionTransaction implements Executor {
 
 /** What all sessions of one ORM instance start with. */
 export interface SessionDefaults {
-  enforcesForeignKeys: boolean;
+  /** Null until a caller sets it. */
+  enforcesForeignKeys: boolean | null;
 }
 
 /**
@@ -230,6 +232,8 @@ export class ExclusiveSession implements Executor {
   readonly #defaults: SessionDefaults | null;
   /** Null unless the current caller has set it. */
   #enforcesForeignKeys: boolean | null = null;
+  /** Applies unless the caller or the defaults say otherwise. */
+  #initiallyEnforcesForeignKeys = true;
   /** The number of statements and transactions of the current caller. */
   #useCount = 0;
   /** Set it while the caller is a migrator, whose transactions get `migrationLimitMs` and check foreign keys last. */
@@ -268,6 +272,16 @@ export class ExclusiveSession implements Executor {
       await this.commit();
     }
     return NOTHING;
+  }
+
+  /** If `text` sets PRAGMA foreign_keys, makes that the setting for all callers of this session, and returns true. */
+  protected configure(text: string): boolean {
+    const [, on, off] = FOREIGN_KEYS.exec(text) ?? [];
+    if ((on ?? off) === undefined) {
+      return false;
+    }
+    this.#initiallyEnforcesForeignKeys = on !== undefined;
+    return true;
   }
 
   async begin({ isRaw = false, readOnly }: BeginOptions & { readonly isRaw?: boolean } = {}): Promise<void> {
@@ -331,7 +345,11 @@ export class ExclusiveSession implements Executor {
   }
 
   get #session(): Session {
-    return this.#newSession(this.#enforcesForeignKeys ?? this.#defaults?.enforcesForeignKeys ?? true);
+    return this.#newSession(this.#enforcesForeignKeys ?? this.#enforcesByDefault);
+  }
+
+  get #enforcesByDefault(): boolean {
+    return this.#defaults?.enforcesForeignKeys ?? this.#initiallyEnforcesForeignKeys;
   }
 
   #newSession(enforcesForeignKeys: boolean): Session {
@@ -340,7 +358,7 @@ export class ExclusiveSession implements Executor {
 
   #switchForeignKeys(isOn: boolean): void {
     this.#enforcesForeignKeys = isOn;
-    this.#hasUnusedSwitch = !isOn && this.#defaults?.enforcesForeignKeys !== false;
+    this.#hasUnusedSwitch = !isOn && this.#enforcesByDefault;
   }
 }
 

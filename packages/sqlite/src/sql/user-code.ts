@@ -21,6 +21,11 @@ export interface UserCode {
   readonly aggregates?: Readonly<Record<string, SqlAggregate>> | undefined;
   /** Paths of loadable extensions. An extension must keep its data in the database, or that is not replicated. */
   readonly extensions?: readonly string[] | undefined;
+  /**
+   * If true, a name in double quotes that matches no column is a string, as in the `sqlite3` driver. A misspelled column
+   * is then no error. Default: false.
+   */
+  readonly doubleQuotedStrings?: boolean | undefined;
 }
 
 /** An aggregate function. The accumulator can be any value, as long as `result` turns it into an SQL value. */
@@ -54,8 +59,12 @@ export function checkUserCode(code: UserCode): void {
 
 /** Opens a connection that has the application's code. */
 export function connect(path: string, code: UserCode, options: DatabaseSyncOptions = {}): DatabaseSync {
-  const { functions = {}, aggregates = {}, extensions = [] } = code;
-  const database = new DatabaseSync(path, { ...options, allowExtension: extensions.length > 0 });
+  const { functions = {}, aggregates = {}, extensions = [], doubleQuotedStrings = false } = code;
+  const database = new DatabaseSync(path, {
+    ...options,
+    allowExtension: extensions.length > 0,
+    enableDoubleQuotedStringLiterals: doubleQuotedStrings,
+  });
   try {
     for (const extension of extensions) {
       loadExtension(database, extension);

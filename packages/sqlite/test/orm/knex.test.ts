@@ -4,7 +4,7 @@ import type { Knex } from 'knex';
 import knex from 'knex';
 import type { Database } from '../../src/database/database.ts';
 import { knexConfig } from '../../src/orm/knex.ts';
-import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 
 const MIGRATIONS: Record<string, Knex.Migration> = {
   '001-items': {
@@ -35,6 +35,13 @@ const migrationSource: Knex.MigrationSource<string> = {
   getMigration: async (name) => MIGRATIONS[name] ?? Promise.reject(new Error(`no migration ${name}`)),
 };
 
+/** A connection, as `pool.afterCreate` receives it. */
+interface Raw {
+  pragma(text: string, options: object): unknown;
+  prepare(text: string): { get(): unknown; run(): unknown };
+  run(text: string, done: (error: unknown) => void): void;
+}
+
 const connect = (database: Database): Knex => knex({ ...knexConfig(database), migrations: { migrationSource } });
 
 describe('Knex', () => {
@@ -59,11 +66,6 @@ describe('Knex', () => {
   test('is recognized as SQLite, and offers hooks the methods of its drivers', async (t) => {
     const database = await (await newCluster(t, 1, IN_THIS_THREAD))(1);
     const seen: unknown[] = [];
-    interface Raw {
-      pragma(text: string, options: object): unknown;
-      prepare(text: string): { get(): unknown };
-      run(text: string, done: (error: unknown) => void): void;
-    }
     const afterCreate = (connection: Raw, done: (error: unknown, connection: Raw) => void): void => {
       seen.push(connection.pragma('journal_mode = WAL', { simple: true }), connection.prepare('SELECT 1 AS a').get());
       connection.run('PRAGMA foreign_keys = ON', (error) => done(error, connection));
@@ -89,6 +91,34 @@ describe('Knex', () => {
     assert.equal((await db('item')).length, 1);
     await db('shelf').del();
     assert.equal((await db('item')).length, 0);
+  });
+
+  test('lets a hook disable foreign keys with the method of either driver, until they are enabled', async (t) => {
+    const database = await (await newCluster(t, 1, IN_THIS_THREAD))(1);
+    const hooks = [
+      (connection: Raw) => connection.pragma('foreign_keys = OFF', {}),
+      (connection: Raw) => connection.prepare('PRAGMA foreign_keys = OFF').run(),
+      (connection: Raw) => connection.run('PRAGMA foreign_keys = OFF', assert.ifError),
+    ];
+    for (const hook of hooks) {
+      const afterCreate = (connection: Raw, done: (error: null, connection: Raw) => void): void => {
+        hook(connection);
+        done(null, connection);
+      };
+      const db = knex({ ...knexConfig(database), pool: { afterCreate } });
+      t.after(() => db.destroy());
+      const isOn = async (on: Knex): Promise<unknown> => (await on.raw('PRAGMA foreign_keys'))[0].foreign_keys;
+      assert.deepEqual([await isOn(db), await db.transaction(isOn)], [0, 0]);
+      await db.raw('PRAGMA foreign_keys = ON');
+      assert.equal(await isOn(db), 1);
+    }
+  });
+
+  test('lets a transaction read while a nested one is open, and rejects an insert of no rows', async (t) => {
+    const db = connect(await openAlone(t));
+    t.after(() => db.destroy());
+    assert.deepEqual(await db.transaction((outer) => outer.transaction(() => outer('item'))), []);
+    await assert.rejects(db('item').insert([]), /The query is empty/);
   });
 
   test('keeps referencing rows when its migrator recreates a table, and accepts the pragma there', async (t) => {

@@ -141,10 +141,17 @@ describe('recreating a table retains the rows that reference it', () => {
   test('after the pragma, in a transaction of the same connection', (t) =>
     keepsRows(t, (db) => db.connection().execute((one) => runAll(one, [OFF, 'BEGIN', ...REMAKE, 'COMMIT']))));
 
+  test('after the pragma on the instance, until foreign keys are enabled again', (t) =>
+    keepsRows(t, async (db) => {
+      await runAll(db, [OFF]);
+      await db.transaction().execute((within) => runAll(within, REMAKE));
+      await runAll(db, ['PRAGMA foreign_keys = ON']);
+      assert.deepEqual((await sql`PRAGMA foreign_keys`.execute(db)).rows, [{ foreign_keys: 1 }]);
+    }));
+
   test('by rejecting the pragma where it would have no effect', (t) =>
     keepsRows(t, async (db) => {
       const remake = (within: Kysely<unknown>) => runAll(within, [OFF, ...REMAKE]);
-      await assert.rejects(remake(db), /applies to one connection/);
       await assert.rejects(db.transaction().execute(remake), /within a transaction/);
       const provider = { getMigrations: async () => ({ remake: { up: (it: Kysely<unknown>) => runAll(it, REMAKE) } }) };
       const given = await db

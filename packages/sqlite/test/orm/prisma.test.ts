@@ -4,32 +4,9 @@ import type { Database } from '../../src/database/database.ts';
 import { PrismaReplicated } from '../../src/orm/prisma.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 import { getPrismaClientClass } from './fixtures/prisma/class.ts';
+import { BOOKS_SCHEMA } from './fixtures/prisma/migration.ts';
 
-/** A migration in the format of `prisma migrate`. */
-const MIGRATIONS = {
-  '20260101000000_init': `-- CreateTable
-CREATE TABLE "Shelf" (
-    "id" INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT,
-    "name" TEXT NOT NULL
-);
-
--- CreateTable
-CREATE TABLE "Book" (
-    "id" INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT,
-    "title" TEXT NOT NULL,
-    "isRead" BOOLEAN NOT NULL DEFAULT false,
-    "pages" BIGINT NOT NULL DEFAULT 9007199254740993,
-    "price" DECIMAL NOT NULL DEFAULT 1.5,
-    "weight" REAL,
-    "cover" BLOB,
-    "at" DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP,
-    "shelfId" INTEGER NOT NULL,
-    CONSTRAINT "Book_shelfId_fkey" FOREIGN KEY ("shelfId") REFERENCES "Shelf" ("id") ON DELETE CASCADE ON UPDATE CASCADE
-);
-
--- CreateIndex
-CREATE UNIQUE INDEX "Shelf_name_key" ON "Shelf"("name");`,
-};
+const MIGRATIONS = { '20260101000000_init': BOOKS_SCHEMA };
 
 const PrismaClient = getPrismaClientClass();
 const connect = (database: Database): InstanceType<typeof PrismaClient> =>
