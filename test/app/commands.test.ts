@@ -96,7 +96,9 @@ describe('commands and queries', () => {
     assert.ok(error instanceof InvalidRequestError);
     assert.match(JSON.stringify(error.thrown.fields), /^\{"issues":\[\{"path":"cents","message":".+"\}\]\}$/);
     assert.equal((await failureOf(node.commands.slow(''))).code, 'INVALID_REQUEST');
-    assert.equal((await cluster.run(failureOf(node.propose({ command: 'unknown' })))).code, 'INVALID_REQUEST');
+    for (const request of [{ command: 'unknown' }, { system: 'unknown' }, { system: undefined, command: 'slow' }, 1]) {
+      assert.equal((await cluster.run(failureOf(node.propose(request)))).code, 'INVALID_REQUEST');
+    }
     await assert.rejects(node.commands.slow('text', { idempotencyKey: '' }), /idempotencyKey must be/);
     assert.equal(node.metrics().lastLogIndex, before);
   });
@@ -183,6 +185,16 @@ describe('an idempotency key', () => {
     await cluster.leader();
     assert.equal((await cluster.run(deposit(1))).value, 1);
     assert.deepEqual(await cluster.agreedState(), new Map([['a', 1]]));
+  });
+
+  test('works with an input that is a class instance until it is parsed', async () => {
+    class Params {
+      account = 'a';
+    }
+    const cluster = await startTestCluster({ app: bank().app, nodes: 1 });
+    const deposit = (input: Params) => cluster.run(cluster.node(1).commands.deposit(input, once));
+    assert.deepEqual([(await deposit(new Params())).value, (await deposit(new Params())).value], [1, 1]);
+    assert.equal((await failureOf(deposit(Object.assign(new Params(), { account: 'b' })))).code, 'INVALID_REQUEST');
   });
 
   test('repeats rejections and failures, and refuses another input', async () => {

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type AppLimits, appBuilder, type When } from 'zlayer-consensus/app';
+import { type AppLimits, appBuilder, type CommandTaking, type When } from 'zlayer-consensus/app';
+import { NO_MEMBERSHIP } from 'zlayer-consensus/core';
+import type { StateSnapshot } from 'zlayer-consensus/ports';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { RowIndex } from '../../packages/consensus/src/app/row-index.ts';
 import { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
@@ -179,6 +181,54 @@ describe('a timer', () => {
     await cluster.run(node.commands.clear('a'));
     await set('c', { afterMs: 1 });
   });
+
+  test('that schedules its successor keeps firing at maxTimers', async () => {
+    const next: CommandTaking<number, Firing[]> = command({
+      run(firings, number: number, { schedule }) {
+        schedule(String(number), next, number + 1, { afterMs: 10 });
+        firings.push({ key: String(number), atMs: 0, lateMs: 0 });
+      },
+    });
+    const cluster = await startTestCluster({ app: define({ commands: { next }, maxTimers: 1 }), nodes: 1 });
+    await cluster.run(cluster.node(1).propose({ command: 'next', input: 1 }));
+    await cluster.advance(1000);
+    assert.ok(cluster.state(1).length > 10);
+  });
+});
+
+test('a snapshot of many timers does not pause commands, and is not changed by them', async () => {
+  const applied = { lastApplied: { term: 1, index: 1 }, lastTimeMs: 0, membership: NO_MEMBERSHIP };
+  const context = { logId: applied.lastApplied, timeMs: 0, version: 1 };
+  const ring = command({ run: () => undefined });
+  const fill = command({
+    run(_firings, [count, atMs]: [number, number], { schedule, cancel }) {
+      for (let number = 0; number < count; number += 1) {
+        schedule(String(number), ring, undefined, { atMs });
+      }
+      cancel(String(atMs));
+    },
+  });
+  const { stateMachine } = define({ commands: { fill, ring } }).instantiate();
+  await stateMachine.open({ nodeId: 1, clusterId: null, instanceId: 'test', clusterName: 'test' });
+  const apply = (input: [number, number]) => {
+    const queue = [{ request: { command: 'fill', input }, context }];
+    const respond = (response: unknown) => assert.equal(response, undefined);
+    return stateMachine.apply({ next: () => queue.pop() ?? null, respond, applied, changedRecords: () => [] });
+  };
+  const checksumOf = async (snapshot: StateSnapshot) => {
+    for await (const _chunk of snapshot.chunks()) {
+    }
+    return snapshot.checksum?.();
+  };
+  // More rows than a snapshot would copy without pausing.
+  await apply([51_000, 1]);
+  const [before, during] = [
+    await checksumOf(await stateMachine.snapshot(applied)),
+    await stateMachine.snapshot(applied),
+  ];
+  assert.deepEqual([during.pauseReason, apply([100, 200])], [undefined, undefined]);
+  assert.deepEqual(await checksumOf(during), before);
+  assert.notDeepEqual(await checksumOf(await stateMachine.snapshot(applied)), before);
 });
 
 test('the row index stays sorted through insertions and removals', () => {

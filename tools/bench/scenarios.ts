@@ -1,5 +1,7 @@
 /** All scenarios, in the order in which they run. */
+
 import { UsageError } from '../shared/command.ts';
+import { application } from './scenarios/application.ts';
 import { durableRecovery } from './scenarios/durable-recovery.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
 import { failover } from './scenarios/failover.ts';
@@ -37,7 +39,14 @@ export const DEFAULT_SCENARIOS: readonly Scenario[] = [
   durableRecovery,
 ];
 
-export const SCENARIOS: readonly Scenario[] = [...DEFAULT_SCENARIOS, snapshotUnderLoad, writeCost, overload, peers];
+export const SCENARIOS: readonly Scenario[] = [
+  ...DEFAULT_SCENARIOS,
+  snapshotUnderLoad,
+  writeCost,
+  application,
+  overload,
+  peers,
+];
 
 /** @throws UsageError if no scenario has this name */
 export function findScenario(name: string): Scenario {

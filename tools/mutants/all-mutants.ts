@@ -1,5 +1,7 @@
 /** All mutants of `npm run mutants`. */
+
 import type { Mutant } from './mutant.ts';
+import { APPLICATION_MUTANTS } from './table/applications.ts';
 import { ELECTION_MUTANTS } from './table/elections.ts';
 import { LOG_FILES_MUTANTS } from './table/log-files.ts';
 import { MEMBERSHIP_MUTANTS } from './table/membership.ts';
@@ -18,4 +20,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SNAPSHOT_MUTANTS,
   ...PROPOSAL_MUTANTS,
   ...SESSION_MUTANTS,
+  ...APPLICATION_MUTANTS,
 ];

@@ -90,7 +90,9 @@ class Session {
       print(`timeline: ${timelineFile}`);
     }
     print(`replay:   ${replayCommand(this.#args, seed)}`);
-    print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
+    if (this.#args.options.workload !== 'app') {
+      print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
+    }
   }
 
   #json(): object {

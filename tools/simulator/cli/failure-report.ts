@@ -82,9 +82,10 @@ export async function traceSeed(options: SimOptions, traceFile: string): Promise
 
 /** Returns the command that reproduces the failure. */
 export function replayCommand(args: SimArguments, seed: number): string {
-  const { nodes, durationMs, faults, intensity, checksLinearizability } = args.options;
+  const { workload, nodes, durationMs, faults, intensity, checksLinearizability } = args.options;
   const parts = [
     `npm run sim -- --seeds 1 --from ${seed}`,
+    ...(workload === 'app' ? ['--app'] : []),
     ...(nodes === undefined ? [] : [`--nodes ${nodes}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults.join(',')}`]),

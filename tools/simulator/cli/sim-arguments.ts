@@ -15,7 +15,7 @@ converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. T
 type Options = Partial<
   Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
-    Record<'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+    Record<'app' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
 >;
 
 export interface SimArguments {
@@ -55,6 +55,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       `virtual time with faults (default: ${DEFAULT_DURATION_MS})`,
       integer({ min: 1, max: 1e9 }),
     )
+    .option('--app', 'run timers and effects, under faults of their own, instead of the key-value workload')
     .option('--faults <list>', `comma-separated faults (default: drawn from the seed): ${FAULT_KINDS.join(', ')}`)
     .option('--intensity <x>', 'frequency of faults, 0 (none) to 10 (default: 1)', decimal({ min: 0, max: 10 }))
     .option('--schedule <file>', 'run the faults, seed, node count and duration from a schedule file')
@@ -68,6 +69,12 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Options>();
+  if (
+    values.app &&
+    (values.faults ?? values.intensity ?? values.schedule ?? values.linearizability ?? values.shrink) !== undefined
+  ) {
+    throw new UsageError('--app excludes --faults, --intensity, --schedule, --linearizability and --shrink');
+  }
   const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
   const schedule = file === null ? undefined : parseSchedule(file.items);
@@ -76,6 +83,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   }
   return {
     options: {
+      ...(values.app && { workload: 'app' }),
       nodes,
       durationMs: values.durationMs ?? file?.durationMs,
       faults: values.faults === undefined ? undefined : faultsOf(values.faults, nodes),

@@ -4,6 +4,7 @@ import { checkOptions, type OptionRules } from '../../../packages/consensus/src/
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import { runAppSeed } from '../app/run-app-seed.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
 import { SimClient } from '../clients/sim-client.ts';
 import { Operator } from '../cluster/operator.ts';
@@ -25,6 +26,7 @@ import {
 
 const SIM_OPTIONS: OptionRules<SimOptions> = {
   seed: true,
+  workload: true,
   nodes: true,
   durationMs: true,
   faults: true,
@@ -43,7 +45,7 @@ const SIM_OPTIONS: OptionRules<SimOptions> = {
  */
 export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptions('runSeed', options, SIM_OPTIONS);
-  return await new SeedRun(options).run();
+  return await (options.workload === 'app' ? runAppSeed(options) : new SeedRun(options).run());
 }
 
 interface Verdict {

@@ -10,6 +10,8 @@ import type { TraceSink } from '../trace.ts';
 export interface SimOptions {
   /** A non-negative safe integer, which determines everything that the other options leave open. */
   readonly seed: number;
+  /** `app` runs timers and effects, and takes only `seed`, `nodes`, `durationMs` and `trace`. Default `kv`. */
+  readonly workload?: 'kv' | 'app' | undefined;
   /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
   /** Duration of the fault phase, in virtual time. Default 20,000. */

@@ -8,7 +8,7 @@ import { Context, type Write } from './context.ts';
 import type { CommandContext } from './handlers.ts';
 import { runOnce } from './idempotency.ts';
 import type { Registry } from './registry.ts';
-import type { CommandRequest, SystemRequest } from './requests.ts';
+import { type CommandRequest, SYSTEM_REQUESTS, type SystemRequest } from './requests.ts';
 import { type AppResponse, isRejected, isRejection, responseOf } from './result.ts';
 import {
   type AppTransaction,
@@ -45,6 +45,9 @@ export class Executor {
   /** Keeps a request out of the log if this leader could not apply it, as when a follower runs a newer release. */
   validate(request: unknown): void {
     const { system, command = null } = Object(request);
+    if ('system' in Object(request) && !SYSTEM_REQUESTS.has(system)) {
+      throw new TypeError(`the leader has no system request '${String(system)}'`);
+    }
     if (system === undefined ? !this.#registry.commands.has(command) : !this.#isKnown(command)) {
       throw new TypeError(`the leader has no command '${String(command)}'`);
     }

@@ -14,11 +14,20 @@ const RETAINED_RESULT_BYTES_MAX = 64 * 1024;
 /** Each new key removes at most this many old ones, so the table shrinks without a pause and without a timer. */
 const REMOVALS_PER_KEY = 4;
 
-/** @throws TypeError for an invalid key, SerializationError unless `given` is plain data */
+/** @throws TypeError for an invalid key */
 export function idempotencyOf({ limits }: Registry, command: string, key: unknown, given: unknown): Idempotency {
   checkKey('idempotencyKey', key);
-  const fingerprint = createHash('sha256').update(pack(given), 'latin1').digest().toString('base64url', 0, 12);
+  const fingerprint = createHash('sha256').update(textOf(given)).digest().toString('base64url', 0, 12);
   return { key: `${command}/${key}`, fingerprint, retentionMs: limits.keyRetentionMs, maxKeys: limits.maxKeys };
+}
+
+/** An input need not be plain data before it is parsed: Fastify's parameters are a class instance, for example. */
+function textOf(given: unknown): string {
+  try {
+    return pack(given);
+  } catch {
+    return String(JSON.stringify(given, (_name, value) => (typeof value === 'bigint' ? String(value) : value)));
+  }
 }
 
 /** Returns the stored outcome for the key. If there is none, calls `run` and stores its outcome. */

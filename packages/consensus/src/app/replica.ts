@@ -47,10 +47,12 @@ export class Replica {
   /**
    * Checks that a command may be proposed now. The limits are checked here and not in `apply`, where a failure would
    * leave an in-memory state half changed. Commands that are already in flight can therefore exceed them.
+   * @param isTimer - Timers keep firing up to twice `maxTimers`, because otherwise a full table might never shrink.
    * @throws BusyError
    */
-  admit(name: string, { sinceVersion = 1 }: AnyCommand): void {
-    const { maxTimers, maxEffects } = this.registry.limits;
+  admit(name: string, { sinceVersion = 1 }: AnyCommand, isTimer = false): void {
+    const { maxEffects } = this.registry.limits;
+    const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
     if (sinceVersion > 1 && this.runtime.context.stateMachine.version < sinceVersion) {
       throw new BusyError(
         'version',

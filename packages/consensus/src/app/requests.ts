@@ -29,6 +29,16 @@ export type SystemRequest =
   | (EffectOutcome & { readonly system: 'fail'; readonly error: string; readonly retryAfterMs: number | null })
   | { readonly system: 'retry' | 'discard'; readonly key: string };
 
+export const SYSTEM_REQUESTS: ReadonlySet<unknown> = new Set<SystemRequest['system']>([
+  'fire',
+  'postpone',
+  'cancel',
+  'succeed',
+  'fail',
+  'retry',
+  'discard',
+]);
+
 interface EffectOutcome {
   readonly effect: string;
   readonly key: string;

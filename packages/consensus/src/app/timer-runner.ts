@@ -104,7 +104,7 @@ export class TimerRunner {
       throw new TypeError(`the leader has no command '${command}'${handler === undefined ? '' : ' with a nextTime'}`);
     }
     if (atMs !== null) {
-      this.#replica.admit(command, handler);
+      this.#replica.admit(command, handler, true);
     }
     // The first occurrence is counted from the scheduling, so an outage right after that does not skip it.
     const afterMs = atMs === null ? dueMs : nowMs;

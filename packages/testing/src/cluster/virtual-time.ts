@@ -39,6 +39,8 @@ export class VirtualTime {
 
   async #move(): Promise<void> {
     this.#isMoving = true;
+    // Outside a microtask, the first step would run before the caller's promises have scheduled anything.
+    await Promise.resolve();
     try {
       for (this.#settle(); this.#waits.size > 0; this.#settle()) {
         await this.timeline.run(Math.min(...[...this.#waits].map(({ untilMs }) => untilMs)));

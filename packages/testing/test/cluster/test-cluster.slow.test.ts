@@ -197,3 +197,10 @@ describe('TestCluster', () => {
     await assert.rejects(start({ config: { heartbeatIntervalMs: -1 } }), ConfigError);
   });
 });
+
+test('a test cluster starts from a callback of the event loop', async () => {
+  const cluster = await new Promise<{ readonly ids: readonly number[] }>((resolve) =>
+    setImmediate(() => resolve(startTestCluster({ initialState: () => [], apply: () => undefined, nodes: 1 }))),
+  );
+  assert.deepEqual(cluster.ids, [1]);
+});

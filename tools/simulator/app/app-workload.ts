@@ -1,0 +1,130 @@
+/**
+ * An application that checks its own timers and effects. Its state is an independent model of what must fire, which the
+ * commands update in log order.
+ */
+
+import { appBuilder } from '../../../packages/consensus/src/app/builder.ts';
+import type { CommandTaking } from '../../../packages/consensus/src/app/handlers.ts';
+import type { Term } from '../../../packages/consensus/src/core/ids.ts';
+import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
+import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+
+export interface Model {
+  /** The timers that must fire. `token` distinguishes a timer from those that it has replaced. */
+  readonly armed: Map<string, { readonly token: number; atMs: number; readonly everyMs: number | undefined }>;
+  /** The effects that were emitted and have no result yet: the key for each token. */
+  readonly open: Map<number, string>;
+  firings: number;
+}
+
+export interface Alarm {
+  readonly key: string;
+  readonly afterMs: number;
+  readonly everyMs: number | undefined;
+}
+
+export interface WorkloadCalls {
+  readonly commands: { set(alarm: Alarm): Promise<unknown>; clear(key: string): Promise<unknown> };
+}
+
+export interface WorkloadDeps {
+  readonly random: SeededRandom;
+  /** The longest time that an effect takes. */
+  readonly effectMaxMs: number;
+  readonly onViolation: (property: string, message: string) => void;
+}
+
+const { command, effect, define } = appBuilder((): Model => ({ armed: new Map(), open: new Map(), firings: 0 }));
+
+export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
+  const { random, effectMaxMs, onViolation } = deps;
+  /** The term of the entry that completed each effect, once any node has applied it. */
+  const completedIn = new Map<number, Term>();
+  return {
+    instantiate(host) {
+      let own: ConsensusNode<unknown, unknown> | null = null;
+      const work = (token: number): Promise<void> => {
+        const term = own?.metrics().currentTerm ?? 0;
+        if (term > (completedIn.get(token) ?? term)) {
+          onViolation('completed effects do not run', `effect ${token} runs again in term ${term}`);
+        }
+        return new Promise((resolve, reject) => {
+          // Some attempts fail, and some never return.
+          const outcome = random.pick([
+            resolve,
+            resolve,
+            resolve,
+            resolve,
+            () => reject(new Error('failed')),
+            () => {},
+          ]);
+          host?.timers?.setTimer(random.between(0, effectMaxMs), () => outcome());
+        });
+      };
+      const { stateMachine, attach } = definition(deps, work, completedIn).instantiate(host);
+      return {
+        stateMachine,
+        attach(node) {
+          own = node;
+          return attach(node);
+        },
+      };
+    },
+  };
+}
+
+function definition(
+  { effectMaxMs, onViolation }: WorkloadDeps,
+  work: (token: number) => Promise<void>,
+  completedIn: Map<number, Term>,
+): NodeApp<Model, WorkloadCalls> {
+  const done = command({
+    run({ open }, { input: token, result: key }: { input: number; result: string }, { logId }) {
+      if (open.get(token) !== key) {
+        onViolation('effects complete once', `effect ${token} has a second result, or one for another key: ${key}`);
+      }
+      open.delete(token);
+      completedIn.set(token, logId.term);
+    },
+  });
+  const notify = effect({
+    run: (token: number, { key }) => work(token).then(() => key),
+    onResult: done,
+    concurrency: 8,
+    timeoutMs: 2 * effectMaxMs,
+    backoffMs: 10,
+    maxBackoffMs: 100,
+    maxAttempts: 1000,
+  });
+  const ring: CommandTaking<number, Model> = command({
+    run(model, token: number, { timer, timeMs, logId, emit }) {
+      const armed = model.armed.get(timer?.key ?? '');
+      if (timer === null || armed?.token !== token || armed.atMs !== timer.atMs || timeMs < armed.atMs) {
+        onViolation('timers fire once and not early', `${JSON.stringify({ timer, token, timeMs, armed })}`);
+        return;
+      }
+      while (armed.everyMs !== undefined && armed.atMs <= timeMs) {
+        armed.atMs += armed.everyMs;
+      }
+      if (armed.everyMs === undefined) {
+        model.armed.delete(timer.key);
+      }
+      model.firings += 1;
+      model.open.set(logId.index, emit(notify, logId.index));
+    },
+  });
+  const set = command({
+    run({ armed }, { key, afterMs, everyMs }: Alarm, { schedule, timeMs, logId }) {
+      schedule(key, ring, logId.index, { afterMs, everyMs });
+      armed.set(key, { token: logId.index, atMs: timeMs + afterMs, everyMs });
+    },
+  });
+  const clear = command({
+    run({ armed }, key: string, { cancel }) {
+      cancel(key);
+      armed.delete(key);
+    },
+  });
+  return define({ commands: { set, clear }, internalCommands: { ring, done }, effects: { notify } });
+}

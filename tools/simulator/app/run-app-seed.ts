@@ -1,0 +1,173 @@
+/**
+ * Runs one seed of the workload `app`: timers and effects under crashes, partitions, handovers and snapshots. It has its
+ * own cluster and faults, so that it does not change the runs of the key-value workload.
+ */
+
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { startTestCluster, type TestCluster } from '../../../packages/testing/src/cluster/test-cluster.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { DEFAULT_DURATION_MS, type SimOptions, type SimResult } from '../run/sim-options.ts';
+import { drawSettings, type SimSettings } from '../settings.ts';
+import { Trace } from '../trace.ts';
+import { type Model, type WorkloadCalls, workload } from './app-workload.ts';
+
+type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
+
+const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
+const KEYS = Array.from({ length: 12 }, (_, number) => `timer-${number}`);
+
+/** The mean time between two calls. */
+const CALL_MS = 25;
+
+export async function runAppSeed(options: SimOptions): Promise<SimResult> {
+  return await new AppRun(options).run();
+}
+
+class AppRun {
+  readonly #options: SimOptions;
+  readonly #random: SeededRandom;
+  readonly #settings: SimSettings;
+  readonly #unitMs: number;
+  readonly #trace: Trace;
+  readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
+  /** The virtual time that was spent under load. */
+  #nowMs = 0;
+  #verdict: Verdict | null = null;
+
+  constructor(options: SimOptions) {
+    this.#options = options;
+    this.#random = new SeededRandom(`app-seed-${options.seed}`);
+    const drawnNodes = this.#random.pick([1, 3, 3, 3, 5]);
+    this.#settings = drawSettings(this.#random.fork('settings'), options.nodes ?? drawnNodes);
+    this.#unitMs = this.#settings.config.electionTimeoutMaxMs ?? 0;
+    this.#trace = new Trace(() => this.#nowMs, options.trace ?? null);
+  }
+
+  async run(): Promise<SimResult> {
+    const { seed, durationMs = DEFAULT_DURATION_MS } = this.#options;
+    const app = workload({
+      random: this.#random.fork('effects'),
+      effectMaxMs: 40,
+      onViolation: (property, message) => this.#end({ outcome: 'safety', property, message }),
+    });
+    const cluster = await startTestCluster({ app, seed, nodes: this.#settings.nodes, config: this.#settings.config });
+    try {
+      while (this.#nowMs < durationMs && this.#verdict === null) {
+        await this.#load(cluster, this.#random.between(0.2, 1.5) * this.#unitMs);
+        await this.#fault(cluster);
+      }
+      await this.#finish(cluster);
+    } catch (error) {
+      this.#end({ outcome: 'liveness', property: 'timers fire and effects complete', message: String(error) });
+    }
+    const { ok, failed, unknown } = this.#counts;
+    return {
+      ...(this.#verdict ?? { outcome: 'ok', property: null, message: null }),
+      seed,
+      atMs: this.#nowMs,
+      hash: this.#trace.hash,
+      steps: ok + failed + unknown,
+      settings: this.#settings,
+      durationMs,
+      schedule: [],
+      history: [],
+      counts: this.#counts,
+      linearizability: null,
+    };
+  }
+
+  /** Sets, replaces and cancels timers through random nodes, except the one that is `down`. */
+  async #load(cluster: Cluster, forMs: number, down: number | null = null): Promise<void> {
+    const random = this.#random;
+    const ids = cluster.ids.filter((id) => id !== down);
+    for (const endMs = this.#nowMs + forMs; this.#nowMs < endMs && this.#verdict === null; ) {
+      const key = random.pick(KEYS);
+      const alarm = {
+        key,
+        afterMs: random.pick([0, 5, 50, 300, 3000]),
+        everyMs: random.chance(0.3) ? 60 : undefined,
+      };
+      if (ids.length > 0) {
+        const { commands } = cluster.node(random.pick(ids));
+        this.#watch(random.chance(0.15) ? commands.clear(key) : commands.set(alarm));
+      }
+      const pauseMs = random.between(0, 2 * CALL_MS);
+      await cluster.advance(pauseMs);
+      this.#nowMs += pauseMs;
+    }
+  }
+
+  async #fault(cluster: Cluster): Promise<void> {
+    const random = this.#random;
+    const node = random.chance(0.75) ? await cluster.leader() : cluster.node(random.pick(cluster.ids));
+    const [id, fault, forMs] = [node.nodeId, random.pick(FAULTS), random.between(0.1, 2) * this.#unitMs];
+    this.#trace.note(FAULTS.indexOf(fault), id, node.metrics().lastLogIndex);
+    this.#trace.line(id, `${fault} for ${Math.round(forMs)} ms`);
+    this.#checkRunning(cluster);
+    if (fault === 'transfer') {
+      this.#watch(node.transferLeadership());
+    } else if (fault === 'partition') {
+      cluster.partition([id]);
+      await this.#load(cluster, forMs);
+      cluster.heal();
+    } else {
+      await (fault === 'shutdown' ? cluster.run(node.shutdown()) : null);
+      cluster.crash(id);
+      await this.#load(cluster, forMs, id);
+      await cluster.restart(id);
+      this.#counts.starts += 1;
+    }
+  }
+
+  /** Cancels the recurring timers. All others must fire, and all effects must complete. */
+  async #finish(cluster: Cluster): Promise<void> {
+    const isDone = ({ armed, open }: Model): boolean => armed.size === 0 && open.size === 0;
+    for (let round = 0; round < 100 && this.#verdict === null; round += 1) {
+      const leader = await cluster.leader();
+      const model = cluster.state(leader.nodeId);
+      if (isDone(model) && isDone(await cluster.agreedState())) {
+        const { currentTerm, committed } = leader.metrics();
+        Object.assign(this.#counts, { terms: currentTerm, committed: committed.index });
+        this.#trace.note(FAULTS.length, leader.nodeId, model.firings);
+        this.#checkRunning(cluster);
+        return;
+      }
+      for (const [key] of [...model.armed].filter(([, { everyMs }]) => everyMs !== undefined)) {
+        this.#watch(leader.commands.clear(key));
+      }
+      await cluster.advance(this.#unitMs);
+    }
+    const { armed, open } = cluster.state((await cluster.leader()).nodeId);
+    throw new Error(`${armed.size} timers did not fire, and ${open.size} effects did not complete`);
+  }
+
+  #checkRunning(cluster: Cluster): void {
+    for (const { aborted, reason } of cluster.ids.map((id) => cluster.node(id).signal)) {
+      if (aborted) {
+        this.#end({ outcome: 'crash', property: 'no crash', message: String(reason) });
+      }
+    }
+  }
+
+  #watch(call: Promise<unknown>): void {
+    call.then(
+      () => {
+        this.#counts.ok += 1;
+      },
+      (error: unknown) => {
+        if (!ConsensusError.is(error) || error.retry === 'never') {
+          this.#end({ outcome: 'crash', property: 'no crash', message: `a call failed: ${String(error)}` });
+        } else {
+          this.#counts[error.retry === 'unsafe' ? 'unknown' : 'failed'] += 1;
+        }
+      },
+    );
+  }
+
+  #end(verdict: Verdict): void {
+    this.#verdict ??= verdict;
+    this.#trace.line(null, `END ${verdict.outcome} ${verdict.message}`);
+  }
+}
+
+type Cluster = TestCluster<Model, unknown, unknown, WorkloadCalls>;
