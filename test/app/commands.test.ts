@@ -87,6 +87,15 @@ describe('commands and queries', () => {
     assert.equal(parses(), 3);
   });
 
+  test('preserve shared references in their input, with and without options', async () => {
+    const same = command({ run: (_balances, [a, b]: readonly object[]) => a === b && Object(a).size === 1 });
+    const cluster = await startTestCluster({ app: define({ commands: { same } }), nodes: 1 });
+    const shared = { size: 1 };
+    for (const options of [undefined, { timeoutMs: 1000 }]) {
+      assert.equal((await cluster.run(cluster.node(1).commands.same([shared, shared], options))).value, true);
+    }
+  });
+
   test('append nothing for an invalid input, and report its issues', async () => {
     const cluster = await startTestCluster({ app: bank().app, nodes: 1 });
     const node = await cluster.leader();

@@ -3,6 +3,7 @@
 import { CALL_OPTIONS, NO_OPTIONS } from '../base/deadline.ts';
 import { ConsensusError, describeValue, InvalidRequestError } from '../base/errors.ts';
 import { checkOptions, type OptionRules } from '../base/validation.ts';
+import { envelopeHead } from '../codec/value-writer.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { thrownOf } from '../ports/apply-function.ts';
@@ -13,7 +14,7 @@ import { idempotencyOf } from './idempotency.ts';
 import { type OperatorApi, operatorApi } from './operator-api.ts';
 import type { AnyCommand } from './registry.ts';
 import type { Replica } from './replica.ts';
-import type { CommandRequest } from './requests.ts';
+import { CommandEnvelope, type CommandRequest } from './requests.ts';
 import { resultOf } from './result.ts';
 import { parseThen } from './schema.ts';
 
@@ -50,27 +51,35 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries), ...operatorApi(node, store) };
 }
 
-/** The function is not `async`, because a second promise per command would be a measurable part of its cost. */
+/** A call allocates no closure and no second promise, which would be a measurable part of its cost. */
 function callerOf(node: AnyNode, replica: Replica, command: string, handler: AnyCommand): unknown {
+  const head = envelopeHead({ command });
+  const send = (input: unknown): Promise<unknown> =>
+    node.write(new CommandEnvelope(command, input, head), NO_OPTIONS, asResult);
   return (input: unknown, options: CommandCallOptions = NO_OPTIONS): unknown => {
     try {
-      const { idempotencyKey } = options;
-      const limits = limitsOf(options);
-      return prepareThen(replica, handler, { command, input, idempotencyKey }, (request) =>
-        node.write(request, limits, asResult),
-      );
+      if (options !== NO_OPTIONS) {
+        return callWithOptions(node, replica, handler, { command, input, options });
+      }
+      replica.admit(command, handler);
+      return handler.input === undefined ? send(input) : parseThen(command, handler.input, input, send);
     } catch (error) {
       return Promise.reject(error);
     }
   };
 }
 
-function limitsOf(options: CommandCallOptions): CommandCallOptions {
-  if (options === NO_OPTIONS) {
-    return options;
-  }
+function callWithOptions(
+  node: AnyNode,
+  replica: Replica,
+  handler: AnyCommand,
+  { command, input, options }: Omit<Call, 'idempotencyKey'> & { readonly options: CommandCallOptions },
+): unknown {
   checkOptions('a command', options, COMMAND_OPTIONS);
-  return { signal: options.signal, timeoutMs: options.timeoutMs };
+  const { idempotencyKey, ...limits } = options;
+  return prepareThen(replica, handler, { command, input, idempotencyKey }, (request) =>
+    node.write(request, limits, asResult),
+  );
 }
 
 /** Checks a call and passes its request to `next`. It is synchronous unless the schema is asynchronous. */
@@ -80,7 +89,6 @@ function prepareThen<T>(
   { command, input: given, idempotencyKey }: Call,
   next: (request: CommandRequest) => T | Promise<T>,
 ): T | Promise<T> {
-  replica.runtime.assertRunning();
   replica.admit(command, handler);
   const idempotency =
     idempotencyKey === undefined ? null : idempotencyOf(replica.registry, command, idempotencyKey, given);

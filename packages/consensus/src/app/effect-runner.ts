@@ -172,12 +172,11 @@ export class EffectRunner {
 
   /** Proposes an outcome until it is applied, through the next leader if necessary. */
   async #record(request: SystemRequest): Promise<void> {
-    const { clock, timers, config, codec, stopSignal } = this.#replica.runtime.context;
+    const { clock, timers, config, stopSignal } = this.#replica.runtime.context;
     const untilStopped = new Deadline(clock, { signal: stopSignal }, Number.POSITIVE_INFINITY);
-    const payload = codec.encodeRequest(request);
     try {
       await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs), () =>
-        this.#proposer.propose(payload, NO_OPTIONS, () => undefined),
+        this.#proposer.propose(request, NO_OPTIONS, () => undefined),
       );
     } catch (error) {
       // If `onResult` or `onDead` threw, the outcome is recorded, and every node has emitted `request-failed`.

@@ -51,6 +51,7 @@ export class Replica {
    * @throws BusyError
    */
   admit(name: string, { sinceVersion = 1 }: AnyCommand, isTimer = false): void {
+    this.runtime.assertRunning();
     const { maxEffects } = this.registry.limits;
     const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
     if (sinceVersion > 1 && this.runtime.context.stateMachine.version < sinceVersion) {

@@ -69,10 +69,10 @@ export class TimerRunner {
 
   /** Resolves with the time to wait before the timer is tried again, if it is still due. */
   async #propose(request: SystemRequest): Promise<number> {
-    const { codec, events, stopSignal } = this.#replica.runtime.context;
+    const { events, stopSignal } = this.#replica.runtime.context;
     try {
       stopSignal.throwIfAborted();
-      return await this.#proposer.propose(codec.encodeRequest(request), ON_LEADER, (_at, early) => Number(early ?? 0));
+      return await this.#proposer.propose(request, ON_LEADER, (_at, early) => Number(early ?? 0));
     } catch (error) {
       stopSignal.throwIfAborted();
       // If the command threw, the timer has fired, and every node has emitted `request-failed`.
