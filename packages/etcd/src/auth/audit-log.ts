@@ -1,4 +1,5 @@
 /** Logs who made which administrative call, from where and with what result, and the calls that were rejected. */
+import { types } from 'node:util';
 import type { Logger } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/internal';
 
@@ -56,7 +57,7 @@ function loggedFieldsOf(value: unknown): unknown {
   if (typeof value === 'bigint') {
     return `${value}`;
   }
-  if (value instanceof Uint8Array) {
+  if (types.isUint8Array(value)) {
     return Buffer.from(value.subarray(0, ARGUMENTS_LENGTH_MAX)).toString();
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
