@@ -7,10 +7,10 @@ import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-/** Sends itself SIGTERM during a request, and completes the request with a write after `untilNoticedMs` is over. */
+/** Sends itself SIGTERM during a request, and completes the request with a write after `delayMs` is over. */
 const SERVICE = `
 import { createServer } from 'node:http';
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { createNode } from 'zlayer-consensus';
 
 const address = process.env.ADDRESS;
@@ -26,7 +26,7 @@ async function serve(response) {
   await setTimeout(1);
   response.end(JSON.stringify({ wasReady, isReady: isReady(), lines: await node.propose('late') }));
 }
-const isReady = drainOnSignals(node, server, { untilNoticedMs: 1, requestsMs: 60_000 });
+const isReady = handleSignals(node, server, 1);
 await new Promise((resolve) => server.listen(Number(address.split(':')[1]), '127.0.0.1', resolve));
 await node.ready;
 while (!isReady()) await setImmediate();
@@ -36,7 +36,7 @@ console.log(server.address().port);
 describe('docs/operations/running.md', () => {
   test('shows a graceful shutdown that completes requests in flight', async (t) => {
     const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
-    const drain = blocks.find(({ code }) => code.includes('drainOnSignals'))?.code ?? '';
+    const drain = blocks.find(({ code }) => code.includes('gracefulShutdown'))?.code ?? '';
     const [address] = await freeAddresses(1);
     const child = new NodeProcess(t, ['--input-type=module-typescript', '--eval', drain + SERVICE], {
       cwd: ROOT,

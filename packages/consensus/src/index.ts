@@ -6,6 +6,8 @@
  * @module zlayer-consensus
  */
 
+import './system/check-node-version.ts';
+
 export type { AppliedRequest, ChangesOptions } from './apply/change-feed.ts';
 export type { CallOptions } from './base/deadline.ts';
 export type { ConfigProblem, ErrorCode, LeaderNode, PeerRefusedReason, Retry, ThrownError } from './base/errors.ts';
@@ -56,6 +58,8 @@ export type { StartProgress } from './engine/start-progress.ts';
 export type { QueryFunction } from './node/consensus-node.ts';
 export { ConsensusNode } from './node/consensus-node.ts';
 export { ConsensusNodeBuilder } from './node/consensus-node-builder.ts';
+export type { GracefulShutdownOptions } from './node/graceful-shutdown.ts';
+export { gracefulShutdown } from './node/graceful-shutdown.ts';
 export type { ChangeMembershipOptions } from './node/raft-calls.ts';
 export type { DeepReadonly } from './ports/apply-function.ts';
 export { FailedRequest } from './ports/apply-function.ts';

@@ -108,7 +108,7 @@ export interface CommonNodeOptions extends LockOptions, Pick<AccessOptions, 'cre
   readonly listen?: ((service: RaftService) => unknown) | undefined;
   /**
    * Shuts the node down on SIGINT and SIGTERM, then lets the process exit. Requests in flight fail. To finish them
-   * first, use the function `stopOnSignals` instead. Default false.
+   * first, use `gracefulShutdown` instead. Default false.
    */
   readonly stopOnSignals?: boolean | undefined;
   /** Fields that differ from `DEFAULT_CONFIG`. */
