@@ -6,6 +6,8 @@
  * @internal
  */
 
+import './system/check-node-version.ts';
+
 export { ApplyGuard } from './apply/apply-guard.ts';
 export { CheckedCodec } from './apply/checked-codec.ts';
 export { ReplicatedState } from './apply/replicated-state.ts';

@@ -1,3 +1,6 @@
+// First, because it checks the version of Node.js.
+import './system/node-sqlite.ts';
+
 export type { AsyncTransaction, AsyncTransactionOptions } from './database/async-transaction.ts';
 export type { Database, TransactionOptions } from './database/database.ts';
 export type { Migrations } from './database/migrations.ts';

@@ -3,6 +3,8 @@
  *
  * @module zlayer-consensus/client
  */
+import '../system/check-node-version.ts';
+
 export type { CallOptions } from '../base/deadline.ts';
 export type { ClientCallOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';

@@ -1,5 +1,8 @@
 /** CRC-32, as used by zlib and Ethernet, over byte ranges and lists of chunks. */
-import { crc32 } from 'node:zlib';
+import zlib from 'node:zlib';
+
+// A named import would fail on Node.js 18 before the version is checked.
+const { crc32 } = zlib;
 
 /** Up to this length, a JavaScript loop is faster than creating a view and calling into native code. */
 const SHORT_BYTES = 128;

@@ -4,6 +4,8 @@
  * @module zlayer-consensus/raft
  */
 
+import '../system/check-node-version.ts';
+
 export type { CallOptions } from '../base/deadline.ts';
 export type { AddLearnerOptions } from '../cluster/members.ts';
 export type { NodeInfo } from '../cluster/node-info.ts';

@@ -5,6 +5,8 @@
  * @module zlayer-consensus/offline
  */
 
+import '../system/check-node-version.ts';
+
 export type { RecoveryPlan, RecoveryProblem } from '../storage/recovery-plan.ts';
 export type { BackupOptions, BackupReport } from './backup.ts';
 export { backupStorage } from './backup.ts';

@@ -37,10 +37,10 @@ import {
 } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { SnapshotError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { randomId } from '../system/random-id.ts';
 
 const SQLITE_VERSION = 3_022_000;

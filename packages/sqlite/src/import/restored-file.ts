@@ -5,9 +5,9 @@
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { IdentityError, StorageError } from 'zlayer-consensus';
 import type { View } from '../database/view.ts';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 
 export const RESTORED_NAME = 'db-restored';
 /** The file's temporary name, until it is complete and contains the digest. */

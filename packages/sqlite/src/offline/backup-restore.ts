@@ -3,10 +3,10 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { fileModeFor, lockDirectory } from 'zlayer-consensus/internal';
 import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
 import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { FileView } from './inspect-file.ts';
 
 const CHUNK_PAGES = 256;

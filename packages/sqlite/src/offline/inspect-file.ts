@@ -3,13 +3,14 @@
  * it in the process of a node: its file descriptors are never closed.
  */
 import * as nodeFs from 'node:fs';
-import { DatabaseSync, type SQLOutputValue } from 'node:sqlite';
+import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
 import { OpenFiles } from '../file/open-files.ts';
 import { PageReader } from '../file/page-reader.ts';
 import type { Page } from '../file/wal-format.ts';
 import { hasSameContent, type WalEnd } from '../file/wal-format.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 
 /** The integrity and identity of a database. Files with the same batch ID must have identical pages. */
 export interface Inspection {

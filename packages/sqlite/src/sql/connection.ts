@@ -4,8 +4,9 @@
  * Every statement of the plain API and of the ORM adapters runs here, so this is where callers are isolated from each
  * other: see `acquire`, check-statement.ts and change-counters.ts.
  */
-import { DatabaseSync, type StatementResultingChanges, type StatementSync } from 'node:sqlite';
+import type { StatementResultingChanges, StatementSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/internal';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { ChangeCounters, COUNTERS_TABLE } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
 import { findPlaceholders, type Placeholders, toArguments } from './parameters.ts';

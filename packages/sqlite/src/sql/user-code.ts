@@ -2,7 +2,8 @@
  * The application's SQL functions, aggregates and extensions. They run only on the node that executes a statement, and
  * the resulting pages are replicated, so they need not be deterministic.
  */
-import { type AggregateOptions, DatabaseSync, type DatabaseSyncOptions, type FunctionOptions } from 'node:sqlite';
+import type { AggregateOptions, DatabaseSyncOptions, FunctionOptions } from 'node:sqlite';
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import type { SqlValue } from './sql.ts';
 
 /** A synchronous function of SQL values. It takes as many arguments as it declares, unless `varargs` is set. */
@@ -69,8 +70,10 @@ export function connect(path: string, code: UserCode, options: DatabaseSyncOptio
     for (const extension of extensions) {
       loadExtension(database, extension);
     }
-    // Otherwise a statement might load one.
-    database.enableLoadExtension(false);
+    // Otherwise a statement might load one. Without extensions it was never enabled; Deno lacks this method.
+    if (extensions.length > 0) {
+      database.enableLoadExtension(false);
+    }
     // The casts widen the parameter types, which the application asserts.
     for (const [name, given] of Object.entries(functions)) {
       const { call, ...settings } = typeof given === 'function' ? { call: given } : given;

@@ -11,6 +11,7 @@ import { callFunctions, refreshFunctions } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile, stateHandlers } from './remote-file.ts';
 import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
+import { WORKER_PROGRAM } from './worker-program.ts';
 
 /** The thread that runs the log, the network and elections. */
 export type NodeThread = 'worker' | 'application';
@@ -115,9 +116,8 @@ async function startInThread(
 }
 
 function newWorker(): Worker {
-  const isSource = import.meta.url.endsWith('.ts');
-  const module = isSource ? new URL('./node-thread.ts', import.meta.url) : new URL('./node-thread.js', import.meta.url);
-  return new Worker(module, {
+  return new Worker(WORKER_PROGRAM, {
+    eval: typeof WORKER_PROGRAM === 'string',
     // Otherwise the worker would close its file descriptors on exit, which can release this process's locks.
     trackUnmanagedFds: false,
     // The worker allocates few objects but many buffers. With the default size, only full collections would free those

@@ -1,8 +1,8 @@
 /** In-memory log and snapshot stores, for tests, benchmarks and clusters that need no durability. */
 
-import { crc32 } from 'node:zlib';
 import { EntryList } from '../../base/entry-list.ts';
 import { SnapshotError, StorageError } from '../../base/errors.ts';
+import { crcOf } from '../../codec/crc.ts';
 import { canFollow, type Entry, entryBytes, lastLogIdOf } from '../../core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
@@ -370,7 +370,7 @@ class SnapshotBytes {
     }
     this.#chunks.push(new Uint8Array(chunk));
     this.#sizeBytes += chunk.byteLength;
-    this.#checksum = crc32(chunk, this.#checksum);
+    this.#checksum = crcOf([chunk], this.#checksum);
   }
 
   /** Yields the bytes from an offset on, including chunks that are appended during the iteration. */
