@@ -26,7 +26,13 @@ export interface HistoryLine {
 const HISTORY_MAX = 200;
 
 /** These events can occur every second and would displace elections and faults, so identical lines are rate-limited. */
-const RECURRING: ReadonlySet<NodeEvent['type']> = new Set(['slow', 'action-requested', 'action-completed']);
+const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
+  'slow',
+  'action-requested',
+  'action-completed',
+  'effect-failed',
+  'timer-delayed',
+]);
 const RECURRING_MS = 60_000;
 
 export class MetricsRegistry implements Observer {

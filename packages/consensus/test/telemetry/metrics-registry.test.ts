@@ -52,3 +52,14 @@ test('retains the most recent lines, numbered, except for failed requests', () =
   assert.equal(registry.history.length, 200);
   assert.deepEqual([registry.history[0]?.number, registry.history[0]?.message], [2, 'node 2 is back']);
 });
+
+test('does not let failing effects and timers displace other events', () => {
+  const { events, registry } = makeKit();
+  const error = new Error('no');
+  events.emit({ type: 'peer-reachable', peer: 2 });
+  for (let count = 0; count < 300; count += 1) {
+    events.emit({ type: 'effect-failed', effect: 'mail', key: `k${count}`, attempt: 1, isDead: false, error });
+    events.emit({ type: 'timer-delayed', key: `k${count}`, error });
+  }
+  assert.deepEqual([registry.history.length, registry.history[0]?.message], [3, 'node 2 is back']);
+});
