@@ -122,7 +122,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'becomeFollower(core, term, null);\n  return reachable > 0;',
       },
     ],
-    options: { faults: ['stranger'] },
+    options: { faults: ['non-member'] },
     pinned: [7],
   },
   {
@@ -136,7 +136,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'if (membership.hasVoter(from) || isKnown) {',
       },
     ],
-    options: { faults: ['stranger'] },
+    options: { faults: ['non-member'] },
     pinned: [4],
   },
   {
@@ -158,7 +158,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         times: 5,
         faults: [
           [1000, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 2000 }],
-          [1001, { type: 'stranger', target: 'follower', claim: 'take-over', ahead: 0 }],
+          [1001, { type: 'non-member', target: 'follower', claim: 'take-over', ahead: 0 }],
         ],
       }),
     },
@@ -175,7 +175,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: '!transfer || !(membership.hasVoter(from) || from > 0)',
       },
     ],
-    options: { faults: ['stranger'] },
+    options: { faults: ['non-member'] },
     pinned: [13],
   },
 ];

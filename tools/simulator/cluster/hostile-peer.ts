@@ -13,7 +13,7 @@ import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import type { PeerRequest } from '../../../packages/consensus/src/ports/network.ts';
 import { encodeRequest } from '../../../packages/consensus/src/rpc/methods.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { messageOf, STRANGER, sendAs } from '../../../packages/testing/src/simulated/network/stranger.ts';
+import { messageOf, NON_MEMBER, sendAs } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { mutateBytes } from '../../fuzz/mutation/mutate-bytes.ts';
 import { repairMessage } from '../../fuzz/mutation/repair.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
@@ -21,7 +21,7 @@ import type { FaultAction, HostileAct } from '../schedule/fault-item.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { SimNode } from './sim-node.ts';
 
-type HostileAction = Extract<FaultAction, { type: 'hostile' | 'stranger' }>;
+type HostileAction = Extract<FaultAction, { type: 'hostile' | 'non-member' }>;
 
 /** A call ID that no client reaches. */
 const UNKNOWN_CALL = 0xffff_fff0;
@@ -34,9 +34,9 @@ export class HostilePeer {
   }
 
   act(node: SimNode, action: HostileAction, random: SeededRandom): void {
-    if (action.type === 'stranger') {
+    if (action.type === 'non-member') {
       const own = node.core?.hardState.term ?? 0;
-      this.#sendAsStranger(node, messageOf(action.claim, Math.min(own + action.ahead, Number.MAX_SAFE_INTEGER)));
+      this.#sendAsNonMember(node, messageOf(action.claim, Math.min(own + action.ahead, Number.MAX_SAFE_INTEGER)));
       return;
     }
     for (let left = action.count; left > 0; left -= 1) {
@@ -77,13 +77,13 @@ export class HostilePeer {
     repairMessage(bytes);
     const message = tryDecode(bytes);
     if (message !== null) {
-      this.#sendAsStranger(node, message);
+      this.#sendAsNonMember(node, message);
     }
   }
 
-  #sendAsStranger(node: SimNode, message: Message): void {
+  #sendAsNonMember(node: SimNode, message: Message): void {
     const { board, network } = this.#cluster;
-    sendAs(network, { from: STRANGER, to: node.id }, message, () => {
+    sendAs(network, { from: NON_MEMBER, to: node.id }, message, () => {
       if (wouldLead(node.core, message)) {
         return false;
       }
@@ -135,7 +135,7 @@ export class HostilePeer {
       encodeRequest('report', { ...report, checksum }, 1000),
       encodeRequest('report', { ...report, divergedFrom: checksum }, 1000),
     ]);
-    this.#request(node, STRANGER, request);
+    this.#request(node, NON_MEMBER, request);
   }
 
   /** Ignores the response, because only the request's effect on the node matters. */
@@ -163,7 +163,7 @@ export function wouldLead(
   message: Message,
 ): boolean {
   const term = core?.hardState.term ?? 0;
-  const isLedByOther = (core?.termLeaderId ?? STRANGER) !== STRANGER;
+  const isLedByOther = (core?.termLeaderId ?? NON_MEMBER) !== NON_MEMBER;
   const isRejected = message.term < term || (message.term === term && isLedByOther);
   const isRecovery = message.type === 'heartbeat-request' && message.recovery !== null;
   return (message.type === 'append-request' || isRecovery) && !isRejected;

@@ -34,7 +34,7 @@ const FIELDS: { readonly [Type in FaultAction['type']]: readonly string[] } = {
   'tail-loss': ['target', 'fault', 'downMs'],
   rollback: ['target', 'forMs'],
   'wrong-state': ['target'],
-  stranger: ['target', 'claim', 'ahead'],
+  'non-member': ['target', 'claim', 'ahead'],
   hostile: ['target', 'act', 'count'],
   overload: ['msPerMessage', 'msPerApply', 'times', 'forMs'],
   'add-node': ['isVoter'],

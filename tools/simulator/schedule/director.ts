@@ -260,7 +260,7 @@ export class Director {
         this.#wrongStates += 1;
         node.stateMachine?.diverge(this.#wrongStates);
         break;
-      case 'stranger':
+      case 'non-member':
       case 'hostile':
         this.#hostile.act(node, action, random);
         break;

@@ -1,7 +1,7 @@
 /** Draws a fault schedule from a seed. The seed selects the kinds of faults, and the frequency and severity of each. */
 
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { CLAIMS } from '../../../packages/testing/src/simulated/network/stranger.ts';
+import { CLAIMS } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import {
   DESTRUCTIVE_KINDS,
@@ -48,7 +48,7 @@ const RATES: Readonly<Record<FaultKind, number>> = {
   snapshot: 20,
   impatience: 10,
   'wrong-state': 2.5,
-  stranger: 10,
+  'non-member': 10,
   move: 5,
   'disk-low': 7.5,
   oversize: 7.5,
@@ -61,6 +61,9 @@ const RATES: Readonly<Record<FaultKind, number>> = {
 /** The possible fractions of all kinds that a run includes. */
 const KIND_SHARES = [0.15, 0.3, 0.6, 0.9];
 
+/** Each kind draws from the random stream with its name, except these. Changing a label changes what every seed does. */
+const STREAM_LABELS: Partial<Record<FaultKind, string>> = { 'non-member': 'stranger' };
+
 export function drawSchedule(random: SeededRandom, options: DrawOptions): readonly FaultItem[] {
   const { settings, durationMs, intensity } = options;
   const possible = options.kinds.filter((kind) => settings.nodes >= 3 || !DESTRUCTIVE_KINDS.has(kind));
@@ -70,7 +73,7 @@ export function drawSchedule(random: SeededRandom, options: DrawOptions): readon
   const unitMs = timeUnitMs(settings);
   const drawn: { atMs: number; action: FaultAction }[] = [];
   for (const kind of kinds) {
-    const ofKind = random.fork(kind);
+    const ofKind = random.fork(STREAM_LABELS[kind] ?? kind);
     const emphasis = ofKind.pick([0.3, 1, 1, 3]);
     const count = (RATES[kind] * emphasis * intensity * durationMs) / (100 * unitMs);
     for (let left = count; left > 0; left -= 1) {
@@ -258,9 +261,9 @@ function drawNodeAction(kind: NodeKind, sampler: ActionSampler): FaultAction {
       return { type: 'disk-loss', target, downMs: forMs, lateMs };
     case 'wrong-state':
       return { type: 'wrong-state', target };
-    case 'stranger': {
+    case 'non-member': {
       const claim = random.pick(CLAIMS);
-      return { type: 'stranger', target, claim, ahead: random.pick([0, 0, 1, 1, 2 ** 33, Number.MAX_SAFE_INTEGER]) };
+      return { type: 'non-member', target, claim, ahead: random.pick([0, 0, 1, 1, 2 ** 33, Number.MAX_SAFE_INTEGER]) };
     }
     case 'hostile':
       return { type: 'hostile', target, act: random.pick(HOSTILE_ACTS), count: random.pick([1, 3, 10, 10, 300]) };

@@ -3,7 +3,7 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { FailingOperation } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
 import type { TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import type { LinkCondition } from '../../../packages/testing/src/simulated/network/link.ts';
-import type { Claim } from '../../../packages/testing/src/simulated/network/stranger.ts';
+import type { Claim } from '../../../packages/testing/src/simulated/network/non-member.ts';
 
 /**
  * Selects a node by ID, or the current leader, a running node other than the leader, or any running node. The choice
@@ -87,7 +87,7 @@ export type FaultAction =
   /** Makes the node's state diverge in a way that no response reveals. */
   | { readonly type: 'wrong-state'; readonly target: Target }
   /** A non-member sends this claim to the node, with a term `ahead` of the node's. */
-  | { readonly type: 'stranger'; readonly target: Target; readonly claim: Claim; readonly ahead: number }
+  | { readonly type: 'non-member'; readonly target: Target; readonly claim: Claim; readonly ahead: number }
   /** An eavesdropper performs the act `count` times at once. */
   | { readonly type: 'hostile'; readonly target: Target; readonly act: HostileAct; readonly count: number }
   /**
@@ -150,7 +150,7 @@ export const FAULT_KINDS = [
   'snapshot',
   'impatience',
   'wrong-state',
-  'stranger',
+  'non-member',
   'move',
   'disk-low',
   'oversize',

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { append } from '../../../../packages/testing/src/conformance/network/fixture.ts';
-import { STRANGER } from '../../../../packages/testing/src/simulated/network/stranger.ts';
+import { NON_MEMBER } from '../../../../packages/testing/src/simulated/network/non-member.ts';
 import { wouldLead } from '../../../simulator/cluster/hostile-peer.ts';
 import { runSeed } from '../../../simulator/run/run-seed.ts';
 import type { FaultItem, HostileAct } from '../../../simulator/schedule/fault-item.ts';
@@ -32,6 +32,6 @@ test('stays available and applies nothing when a non-member sends arbitrary mess
 test('never forges entries for a node that would accept them, even after a forged heartbeat made the non-member its leader', () => {
   const message = append(1, 1, 10);
   const hardState = { term: message.term, votedFor: null };
-  const verdicts = [null, STRANGER, 1].map((termLeaderId) => wouldLead({ hardState, termLeaderId }, message));
+  const verdicts = [null, NON_MEMBER, 1].map((termLeaderId) => wouldLead({ hardState, termLeaderId }, message));
   assert.deepEqual(verdicts, [true, true, false]);
 });

@@ -6,7 +6,7 @@ import type { Message } from 'zlayer-consensus/ports';
 import type { VirtualNetwork } from './virtual-network.ts';
 
 /** The ID of the non-member. No run has this many nodes. */
-export const STRANGER: NodeId = 4000;
+export const NON_MEMBER: NodeId = 4000;
 
 export const CLAIMS = ['leads', 'take-over', 'wants-votes', 'refuses'] as const;
 
