@@ -7,6 +7,7 @@ import type { ReadConsistency } from '../../src/rpc/reader.ts';
 import { type KvRequest, type KvResponse, type MemberParts, startCluster } from '../support/cluster.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 import { override } from '../support/override.ts';
+import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const LEVELS: readonly ReadConsistency[] = ['linearizable', 'lease', 'stale', { atLeast: 1 }];
 
@@ -60,4 +61,20 @@ test('never exposes a partially applied request to reads or snapshots', async (t
   await cluster.node(1).raft.trigger().snapshot();
   assert.ok(asked > 0, 'no read arrived during a partial apply');
   assert.equal(seen.filter((isHalf) => isHalf).length, 0, `of ${seen.length} looks`);
+});
+
+test('delays a read if an apply begins between its wait and its query', async () => {
+  const peers = await new ScriptedPeers().lead();
+  const { node, time } = peers;
+  const { gate } = node.stateMachine;
+  gate.hold('apply');
+  // The step that commits the write also begins to apply it, before the read that was started here resumes.
+  const reads: Promise<number>[] = [];
+  peers.spyOnSteps(() => reads.push(node.node.read(() => gate.heldCount, { consistency: 'stale' })));
+  const writing = node.propose('a');
+  await time.until(() => gate.heldCount === 1);
+  gate.release();
+  await time.run(writing);
+  assert.deepEqual(new Set(await time.run(Promise.all(reads))), new Set([0]));
+  await node.shutdown();
 });
