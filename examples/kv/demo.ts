@@ -3,6 +3,7 @@
  *
  *   npm run demo                interactive: prints commands to copy and leader changes; Ctrl-C stops it
  *   npm run demo -- --smoke     unattended: exits with 0 if every acknowledged write is found on every node
+ *   npm run demo -- --keys N    the number of keys that --smoke writes to disk; default 10000
  *   npm run demo -- --data DIR  stores the data in DIR, and continues with existing data
  *   npm run demo -- --memory    keeps everything in memory; killed nodes are not restarted
  */
@@ -19,9 +20,13 @@ const { values } = parseArgs({
   options: {
     smoke: { type: 'boolean', default: false },
     memory: { type: 'boolean', default: false },
+    keys: { type: 'string', default: '10000' },
     data: { type: 'string' },
   },
 });
+const keys = Number(values.keys);
+if (!Number.isSafeInteger(keys) || keys < 1)
+  throw new RangeError(`--keys must be a positive integer, got ${values.keys}`);
 const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };
@@ -61,7 +66,7 @@ async function makeDirectory(wanted: string | undefined): Promise<string> {
 
 async function runSmoke(): Promise<void> {
   const startedMs = performance.now();
-  const differences = await (values.memory ? memorySmoke : smoke)(cluster, print);
+  const differences = await (values.memory ? memorySmoke(cluster, print) : smoke(cluster, print, keys));
   for (const difference of differences) print(`DIFFERS  ${difference}`);
   const seconds = ((performance.now() - startedMs) / 1000).toFixed(1);
   print(differences.length === 0 ? `ok: every acknowledged write is on every node (${seconds} s)` : 'failed');

@@ -13,7 +13,8 @@ test('every export of every package has a docstring', () => {
   assert.ok(files.length > 15);
   const { config } = ts.readConfigFile(`${root}tsconfig.json`, ts.sys.readFile);
   const { options } = ts.parseJsonConfigFileContent({ ...config, include: [], files: [] }, ts.sys, root);
-  const program = ts.createProgram(files, options);
+  // Following exports needs no types, and parsing those of JavaScript and Node.js would take most of the time.
+  const program = ts.createProgram(files, { ...options, noLib: true, types: [] });
   const checker = program.getTypeChecker();
   const undocumented = files.flatMap((file) => {
     const source = program.getSourceFile(file);

@@ -36,12 +36,14 @@ describe('setAddress', () => {
     assert.equal(code, 0);
     assert.match(output, /will try moved-1:1 for node 1, in addition to n1:1/);
 
-    const [first] = await Promise.all([1, 2, 3].map((id) => workspace.start(id, { address: newAddress(id) })));
+    // The search for moved members takes several election timeouts. A session tolerates a change of leader.
+    const config = { electionTimeoutMinMs: 600, electionTimeoutMaxMs: 900 };
+    const [first] = await Promise.all([1, 2, 3].map((id) => workspace.start(id, { address: newAddress(id), config })));
     assert.ok(first !== undefined);
-    assert.equal(await first.node.propose({ key: 'k', value: 4 }), 4);
+    assert.equal(await first.node.session().propose({ key: 'k', value: 4 }), 4);
     const isRecorded = (addresses: readonly string[]): boolean => addresses.every((addr) => addr.startsWith('moved-'));
     await first.node
-      .wait()
+      .wait(60_000)
       .metrics(
         ({ membership }) => isRecorded([...membership.membership.nodes.values()].map(({ addr }) => addr)),
         'the new addresses',

@@ -10,25 +10,24 @@ import { runSeed } from '../../../simulator/run/run-seed.ts';
 
 const OPTIONS = { seed: 5, durationMs: 4000 };
 
+const first = await runSeed(OPTIONS);
+
 test('produces the same run for the same seed, with or without tracing', async () => {
   const lines: string[] = [];
-  const first = await runSeed(OPTIONS);
   const traced = await runSeed({ ...OPTIONS, trace: (line) => lines.push(line) });
   assert.deepEqual({ ...traced }, { ...first });
   assert.ok(lines.length > 100);
 });
 
 test('produces a different run for a different seed', async () => {
-  const first = await runSeed(OPTIONS);
   const second = await runSeed({ ...OPTIONS, seed: OPTIONS.seed + 1 });
   assert.notEqual(second.hash, first.hash);
 });
 
 test('produces the same run when the drawn schedule is passed explicitly', async () => {
-  const drawn = await runSeed(OPTIONS);
-  const { schedule } = drawn;
+  const { schedule } = first;
   const given = await runSeed({ ...OPTIONS, schedule: JSON.parse(JSON.stringify(schedule)), intensity: 0 });
-  assert.equal(given.hash, drawn.hash);
+  assert.equal(given.hash, first.hash);
 });
 
 test('writes byte-identical traces in two processes', (t) => {
