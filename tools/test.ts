@@ -11,8 +11,8 @@ import { spawn } from 'node:child_process';
 import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
-import { SOURCE_FLAGS } from './shared/source-flags.ts';
+import { pathToFileURL } from 'node:url';
+import { COMPILE_CACHE, SOURCE_FLAGS } from './shared/source-flags.ts';
 import { groupTestFiles } from './shared/test-groups.ts';
 
 const OWN_FLAGS = ['--full', '--slow-only', '--track-promises'];
@@ -60,11 +60,9 @@ const flags = [
   ...nodeFlags,
 ];
 
-// Hundreds of processes load the same sources. With the compile cache, each starts in half the time.
-const cache = fileURLToPath(new URL('../node_modules/.cache/compiled', import.meta.url));
 const child = spawn(process.execPath, [...flags, ...groups.map(entryOf)], {
   stdio: 'inherit',
-  env: { NODE_COMPILE_CACHE: cache, ...process.env },
+  env: { NODE_COMPILE_CACHE: COMPILE_CACHE, ...process.env },
 });
 child.on('exit', (code, signal) => {
   process.exitCode = signal === null ? (code ?? 1) : 1;

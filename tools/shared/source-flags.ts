@@ -1,3 +1,5 @@
+import { fileURLToPath } from 'node:url';
+
 /**
  * Node.js flags that resolve the packages of this repository to their TypeScript sources, so that no build is needed.
  * They also silence the warning about type stripping that Node.js 22 prints in every process, and enlarge the young
@@ -8,3 +10,6 @@ export const SOURCE_FLAGS: readonly string[] = [
   '--disable-warning=ExperimentalWarning',
   '--min-semi-space-size=32',
 ];
+
+/** The value for `NODE_COMPILE_CACHE`. Hundreds of processes load the same sources, in half the time with this cache. */
+export const COMPILE_CACHE: string = fileURLToPath(new URL('../../node_modules/.cache/compiled', import.meta.url));

@@ -1,8 +1,8 @@
 /** Runs the command line in a child process. */
-import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { text } from 'node:stream/consumers';
+
+import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { NodeProcess } from '../../../tools/shared/node-process.ts';
 
 const MAIN = fileURLToPath(new URL('../src/main.ts', import.meta.url));
 
@@ -18,12 +18,9 @@ export async function runProgram(
   args: readonly string[],
   onStart: (child: ChildProcessWithoutNullStreams) => void = () => undefined,
 ): Promise<Outcome> {
-  const child = spawn(process.execPath, ['--conditions=zlayer-source', MAIN, ...args]);
-  child.stdin.end();
-  const exit = once(child, 'close');
-  const output = Promise.all([text(child.stdout), text(child.stderr)]);
-  onStart(child);
-  const [code, signal] = await exit;
-  const [stdout, stderr] = await output;
-  return { code, signal, stdout, stderr };
+  const program = new NodeProcess(null, [MAIN, ...args]);
+  program.child.stdin.end();
+  onStart(program.child);
+  const [code, signal] = await program.exit;
+  return { code, signal, stdout: program.stdout, stderr: program.stderr };
 }

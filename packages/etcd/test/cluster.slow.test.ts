@@ -51,7 +51,7 @@ describe('three members with certificates', () => {
     for (const client of clients) {
       client.close();
     }
-    await Promise.all(members.map((member) => member.end('SIGKILL')));
+    await Promise.all(members.map((member) => member.kill()));
     rmSync(root, { recursive: true });
   });
 
@@ -101,7 +101,7 @@ describe('three members with certificates', () => {
       const key = Buffer.from(`k${writer}`);
       for (let count = 1; count <= PUTS; count += 1) {
         if (writer === 0 && count === PUTS / 3) {
-          void members[leaderIndex]?.end('SIGKILL');
+          void members[leaderIndex]?.kill('SIGKILL');
         }
         const client = writer % 2 === 0 ? first : second;
         const value = Buffer.from(`${count}`);

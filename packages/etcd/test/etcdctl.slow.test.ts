@@ -23,7 +23,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     ]);
   });
   after(async () => {
-    assert.deepEqual(await member.end('SIGTERM'), [null, 'SIGTERM']);
+    assert.deepEqual(await member.kill('SIGTERM'), [null, 'SIGTERM']);
     rmSync(dataDir, { recursive: true });
   });
 
@@ -126,7 +126,7 @@ describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' },
     const [, id = ''] = /^([0-9a-f]+), started, n2/m.exec(etcdctl('member list')) ?? [];
     assert.equal(id, announced);
     assert.match(etcdctl(`member remove ${id}`), /removed from cluster/);
-    assert.deepEqual(await added.whenEnded(), [0, null]);
+    assert.deepEqual(await added.exit, [0, null]);
     rmSync(`${dataDir}-n2`, { recursive: true });
   });
 

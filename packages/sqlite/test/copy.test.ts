@@ -83,7 +83,7 @@ describe('a file snapshot', () => {
     await writeCopy(path, Readable.from(chunks));
     assert.throws(() => installCopy(path), { code: 'LOCKED' });
     assert.deepEqual([readFileSync(path), existsSync(`${path}-copy`)], [before, false]);
-    await other.end();
+    await other.kill();
     await writeCopy(path, Readable.from(chunks));
     installCopy(path);
     frozen.close();

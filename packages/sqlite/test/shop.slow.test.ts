@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../tools/shared/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('../examples/shop.ts', import.meta.url));
 const IDS = [1, 2, 3];
@@ -21,7 +20,7 @@ class Shop {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'zlayer-shop-'));
   readonly sales: number[] = [];
   readonly #peers: readonly string[];
-  readonly #nodes = new Map<number, ChildProcess>();
+  readonly #nodes = new Map<number, NodeProcess>();
   readonly #soldOut = new Set<number>();
   #failure: Error | null = null;
   #onEvent: () => void = () => undefined;
@@ -35,18 +34,15 @@ class Shop {
   }
 
   start(id: number): void {
-    const node = spawn(process.execPath, ['--conditions=zlayer-source', PROGRAM, `${id}`, ...this.#peers], {
-      cwd: this.directory,
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    this.#nodes.set(id, node);
-    node.on('exit', (code) => {
+    const shop = new NodeProcess(null, [PROGRAM, `${id}`, ...this.#peers], { cwd: this.directory });
+    this.#nodes.set(id, shop);
+    shop.child.on('close', (code) => {
       if (code !== null) {
-        this.#failure = new Error(`node ${id} exited unexpectedly: see its output above`);
+        this.#failure = new Error(`node ${id} exited unexpectedly:\n${shop.stderr}`);
       }
       this.#onEvent();
     });
-    createInterface({ input: node.stdout }).on('line', (line) => {
+    createInterface({ input: shop.child.stdout }).on('line', (line) => {
       if (line === 'sold out') {
         this.#soldOut.add(id);
       } else {
@@ -57,10 +53,7 @@ class Shop {
   }
 
   async kill(id: number): Promise<void> {
-    const node = this.#nodes.get(id);
-    if (node?.kill('SIGKILL') === true) {
-      await once(node, 'close');
-    }
+    await this.#nodes.get(id)?.kill();
   }
 
   async whenSoldOut(): Promise<void> {

@@ -53,7 +53,7 @@ export async function openWorkspace(
 }
 
 /** Files that are not kept: the disk filler, the lock sockets, which cannot be copied, and the compile cache. */
-const NOT_KEPT = /\/(filler|lock\.[^/]+|compile-cache)$/;
+const NOT_KEPT = /\/(filler|lock\.[^/]+)$/;
 
 /** Copies the data directories into the report directory, for inspection. */
 export function keepData({ dataDirectory, reportDirectory }: Workspace): void {

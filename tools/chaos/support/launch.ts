@@ -1,10 +1,9 @@
 /** Starts child processes: modules of the harness, with an IPC channel, and system programs. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
-import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
-import { RUN_ID_VARIABLE, type RunId, workDirectory } from '../cleanup/run-id.ts';
+import { launch, NODE_COMMAND } from '../../shared/node-process.ts';
+import { RUN_ID_VARIABLE, type RunId } from '../cleanup/run-id.ts';
 
 /**
  * Runs a system program, and resolves with its standard output.
@@ -68,28 +67,12 @@ export class Launcher {
   }
 
   launch({ module, args = [], namespace = null, environment = {}, logFile }: LaunchOptions): ChildProcess {
-    const path = fileURLToPath(new URL(`../${module}`, import.meta.url));
-    const line = [
-      ...this.#killWithParent,
-      ...(namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`]),
-      process.execPath,
-      ...SOURCE_FLAGS,
-      path,
-      ...args,
-    ];
+    const entering = namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`];
+    const command = [...this.#killWithParent, ...entering, ...NODE_COMMAND];
+    const env = { ...environment, [RUN_ID_VARIABLE]: this.#runId };
     const log = openSync(logFile, 'a');
     try {
-      // Safe: the command always includes the path of Node.js.
-      const child = spawn(line[0] as string, line.slice(1), {
-        stdio: ['ignore', log, log, 'ipc'],
-        env: {
-          ...process.env,
-          // A shared compile cache makes the frequent restarts faster.
-          NODE_COMPILE_CACHE: join(workDirectory(this.#runId), 'compile-cache'),
-          ...environment,
-          [RUN_ID_VARIABLE]: this.#runId,
-        },
-      });
+      const child = launch([new URL(`../${module}`, import.meta.url), ...args], { command, env }, log);
       this.#children.add(child);
       child.once('exit', () => this.#children.delete(child));
       return child;

@@ -1,9 +1,10 @@
 /** A real file system that can lose power: ext4 on a loop device, on a FUSE file, on a `CachedDisk`. Requires root. */
-import { type ChildProcess, fork } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { launch } from '../../shared/node-process.ts';
 import { RpcClient } from '../../shared/rpc.ts';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 
 export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { params: null; result: null }>> & {
   readonly 'cut-power': { readonly params: null; readonly result: number };
@@ -23,7 +24,7 @@ export class Volume {
     this.directory = join(folder, 'mounted');
     mkdirSync(this.directory);
     const args = [join(folder, 'disk'), this.directory, String(seed)];
-    this.#child = fork(new URL('disk-process.ts', import.meta.url), args, { execArgv: [...SOURCE_FLAGS] });
+    this.#child = launch([new URL('disk-process.ts', import.meta.url), ...args], {}, 'inherit');
     this.#rpc = new RpcClient(this.#child);
   }
 

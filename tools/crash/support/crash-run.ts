@@ -6,7 +6,7 @@ import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { inParallel } from '../../shared/in-parallel.ts';
 import { Volume } from '../power/volume.ts';
 import { describeKillPoint, type KillPoint, type KillTargets, pickKillPoint } from './kill-point.ts';
-import { makeCompileCache, type Report, runVictim } from './victim.ts';
+import { fillCompileCache, type Report, runVictim } from './victim.ts';
 
 /** Tracks the expected content of a directory from one process to the next. */
 export interface CrashChecker {
@@ -86,19 +86,14 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
     totals.pointsByName.set(killPoint.name, (totals.pointsByName.get(killPoint.name) ?? 0) + 1);
     onPoint?.(killPoint, checked);
   };
-  const compileCache = mkdtempSync(join(tmpdir(), 'zlayer-crash-compiled-'));
-  makeCompileCache(compileCache);
+  await fillCompileCache();
   const directories = Array.from({ length: Math.ceil(points / POINTS_PER_DIRECTORY) }, (_, position) => ({
     seed: fromSeed + position,
     count: Math.min(POINTS_PER_DIRECTORY, points - position * POINTS_PER_DIRECTORY),
   }));
-  try {
-    await inParallel(directories, isPowerCut ? 1 : LANES, (directory) =>
-      runDirectory({ workload, reach, compileCache, isPowerCut, ...directory }, add),
-    );
-  } finally {
-    rmSync(compileCache, { recursive: true });
-  }
+  await inParallel(directories, isPowerCut ? 1 : LANES, (directory) =>
+    runDirectory({ workload, reach, isPowerCut, ...directory }, add),
+  );
   return totals;
 }
 
@@ -116,7 +111,6 @@ interface DirectoryRun {
   readonly reach: number;
   readonly seed: number;
   readonly count: number;
-  readonly compileCache: string;
   readonly isPowerCut: boolean;
 }
 
@@ -138,7 +132,7 @@ async function runPoints(
   run: DirectoryRun & { readonly folder: string; readonly volume: Volume | null },
   onPoint: OnPoint,
 ): Promise<void> {
-  const { workload, reach, seed, count, compileCache, folder, volume } = run;
+  const { workload, reach, seed, count, folder, volume } = run;
   const targets = within(workload.killTargets, reach);
   const directory = volume === null ? folder : join(volume.directory, 'data');
   const random = new SeededRandom(seed);
@@ -148,7 +142,7 @@ async function runPoints(
     const task = { workload: workload.name, directory, seed: random.integer(1, 2 ** 31), killPoint };
     let reports: readonly Report[] = [];
     try {
-      reports = await runVictim(task, compileCache, () => volume?.cutPower());
+      reports = await runVictim(task, () => volume?.cutPower());
       const lostSectors = (await volume?.restart()) ?? 0;
       onPoint(killPoint, await checker.check({ directory, seed: task.seed, reports }), lostSectors > 0);
     } catch (error) {

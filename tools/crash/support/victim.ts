@@ -1,6 +1,5 @@
 /** Runs a workload in a child process and kills it at its kill point. */
-import { execFileSync, spawn } from 'node:child_process';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
+import { NODE_COMMAND, NodeProcess } from '../../shared/node-process.ts';
 import { type KillPoint, spin } from './kill-point.ts';
 
 export interface Report {
@@ -25,13 +24,16 @@ const TIME_LIMIT_MS = 180_000;
 const PROGRAM = new URL('../workload-process.ts', import.meta.url).pathname;
 
 /** The command line of the child process. Append the task as JSON. */
-export const WORKLOAD_COMMAND: readonly string[] = [process.execPath, ...SOURCE_FLAGS, PROGRAM];
+export const WORKLOAD_COMMAND: readonly string[] = [...NODE_COMMAND, PROGRAM];
+
+let isCompiled = false;
 
 /** Fills the compile cache for later processes, which are killed before they could write it. */
-export function makeCompileCache(directory: string): void {
-  const env = { ...process.env, NODE_COMPILE_CACHE: directory };
-  const [program = '', ...args] = WORKLOAD_COMMAND;
-  execFileSync(program, [...args, JSON.stringify(null)], { env });
+export async function fillCompileCache(): Promise<void> {
+  if (!isCompiled) {
+    await new NodeProcess(null, [PROGRAM, JSON.stringify(null)]).exit;
+    isCompiled = true;
+  }
 }
 
 /**
@@ -39,26 +41,15 @@ export function makeCompileCache(directory: string): void {
  * @param onKill Called right after the parent sends SIGKILL, while the last writes may still be in flight.
  * @throws Error if the process hangs, or ends in any other way
  */
-export async function runVictim(
-  task: VictimTask,
-  compileCache: string,
-  onKill?: () => void,
-): Promise<readonly Report[]> {
-  const [program = '', ...args] = WORKLOAD_COMMAND;
-  const child = spawn(program, [...args, JSON.stringify(task)], {
-    stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, NODE_COMPILE_CACHE: compileCache },
-  });
+export async function runVictim(task: VictimTask, onKill?: () => void): Promise<readonly Report[]> {
+  const victim = new NodeProcess(null, [PROGRAM, JSON.stringify(task)]);
+  const { child } = victim;
   const reports: Report[] = [];
-  let stderr = '';
   let hangs = false;
   const timer = setTimeout(() => {
     hangs = true;
     child.kill('SIGKILL');
   }, TIME_LIMIT_MS);
-  child.stderr.on('data', (bytes) => {
-    stderr += bytes;
-  });
   const shouldDie = killRule(task.killPoint);
   const lines = new LineReader();
   child.stdout.on('data', (bytes) => {
@@ -70,21 +61,13 @@ export async function runVictim(
       }
     }
   });
-  await new Promise<void>((resolve, reject) => {
-    child.on('error', reject);
-    child.on('close', (code, signal) => {
-      clearTimeout(timer);
-      if (signal === 'SIGKILL' && !hangs) {
-        resolve();
-      } else {
-        reject(
-          new Error(
-            hangs ? hanging(reports) : `the process exited unexpectedly (code ${code}, signal ${signal}):\n${stderr}`,
-          ),
-        );
-      }
-    });
-  });
+  const [code, signal] = await victim.exit.finally(() => clearTimeout(timer));
+  if (hangs) {
+    throw new Error(hanging(reports));
+  }
+  if (signal !== 'SIGKILL') {
+    throw new Error(`the process exited unexpectedly (code ${code}, signal ${signal}):\n${victim.stderr}`);
+  }
   return reports;
 }
 

@@ -7,7 +7,10 @@ import { setInterval } from 'node:timers/promises';
 import { runIdOf } from '../../chaos/cleanup/run-id.ts';
 import { leftoversOf } from '../../chaos/cleanup/sweep.ts';
 import type { ChaosResult } from '../../chaos/report/result.ts';
-import { ChaosCommand, withReports } from './chaos-command.ts';
+import { NodeProcess } from '../../shared/node-process.ts';
+import { withReports } from './with-reports.ts';
+
+const MAIN = new URL('../../chaos/main.ts', import.meta.url);
 
 const SMALL = ['--nodes', '3', '--clients', '4', '--rate', '100', '--seed', '1'];
 
@@ -29,7 +32,8 @@ async function untilNothingIsLeft(runId: string): Promise<void> {
 describe('a chaos run', { timeout: 240_000 }, () => {
   test('passes all checks after a few seconds of killing nodes', async () => {
     await withReports(async (reports) => {
-      const command = new ChaosCommand([
+      const command = new NodeProcess(null, [
+        MAIN,
         ...SMALL,
         '--seconds',
         '3',
@@ -40,9 +44,9 @@ describe('a chaos run', { timeout: 240_000 }, () => {
         '--report',
         reports,
       ]);
-      const runId = runIdOf(command.pid);
-      assert.equal(await command.ends(), 0, command.stderr);
-      const result = JSON.parse(command.output) as ChaosResult;
+      const runId = runIdOf(command.child.pid ?? 0);
+      assert.equal((await command.exit)[0], 0, command.stderr);
+      const result = JSON.parse(command.stdout) as ChaosResult;
       assert.equal(result.outcome, 'ok');
       assert.equal(result.check?.verdict, 'linearizable');
       assert.ok(result.faults.length > 0 && result.faults.every(({ what }) => what.startsWith('kill -9 node')));
@@ -60,23 +64,23 @@ describe('a chaos run', { timeout: 240_000 }, () => {
 
   test('cleans up on SIGINT', async () => {
     await withReports(async (reports) => {
-      const command = new ChaosCommand([...LONG, '--report', reports]);
-      const runId = runIdOf(command.pid);
-      await command.waitForLine('started 3 nodes');
+      const command = new NodeProcess(null, [MAIN, ...LONG, '--report', reports]);
+      const runId = runIdOf(command.child.pid ?? 0);
+      await command.whenPrinted(/started 3 nodes/);
       assert.ok(leftoversOf(runId).length > 4, 'the run should have created resources');
-      command.process.kill('SIGINT');
-      assert.equal(await command.ends(), 130);
+      command.child.kill('SIGINT');
+      assert.equal((await command.exit)[0], 130);
       assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
   test('cleans up on SIGTERM during setup', async () => {
     await withReports(async (reports) => {
-      const command = new ChaosCommand([...LONG, '--report', reports]);
-      const runId = runIdOf(command.pid);
-      await command.waitForLine('nemeses:');
-      command.process.kill('SIGTERM');
-      assert.equal(await command.ends(), 130);
+      const command = new NodeProcess(null, [MAIN, ...LONG, '--report', reports]);
+      const runId = runIdOf(command.child.pid ?? 0);
+      await command.whenPrinted(/nemeses:/);
+      command.child.kill('SIGTERM');
+      assert.equal((await command.exit)[0], 130);
       assert.deepEqual(leftoversOf(runId), []);
     });
   });
@@ -84,28 +88,28 @@ describe('a chaos run', { timeout: 240_000 }, () => {
   test('cleans up after SIGKILL, including a paused node', async () => {
     await withReports(async (reports) => {
       const options = [...SMALL, '--seconds', '60', '--nemesis', 'pause', '--report', reports];
-      const command = new ChaosCommand(options);
-      const runId = runIdOf(command.pid);
-      await command.waitForLine('SIGSTOP');
+      const command = new NodeProcess(null, [MAIN, ...options]);
+      const runId = runIdOf(command.child.pid ?? 0);
+      await command.whenPrinted(/SIGSTOP/);
       assert.ok(leftoversOf(runId).length > 4, 'the run should have created resources');
-      command.process.kill('SIGKILL');
-      assert.equal(await command.ends(), null);
+      command.child.kill('SIGKILL');
+      assert.equal((await command.exit)[0], null);
       await untilNothingIsLeft(runId);
       assert.deepEqual(leftoversOf(runId), []);
     });
   });
 
   test('explains an invalid option and exits with 1', async () => {
-    const command = new ChaosCommand(['--nemesis', 'meteor']);
-    assert.equal(await command.ends(), 1);
+    const command = new NodeProcess(null, [MAIN, '--nemesis', 'meteor']);
+    assert.equal((await command.exit)[0], 1);
     assert.match(command.stderr, /unknown nemesis 'meteor'.*\n\(--help lists all options/);
   });
 
   test('prints the same schedule for the same seed', async () => {
     const plans = [1, 2].map(async () => {
-      const command = new ChaosCommand(['--plan', '--seed', '77', '--seconds', '30']);
-      assert.equal(await command.ends(), 0);
-      return command.output;
+      const command = new NodeProcess(null, [MAIN, '--plan', '--seed', '77', '--seconds', '30']);
+      assert.equal((await command.exit)[0], 0);
+      return command.stdout;
     });
     const [one, two] = await Promise.all(plans);
     assert.equal(one, two);

@@ -11,7 +11,7 @@ import type { CheckReport } from '../../chaos/report/result.ts';
 import type { CheckCommands } from '../../chaos/run/check-process.ts';
 import { Launcher } from '../../chaos/support/launch.ts';
 import { RpcClient } from '../../shared/rpc.ts';
-import { withReports } from './chaos-command.ts';
+import { withReports } from './with-reports.ts';
 
 type Event = HistoryEvent<ClientInput, ClientOutput>;
 

@@ -1,12 +1,13 @@
 /** Runs `npm run mutants` as a process, and checks its exit codes. */
+
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { MUTANTS } from '../../mutants/all-mutants.ts';
+import { NodeProcess } from '../../shared/node-process.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 
 const COMMAND = join(import.meta.dirname, '../../mutants/main.ts');
@@ -99,24 +100,13 @@ describe('npm run mutants', () => {
   });
 
   test('leaves no process behind when it is interrupted', async (t) => {
-    const file = writeMutants(t, [{ ...HARMLESS, options: { nodes: 1, durationMs: 1 } }]);
-    const child = spawn(process.execPath, [
-      ...SOURCE_FLAGS,
-      COMMAND,
-      '--file',
-      file,
-      '--workers',
-      '1',
-      '--seeds',
-      '100000',
-    ]);
-    t.after(() => child.kill('SIGKILL'));
-    // This is printed after a hundred seeds.
-    await once(child.stderr, 'data');
-    child.kill('SIGTERM');
-    // The worker shares this standard output, so the stream closes only once the worker has exited.
-    const [code] = await once(child, 'close');
-    assert.equal(code, 130);
+    const [patch] = HARMLESS.patches;
+    const patches = [{ ...patch, replace: `console.error('a seed is running'); ${patch?.replace}` }];
+    const file = writeMutants(t, [{ ...HARMLESS, patches }]);
+    const command = new NodeProcess(t, [COMMAND, '--file', file, '--workers', '1', '--seeds', '100000']);
+    await command.whenPrinted(/a seed is running/);
+    // The worker shares the command's output streams, so they close only once the worker has exited.
+    assert.deepEqual(await command.kill('SIGTERM'), [130, null]);
   });
 
   test('lists all mutants', () => {

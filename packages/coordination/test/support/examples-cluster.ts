@@ -1,17 +1,17 @@
 /** Runs all examples in three processes and collects their output. */
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('./examples-process.ts', import.meta.url));
 
 interface RunningExamples {
-  readonly child: ChildProcess;
+  readonly examples: NodeProcess;
   /** The output since the process was last started. */
   readonly lines: string[];
 }
@@ -37,15 +37,12 @@ export class ExamplesCluster {
   }
 
   start(id: number): void {
-    const child = fork(PROGRAM, [`${id}`, ...this.#addresses], { cwd: this.#directory, silent: true });
+    const examples = new NodeProcess(null, [PROGRAM, `${id}`, ...this.#addresses], { cwd: this.#directory });
     const lines: string[] = [];
-    this.#running.set(id, { child, lines });
+    this.#running.set(id, { examples, lines });
     // The election example exits when it loses leadership and expects a supervisor to restart it.
-    child.once('exit', () => this.#running.get(id)?.child === child && this.start(id));
-    if (child.stdout === null) {
-      throw new Error('expected a pipe for the output of the child process');
-    }
-    createInterface({ input: child.stdout }).on('line', (line) => {
+    examples.child.once('exit', () => this.#running.get(id)?.examples === examples && this.start(id));
+    createInterface({ input: examples.child.stdout }).on('line', (line) => {
       lines.push(line);
       this.lines.push(line);
       this.#onLine();
@@ -53,13 +50,9 @@ export class ExamplesCluster {
   }
 
   async kill(id: number): Promise<void> {
-    const child = this.#running.get(id)?.child;
+    const examples = this.#running.get(id)?.examples;
     this.#running.delete(id);
-    if (child === undefined || child.exitCode !== null) {
-      return;
-    }
-    child.kill('SIGKILL');
-    await once(child, 'exit');
+    await examples?.kill();
   }
 
   async end(): Promise<void> {

@@ -1,10 +1,11 @@
 /** A cluster of member processes. It can run etcd or zlayer-etcd, since both accept the same flags. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
+
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { type Exit, NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { ApiClient } from './api-client.ts';
 import { quickDirectory } from './quick-directory.ts';
 
@@ -12,7 +13,7 @@ export type Program = readonly [command: string, ...args: string[]];
 
 export const OWN_PROGRAM: Program = [
   process.execPath,
-  ...process.execArgv,
+  ...SOURCE_FLAGS,
   fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url)),
 ];
 
@@ -29,7 +30,7 @@ export class Cluster {
   readonly peers: readonly string[];
   readonly #program: Program;
   readonly #directory: string;
-  readonly #children = new Map<number, ChildProcess>();
+  readonly #children = new Map<number, NodeProcess>();
 
   private constructor(program: Program, directory: string, addresses: readonly string[]) {
     this.#program = program;
@@ -53,7 +54,6 @@ export class Cluster {
 
   /** `flags` override the default flags. */
   async startMember(index: number, flags: readonly string[] = []): Promise<void> {
-    const [command, ...args] = this.#program;
     const [client, peer] = [`http://${this.addresses[index]}`, `http://${this.peers[index]}`];
     const usual = [
       ...[`--name=n${index}`, `--data-dir=${join(this.#directory, `n${index}`)}`],
@@ -61,28 +61,26 @@ export class Cluster {
       ...[`--listen-client-urls=${client}`, `--advertise-client-urls=${client}`],
       ...[`--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
     ];
-    const child = spawn(command, [...args, ...usual, ...flags], { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = new NodeProcess(null, [...usual, ...flags], { command: this.#program });
     this.#children.set(index, child);
-    await whenReady(child);
+    // etcd reports readiness in its log, and zlayer-etcd on standard output.
+    await child.whenPrinted(/ready to serve client/);
   }
 
   async endMember(index: number, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     const child = this.#children.get(index);
     this.#children.delete(index);
-    if (child?.kill(signal) === true) {
-      await once(child, 'exit');
-    }
+    await child?.kill(signal);
   }
 
   /** Resolves with the member's exit code and signal. */
-  async whenEnded(index: number): Promise<unknown[]> {
-    const child = this.#children.get(index);
-    return child?.exitCode === null ? await once(child, 'exit') : [child?.exitCode, child?.signalCode];
+  async whenEnded(index: number): Promise<Exit | undefined> {
+    return await this.#children.get(index)?.exit;
   }
 
   /** The process IDs of the running members. */
   get processIds(): readonly number[] {
-    return [...this.#children.values()].flatMap(({ pid }) => pid ?? []);
+    return [...this.#children.values()].flatMap(({ child }) => child.pid ?? []);
   }
 
   /** Resolves with the index of the leader, once there is one. */
@@ -103,21 +101,4 @@ export class Cluster {
     await Promise.all([...this.#children.keys()].map((index) => this.endMember(index, 'SIGKILL')));
     rmSync(this.#directory, { recursive: true, force: true });
   }
-}
-
-/** etcd reports readiness in its log, and zlayer-etcd on standard output. */
-function whenReady(child: ChildProcess): Promise<void> {
-  return new Promise((resolve, reject) => {
-    let log = '';
-    for (const output of [child.stdout, child.stderr]) {
-      output?.on('data', (data) => {
-        log = log.slice(-4000) + data;
-        if (log.includes('ready to serve client')) {
-          resolve();
-        }
-      });
-    }
-    child.on('error', reject);
-    child.on('close', () => reject(new Error(`a member exited before it was ready:\n${log}`)));
-  });
 }

@@ -1,9 +1,9 @@
 /** The real etcd on this machine, for comparison: Debian's package, or a release built by `npm run interop`. */
-import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+
+import { execFileSync, spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
-import { createInterface } from 'node:readline';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { quickDirectory } from './quick-directory.ts';
 
 /** The major and minor version, such as `3.4`. */
@@ -15,9 +15,9 @@ export const hasEtcd: boolean = etcdVersion !== undefined;
 export class RealEtcd {
   readonly address: string;
   readonly #directory: string;
-  readonly #child: ChildProcess;
+  readonly #child: NodeProcess;
 
-  private constructor(address: string, directory: string, child: ChildProcess) {
+  private constructor(address: string, directory: string, child: NodeProcess) {
     this.address = address;
     this.#directory = directory;
     this.#child = child;
@@ -45,20 +45,13 @@ export class RealEtcd {
       });
     }
     const given = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-    const child = spawn('etcd', given, { stdio: ['ignore', 'ignore', 'pipe'] });
-    for await (const line of createInterface({ input: child.stderr })) {
-      if (line.includes('ready to serve client requests')) {
-        break;
-      }
-    }
-    child.stderr.resume();
+    const child = new NodeProcess(null, given, { command: ['etcd'] });
+    await child.whenPrinted(/ready to serve client requests/);
     return new RealEtcd(client, directory, child);
   }
 
   async stop(): Promise<void> {
-    const ended = once(this.#child, 'exit');
-    this.#child.kill('SIGKILL');
-    await ended;
+    await this.#child.kill();
     rmSync(this.#directory, { recursive: true });
   }
 }

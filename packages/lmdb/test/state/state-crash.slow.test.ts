@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { describe, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
+import { NODE_COMMAND, NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import {
   history,
@@ -18,24 +16,12 @@ import {
   take,
 } from './state-kit.ts';
 
-const child = ['--conditions=zlayer-source', fileURLToPath(new URL('state-child.ts', import.meta.url))];
+const PROGRAM = new URL('state-child.ts', import.meta.url);
 
-/** Runs a child until it exits or `onLine` returns `'kill'`. Resolves with its output lines. */
-async function runChild(args: readonly string[], onLine: (count: number) => 'kill' | 'continue'): Promise<string[]> {
-  const { stdout, process: started } = start(process.execPath, [...child, ...args]);
-  const lines: string[] = [];
-  for await (const line of createInterface({ input: stdout })) {
-    lines.push(line);
-    if (onLine(lines.length) === 'kill') {
-      started.kill('SIGKILL');
-    }
-  }
-  return lines;
-}
-
-function start(command: string, args: readonly string[]) {
-  const started = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-  return { process: started, stdout: started.stdout };
+/** Resolves with the output lines of a child, once it has exited. */
+async function linesOf(child: NodeProcess): Promise<string[]> {
+  await child.exit;
+  return child.stdout.split('\n').filter((line) => line !== '');
 }
 
 /** The highest index in the lines that start with `word`. */
@@ -67,9 +53,12 @@ describe('a state on disk after kill -9', () => {
     let index = 0;
     for (let kill = 0; kill < 10; kill++) {
       const killAt = random.integer(1, 60);
-      const lines = await runChild(['work', directory, String(random.integer(1, 1e9))], (count) =>
-        count >= killAt ? 'kill' : 'continue',
-      );
+      const child = new NodeProcess(context, [PROGRAM, 'work', directory, String(random.integer(1, 1e9))]);
+      for (let count = 0; count < killAt; count++) {
+        await child.nextLine();
+      }
+      await child.kill();
+      const lines = await linesOf(child);
       assert.equal(
         lines.find((line) => line.startsWith('failed')),
         undefined,
@@ -101,7 +90,7 @@ describe('a state on disk after kill -9', () => {
       const directory = join(scratch, 'state');
       rmSync(directory, { recursive: true, force: true });
       cpSync(template, directory, { recursive: true });
-      const lines = await runChild(['restore', directory, snapshot, String(step)], () => 'continue');
+      const lines = await linesOf(new NodeProcess(context, [PROGRAM, 'restore', directory, snapshot, String(step)]));
       const index = await checkState(directory);
       assert.ok(index === 200 || index === 1500, `at ${index} after step ${step}`);
       if (lines.some((line) => line.startsWith('restored'))) {
@@ -126,12 +115,8 @@ describe('a state on a full disk', () => {
   test('fails the apply, keeps what was written, and continues once there is space', async (context) => {
     const directory = makeDirectory(context);
     // A file size limit simulates a full disk.
-    const limited = `ulimit -f 8000; exec "$0" "$@"`;
-    const { stdout } = start('sh', ['-c', limited, process.execPath, ...child, 'fill', directory]);
-    const lines: string[] = [];
-    for await (const line of createInterface({ input: stdout })) {
-      lines.push(line);
-    }
+    const command = ['sh', '-c', 'ulimit -f 8000; exec "$0" "$@"', ...NODE_COMMAND];
+    const lines = await linesOf(new NodeProcess(context, [PROGRAM, 'fill', directory], { command }));
     const failed = lines.find((line) => line.startsWith('failed '));
     assert.ok(failed !== undefined, lines.join('\n'));
     const { message, applied, rows } = JSON.parse(failed.slice('failed '.length));

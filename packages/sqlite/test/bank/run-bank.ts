@@ -1,6 +1,7 @@
 /** The bank workload: three processes transfer money continuously while they are killed and restarted. */
+
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,6 +10,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { checkLinearizability, counterModel } from 'zlayer-consensus-testing';
 import type { Random } from '../../../../test/support/random.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { launch } from '../../../../tools/shared/node-process.ts';
+import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
 import { findDifferences, inspectFile } from '../../src/offline/inspect-file.ts';
 import type { Completion } from './bank-process.ts';
 import { attemptForeignWrite, tearLog } from './faults.ts';
@@ -101,9 +104,9 @@ class Bank {
   start(id: number): void {
     this.#starts += 1;
     const options = { id, address: this.#peers[id - 1], peers: this.#peers, directory: join(this.#directory, `${id}`) };
-    const node = fork(new URL('bank-process.ts', import.meta.url), [JSON.stringify(options), `${this.#starts}`], {
-      execPath: this.#programs[id - 1],
-    });
+    const command = [this.#programs[id - 1] ?? process.execPath, ...SOURCE_FLAGS];
+    const args = [new URL('bank-process.ts', import.meta.url), JSON.stringify(options), `${this.#starts}`];
+    const node = launch(args, { command }, 'inherit');
     this.#starting.add(id);
     this.#nodes.set(id, node);
     node.on('message', (message: Completion | 'idle' | 'copied') => {

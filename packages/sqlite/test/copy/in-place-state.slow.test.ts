@@ -82,7 +82,7 @@ describe('the database file', () => {
     await back.close();
     const other = new OtherProcess(t, path);
     assert.equal((await other.run('DELETE FROM counter')).error, null);
-    await other.end();
+    await other.kill();
     assert.deepEqual(await counterOf(await open(3)), await counterOf(first));
   });
 
@@ -95,7 +95,7 @@ describe('the database file', () => {
     // Closing a descriptor releases this process's POSIX locks.
     readFileSync(`${path}-shm`);
     assert.equal((await other.run('DELETE FROM counter')).error, null);
-    await other.end();
+    await other.kill();
     const assertForeignWrite = (error: { readonly code: string }): void => assert.equal(error.code, 'FOREIGN_WRITE');
     await third.run(COUNT).catch(assertForeignWrite);
     await isReplaced;
@@ -119,7 +119,7 @@ describe('the database file', () => {
     await back.run(COUNT).catch(() => undefined);
     await isNoticed;
     await Promise.all([first.close(), second.close(), back.close()]);
-    await other.end();
+    await other.kill();
     await assert.rejects(open(3), { code: 'STORAGE', message: /differs from the database of the other nodes/ });
     await Promise.all([open(1), open(2)]);
     assert.deepEqual(await counterOf(await open(3)), expected);
@@ -131,7 +131,7 @@ describe('the database file', () => {
     await Promise.all([first.close(), second.close(), third.close()]);
     const other = new OtherProcess(t, path);
     await other.run('DELETE FROM counter');
-    await other.end();
+    await other.kill();
     const controller = new AbortController();
     // After this warning, the start only waits for a leader.
     const warn = (_fields: object, text: string): unknown =>

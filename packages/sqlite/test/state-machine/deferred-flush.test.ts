@@ -160,7 +160,7 @@ describe('buffered batches', () => {
     // Closing a descriptor releases this process's POSIX locks.
     readFileSync(`${path}-shm`);
     assert.equal((await foreign.run('CREATE TABLE foreign_item (text)')).error, null);
-    await foreign.end();
+    await foreign.kill();
     const entryCount = log.length;
     assert.equal(countOn(other), 0);
     assert.equal(log.length, entryCount + 1, 'an empty entry must trigger the repair');

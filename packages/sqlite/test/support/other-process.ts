@@ -1,7 +1,7 @@
 /** A child process that runs SQL on its own connection to a database. */
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
+
 import type { TestContext } from 'node:test';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 export interface SqlResponse {
   /** The values of the first row. */
@@ -9,28 +9,15 @@ export interface SqlResponse {
   readonly error: string | null;
 }
 
-export class OtherProcess {
-  readonly #process: ChildProcess;
-
-  /** The process is stopped when the test ends. */
+export class OtherProcess extends NodeProcess {
+  /** The process is killed when the test ends. */
   constructor(t: TestContext, path: string) {
-    this.#process = fork(new URL('sql-process.ts', import.meta.url), [path]);
-    t.after(() => this.end());
-  }
-
-  async end(): Promise<void> {
-    if (!this.#process.connected) {
-      return;
-    }
-    const end = once(this.#process, 'exit');
-    this.#process.disconnect();
-    await end;
+    super(t, [new URL('sql-process.ts', import.meta.url), path]);
   }
 
   /** Runs one statement. SQLite's errors are returned, not thrown. */
   async run(sql: string): Promise<SqlResponse> {
-    const response = once(this.#process, 'message');
-    this.#process.send({ sql });
-    return (await response)[0];
+    this.send({ sql });
+    return await this.nextMessage();
   }
 }

@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { dirname } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { describe, type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { newPath } from '../support/replica.ts';
 
 /** Resolves with the exit code and the output. */
@@ -15,11 +13,9 @@ async function run(
 ) {
   const peers = await freeAddresses(1);
   const options = JSON.stringify({ id: 1, address: peers[0], peers, directory: dirname(newPath(t)) });
-  const child = fork(new URL('failing-process.ts', import.meta.url), [options, what, then], { silent: true });
-  t.after(() => child.kill());
-  assert.ok(child.stdout);
-  const [[exitCode], output] = await Promise.all([once(child, 'exit'), text(child.stdout)]);
-  return [exitCode, output];
+  const child = new NodeProcess(t, [new URL('failing-process.ts', import.meta.url), options, what, then]);
+  const [exitCode] = await child.exit;
+  return [exitCode, child.stdout];
 }
 
 describe('a process whose node runs in a worker thread', () => {

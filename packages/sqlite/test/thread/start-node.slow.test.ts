@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, test } from 'node:test';
@@ -8,6 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import type { Authorize } from 'zlayer-consensus/ports';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { Donor } from '../../src/copy/donor.ts';
 import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
@@ -24,20 +23,13 @@ describe('the node of a database', () => {
     const open = await newCluster(t, 3);
     const directory = dirname(newPath(t));
     const own = JSON.stringify({ id: 1, address: peers[0], peers, directory, config: CONFIG });
-    const leader = fork(new URL('blocking-process.ts', import.meta.url), [own], { silent: true });
-    t.after(async () => {
-      const end = once(leader, 'exit');
-      leader.kill();
-      await end;
-    });
+    const leader = new NodeProcess(t, [new URL('blocking-process.ts', import.meta.url), own]);
     const blockFor = async (milliseconds: number): Promise<unknown> => {
-      const response = once(leader, 'message');
       leader.send(milliseconds);
-      return (await response)[0];
+      return await leader.nextMessage();
     };
-    const isOpen = once(leader, 'message');
     const others = await Promise.all([2, 3].map((id) => open(id, { address: peers[id - 1] ?? '', peers })));
-    await isOpen;
+    await leader.nextMessage();
     for (const { node } of others) {
       if ((await node.metrics()).state === 'leader') {
         await node.transferLeadership(1);
@@ -63,20 +55,17 @@ describe('the node of a database', () => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const migrations = { '001': 'CREATE TABLE item (text)' };
     const own = { id: 1, address: peers[0], peers, directory: dirname(newPath(t)), config: CONFIG, migrations };
-    const holder = fork(new URL('holding-process.ts', import.meta.url), [JSON.stringify(own)], { silent: true });
-    t.after(() => holder.kill('SIGKILL'));
-    const isOpen = once(holder, 'message');
+    const holder = new NodeProcess(t, [new URL('holding-process.ts', import.meta.url), JSON.stringify(own)]);
     const [other] = await Promise.all([2, 3].map((id) => open(id, { address: peers[id - 1] ?? '', peers })));
     assert.ok(other !== undefined);
-    await isOpen;
+    await holder.nextMessage();
     holder.send('begin');
-    await once(holder, 'message');
+    await holder.nextMessage();
     const options = { timeoutMs: 120_000 };
     // Nothing else writes, so these entries are renewals.
     const atLeast = (await other.read(() => other.position, options)) + 4;
     await other.read(() => null, { ...options, consistency: { atLeast } });
-    holder.kill('SIGKILL');
-    await once(holder, 'exit');
+    await holder.kill();
     await other.run(INSERT, options);
     assert.deepEqual(other.execute(sql`SELECT text FROM item`).rows, [['a']]);
   });

@@ -1,13 +1,14 @@
 /** Starts `log-process.ts` as a child process. */
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+
+import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { NODE_COMMAND, NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import type { LogReport, LogTask } from './log-process.ts';
 
 const PROGRAM = new URL('log-process.ts', import.meta.url).pathname;
-const NODE = [process.execPath, '--conditions=zlayer-source', '--disable-warning=ExperimentalWarning', PROGRAM];
 
 export interface LogProcessEnd {
   readonly signal: NodeJS.Signals | null;
@@ -40,34 +41,13 @@ export function canMount(): boolean {
   return spawnSync(program, words).status === 0;
 }
 
-function startLogProcess(task: LogTask, { before = ':', mayMount = false }: LogProcessStart = {}): ChildProcess {
-  const command = [...NODE, JSON.stringify(task)].map((word) => `'${word}'`).join(' ');
-  const shell = ['sh', '-c', `${before} && exec ${command}`];
-  const [program = '', ...words] = mayMount ? [...OWN_MOUNTS, ...shell] : shell;
-  return spawn(program, words, { stdio: ['ignore', 'pipe', 'pipe'] });
-}
-
-export async function runLogProcess(task: LogTask, start?: LogProcessStart): Promise<LogProcessEnd> {
-  return await endOf(startLogProcess(task, start));
-}
-
-async function endOf(child: ChildProcess): Promise<LogProcessEnd> {
-  const [stdout, stderr] = [child.stdout, child.stderr].map(collectText);
-  return await new Promise((resolve, reject) => {
-    child.on('error', reject);
-    child.on('close', (exitCode, signal) => {
-      const line = stdout?.text().trim() ?? '';
-      // Safe: the program prints a `LogReport`.
-      const report = line === '' ? null : (JSON.parse(line) as LogReport);
-      resolve({ exitCode, signal, report, stderr: stderr?.text() ?? '' });
-    });
-  });
-}
-
-function collectText(stream: NodeJS.ReadableStream | null): { text(): string } {
-  let text = '';
-  stream?.on('data', (chunk) => {
-    text += String(chunk);
-  });
-  return { text: () => text };
+export async function runLogProcess(task: LogTask, start: LogProcessStart = {}): Promise<LogProcessEnd> {
+  const { before = ':', mayMount = false } = start;
+  const command = [...(mayMount ? OWN_MOUNTS : []), 'sh', '-c', `${before} && exec "$0" "$@"`, ...NODE_COMMAND];
+  const child = new NodeProcess(null, [PROGRAM, JSON.stringify(task)], { command });
+  const [exitCode, signal] = await child.exit;
+  const line = child.stdout.trim();
+  // Safe: the program prints a `LogReport`.
+  const report = line === '' ? null : (JSON.parse(line) as LogReport);
+  return { exitCode, signal, report, stderr: child.stderr };
 }
