@@ -52,11 +52,15 @@ export {
   resolveAccess,
 } from './network/http/callers.ts';
 export { limitConnections, markAuthenticated } from './network/http/connection-limits.ts';
+export { parseAddress } from './network/http/peer-address.ts';
+export { listenAt } from './network/http/raft-service.ts';
+export { ServiceCounters } from './network/http/server-stream.ts';
 export { TlsRotation } from './network/http/tls.ts';
 export type { CallPacket, MessagePacket, SendResult } from './network/memory/mem-router.ts';
 export { MemRouter } from './network/memory/mem-router.ts';
 export { recoveryIndex } from './offline/new-cluster.ts';
-export { checkAccess, PendingDecision } from './ports/access.ts';
+export type { Caller, Identity } from './ports/access.ts';
+export { checkAccess, checkRole, limitRole, PendingDecision } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';
@@ -75,7 +79,7 @@ export type { DirectoryLock } from './system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './system/directory-lock.ts';
 export { CORRUPTION_HINT } from './system/file-io.ts';
 export { fileModeFor } from './system/file-modes.ts';
-export { guardLogger } from './system/logging.ts';
+export { guardLogger, NO_OBSERVER } from './system/logging.ts';
 export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';
 export { fileId, retryTransient, systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';

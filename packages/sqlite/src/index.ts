@@ -13,6 +13,7 @@ export type { ReplicaFileErrorCode } from './errors.ts';
 export { ReplicaFileError } from './errors.ts';
 export type { DatabaseOptions } from './open-database.ts';
 export { openDatabase } from './open-database.ts';
+export type { RemoteOptions } from './remote/options.ts';
 export type { ApplyOutcome } from './replica/replica.ts';
 export type { Column, StatementResult } from './sql/connection.ts';
 export type { Sql, SqlValue } from './sql/sql.ts';

@@ -7,6 +7,9 @@ import { Database } from './database/database.ts';
 import { findPending, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
+import { installExtension } from './remote/extension.ts';
+import { type RemoteOptions, resolveRemote } from './remote/options.ts';
+import { serveRemote } from './remote/server.ts';
 import { checkUserCode, type UserCode } from './sql/user-code.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import { after } from './system/pause.ts';
@@ -27,6 +30,8 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   readonly migrations?: Migrations | string | undefined;
   /** Number of most recent idempotency keys (`id`) that the cluster retains. Default: 100,000. */
   readonly rememberedMax?: number | undefined;
+  /** Serves SQL over HTTP to libSQL's clients and `zlayer-sqlite sql`, once the database is open. Default: off. */
+  readonly remote?: RemoteOptions | undefined;
 }
 
 /**
@@ -45,7 +50,7 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax` and those of `UserCode`
+ * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote` and those of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
@@ -58,14 +63,35 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 
 /** Like `openDatabase`, with the Raft node on the given thread. */
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
+  const { remote, ...local } = options;
+  if (typeof local.directory !== 'string' || local.directory === '') {
+    throw new TypeError('openDatabase requires the option `directory`');
+  }
+  if (remote === undefined) {
+    return (await openLocally(thread, local)).database;
+  }
+  const config = resolveRemote(remote, local, thread);
+  checkUserCode(local);
+  const extensions = [...(local.extensions ?? []), installExtension(local.directory)];
+  const { database, closed } = await openLocally(thread, { ...local, extensions });
+  try {
+    await serveRemote(database, { config, node: local, signal: closed });
+  } catch (error) {
+    await database.close();
+    throw error;
+  }
+  return database;
+}
+
+async function openLocally(
+  thread: NodeThread,
+  options: Omit<DatabaseOptions, 'remote'>,
+): Promise<{ readonly database: Database; readonly closed: AbortSignal }> {
   const { from, migrations: given = {}, rememberedMax = 100_000, ...others } = options;
   const { functions, aggregates, extensions, doubleQuotedStrings, ...nodeOptions } = others;
   const code = { functions, aggregates, extensions, doubleQuotedStrings };
   const { directory, config, signal } = options;
   const logger = adaptLogger(options.logger ?? consoleLogger);
-  if (typeof directory !== 'string' || directory === '') {
-    throw new TypeError('openDatabase requires the option `directory`');
-  }
   if (!Number.isSafeInteger(rememberedMax) || rememberedMax < 1) {
     throw new RangeError(`rememberedMax must be a positive integer, not ${rememberedMax}`);
   }
@@ -102,7 +128,7 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
     throw error;
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
-  return new Database(node, state, { timeoutMs, rememberedMax });
+  return { database: new Database(node, state, { timeoutMs, rememberedMax }), closed: state.closed };
 }
 
 /**

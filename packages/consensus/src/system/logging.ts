@@ -8,7 +8,7 @@ import { adaptLogger } from './adapt-logger.ts';
 
 const nothing = (): void => undefined;
 const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
-const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
+export const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
 
 /** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */
 export function guardLogger(given: Logger | TextLogger | undefined): Logger {

@@ -23,6 +23,11 @@ export class View {
     this.#connection = connection;
   }
 
+  /** Internal: the connection on which the view's statements run. */
+  static connectionOf(view: View): Connection {
+    return view.#connection();
+  }
+
   /** Runs `query` and returns its first row, or undefined if there is none. */
   get<Found = Row>(query: Sql): NoInfer<Found> | undefined {
     return this.#connection().get(query) as Found | undefined;

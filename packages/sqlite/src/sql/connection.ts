@@ -133,8 +133,11 @@ export class Connection {
     return this.#run(query, false, ({ statement }, values) => this.#runForChanges(statement, values, query));
   }
 
-  /** Unless `query.readsBigInts` is set, an integer beyond 2^53 is rounded, as ORMs expect of better-sqlite3. */
-  execute(query: Sql): StatementResult {
+  /**
+   * Unless `query.readsBigInts` is set, an integer beyond 2^53 is rounded, as ORMs expect of better-sqlite3.
+   * @param keepsRow is called as soon as each row is read, and can throw to stop a result from growing
+   */
+  execute(query: Sql, keepsRow?: (row: SqlValue[]) => boolean): StatementResult {
     return this.#run(query, true, ({ statement }, values) => {
       if (statement.columns().length === 0) {
         return { columns: [], rows: [], changes: this.#runForChanges(statement, values, query) };
@@ -142,8 +145,9 @@ export class Connection {
       statement.setReadBigInts(true);
       const convert = (value: SqlValue): SqlValue =>
         typeof value === 'bigint' && !query.readsBigInts ? Number(value) : toValue(value);
+      const found = keepsRow ? keptRows(statement, values, keepsRow) : allRows(statement, query.text, values);
       // Safe: `setReturnArrays` makes the rows arrays, which the types do not reflect.
-      const rows = (allRows(statement, query.text, values) as SqlValue[][]).map((row) => row.map(convert));
+      const rows = (found as SqlValue[][]).map((row) => row.map(convert));
       // Read the columns last: SQLite detects a schema change and recompiles only when it runs the statement.
       return { columns: columnsOf(statement), rows, changes: null };
     });
@@ -161,6 +165,11 @@ export class Connection {
   /** Compiles a statement without running it, and returns the columns of its result. */
   columnsOf(text: string): readonly Column[] {
     return columnsOf((this.#prepared.get(text) ?? this.#prepareAndCache(text)).statement);
+  }
+
+  /** Like `columnsOf`, but bypasses the cache, whose statements have the columns of the schema when they last ran. */
+  currentColumnsOf(text: string): readonly Column[] {
+    return columnsOf(this.#prepare(text).statement);
   }
 
   /** Prepares and caches an internal statement, bypassing the checks. */
@@ -399,9 +408,20 @@ function allRows(statement: StatementSync, text: string, values: readonly SqlVal
   if (ALL_SEES_NEW_COLUMNS || !text.includes('*')) {
     return statement.all(...values);
   }
+  return keptRows(statement, values, () => true);
+}
+
+function keptRows(statement: StatementSync, values: readonly SqlValue[], keeps: (row: never) => boolean): unknown[] {
   const rows = statement.iterate(...values);
+  const kept: unknown[] = [];
   try {
-    return [...rows];
+    for (const row of rows) {
+      // Safe: the caller knows whether the statement returns arrays or objects.
+      if (keeps(row as never)) {
+        kept.push(row);
+      }
+    }
+    return kept;
   } finally {
     // Otherwise the statement would stay open after an error.
     rows.return?.();

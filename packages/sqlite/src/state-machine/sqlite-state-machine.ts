@@ -107,6 +107,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #changes: TableChanges | null = null;
   /** One promise per open snapshot, which resolves when that snapshot is closed. */
   readonly #views = new Set<Promise<void>>();
+  readonly #closing = new AbortController();
+  /** Aborts when the database is closed, for whatever reason. */
+  readonly closed: AbortSignal = this.#closing.signal;
 
   /** `path` is the database file, which `open` creates if it does not exist. */
   constructor(path: string, code: UserCode = {}) {
@@ -330,6 +333,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   async close(): Promise<void> {
+    this.#closing.abort();
     if (this.#file === null || this.#nodeId === null) {
       return;
     }

@@ -26,7 +26,11 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
   const stateMachine = new InPlaceState(file, options);
   options.signal?.addEventListener('abort', stateMachine.stop);
   try {
-    const node = await startNode<undefined, Uint8Array, ApplyOutcome>({ ...options, stateMachine });
+    const node = await startNode<undefined, Uint8Array, ApplyOutcome>({
+      ...options,
+      ...withoutRawProposals(options),
+      stateMachine,
+    });
     const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
     node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
     const { context } = node.raft.runtime;
@@ -49,6 +53,13 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
+}
+
+/** A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. */
+function withoutRawProposals({ credentials, authorize = () => true }: NodeOptions): Pick<NodeOptions, 'authorize'> {
+  return credentials === undefined || typeof authorize !== 'function'
+    ? {}
+    : { authorize: (identity, call) => call.method !== 'propose' && authorize(identity, call) };
 }
 
 function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: LeaseRenewer): Handlers {

@@ -2,8 +2,6 @@
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
-import { neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
-import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConsensusClient } from '../../../src/client/index.ts';
 import {
   encodeActivation,
@@ -16,12 +14,12 @@ import {
   withOwner,
 } from '../../../src/codec/session-bytes.ts';
 import { type CommonNodeOptions, msgpackCodec, type NodeEvent, startNode } from '../../../src/index.ts';
-import { type Credentials, HttpNetwork } from '../../../src/network/http/index.ts';
+import type { Credentials } from '../../../src/network/http/index.ts';
 import { type AccessCall, ROLES, type Role } from '../../../src/ports/access.ts';
-import { clientId } from '../../../src/ports/network.ts';
 import { encodeRequest, METHODS, type MethodName } from '../../../src/rpc/methods.ts';
 import { ROUTES } from '../../../src/telemetry/routes.ts';
 import { SILENT } from '../../support/cluster.ts';
+import { openStream } from './open-stream.ts';
 import { call, GOOD_HEADERS, requestStream } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 
@@ -83,21 +81,6 @@ function connect(t: TestContext, options: ConstructorParameters<typeof Consensus
   const client = new ConsensusClient<string, number>({ ...options, codec: undefined });
   t.after(() => client.close());
   return client;
-}
-
-/** Returns a function that calls a method. Without a body no handler runs: an allowed call fails with `PROTOCOL`. */
-async function openStream(t: TestContext, addr: string, options: { readonly authToken?: string }, nodeId = 1) {
-  const network = new HttpNetwork(options);
-  t.after(() => network.close());
-  await network.open(new RecordingHandler(clientId(0.5)));
-  const { instanceId, clusterId } = await network.handshake(addr, { signal: neverAborted() });
-  await network.open(new RecordingHandler(clientId(0.5), { clusterId }));
-  const connection = network.connect({ nodeId, addr, instanceId }, new RecordingEvents());
-  return async (method: string, body: Uint8Array = new Uint8Array(0)): Promise<string> => {
-    const request = { method, body, timeoutMs: 60_000, isUrgent: true };
-    const response = await connection.request(request, { signal: neverAborted() });
-    return response.type === 'failed' ? response.error.code : 'OK';
-  };
 }
 
 /** Actions get an invalid body, so an allowed one responds with 400. */

@@ -1,0 +1,95 @@
+/** The option `remote` of `openDatabase`. */
+import { type CommonNodeOptions, ConfigError, resolveConfig } from 'zlayer-consensus';
+import { checkOptions, type OptionRules, POSITIVE, required, STRING, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import { LIMIT_MAX_MS } from '../replica/write-token.ts';
+import type { NodeThread } from '../thread/start-node.ts';
+
+/** Serves SQL over Hrana, the HTTP protocol of libSQL, with the node's `credentials` and `tls`. */
+export interface RemoteOptions {
+  /** The `host:port` to listen on. With a host name, the node listens on all interfaces. */
+  readonly address: string;
+  /**
+   * The URL at which clients reach this very node. Set it behind a load balancer, so that the requests of a transaction
+   * all go to the node that began it. Default: none.
+   */
+  readonly baseUrl?: string | undefined;
+  /**
+   * Restricts statements that the caller's role allows. The call has the method `sql`, the role `read` or `write`, and
+   * the text of the statement as its argument. Default: the node's `authorize`.
+   */
+  readonly authorize?: CommonNodeOptions['authorize'];
+  /**
+   * A statement is stopped after this many milliseconds. Until then it blocks the application's event loop. Default:
+   * 2000. With the node's `listen` or `authorize`, the default and maximum are a quarter of `electionTimeoutMinMs`.
+   */
+  readonly statementLimitMs?: number | undefined;
+  /** A transaction is rolled back if its client sends nothing for this many milliseconds. Default: 5000. */
+  readonly idleLimitMs?: number | undefined;
+  /** A transaction is rolled back after this many milliseconds. Default: 60,000. Maximum: one hour. */
+  readonly transactionLimitMs?: number | undefined;
+  /** The largest request body. Default: 8 MiB. */
+  readonly requestBytesMax?: number | undefined;
+  /** The approximate limit on the rows in one response, and the longest value that a statement can use. Default: 32 MiB. */
+  readonly responseBytesMax?: number | undefined;
+  /** The number of open streams, and of requests in progress. Beyond it, requests fail with `BUSY`. Default: 512. */
+  readonly streamsMax?: number | undefined;
+}
+
+type Limit = Exclude<keyof RemoteOptions, 'address' | 'baseUrl' | 'authorize'>;
+
+/** Validated `RemoteOptions`, with their defaults. */
+export type RemoteConfig = Omit<RemoteOptions, Limit> & { readonly [Name in Limit]: number };
+
+const MIB = 1024 * 1024;
+/** A body must fit into one JavaScript string, even if JSON needs six characters for each byte. */
+const BODY_BYTES_MAX = 80 * MIB;
+
+const RULES: OptionRules<RemoteOptions> = {
+  address: required(STRING),
+  baseUrl: STRING,
+  authorize: SYNC_FUNCTION,
+  statementLimitMs: POSITIVE,
+  idleLimitMs: POSITIVE,
+  transactionLimitMs: POSITIVE,
+  requestBytesMax: POSITIVE,
+  responseBytesMax: POSITIVE,
+  streamsMax: POSITIVE,
+};
+
+/** @throws TypeError for an unknown option or one of the wrong type; ConfigError that lists every invalid value */
+export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, thread: NodeThread): RemoteConfig {
+  checkOptions('the option `remote`', options, RULES);
+  // If Raft shares the application's thread, a statement must end long before the other nodes miss its heartbeats.
+  const statementMaxMs =
+    thread === 'worker' ? LIMIT_MAX_MS : Math.ceil(resolveConfig(node.config).electionTimeoutMinMs / 4);
+  const config: RemoteConfig = {
+    ...options,
+    authorize: options.authorize ?? node.authorize,
+    statementLimitMs: options.statementLimitMs ?? Math.min(2000, statementMaxMs),
+    idleLimitMs: options.idleLimitMs ?? 5000,
+    transactionLimitMs: options.transactionLimitMs ?? 60_000,
+    requestBytesMax: options.requestBytesMax ?? 8 * MIB,
+    responseBytesMax: options.responseBytesMax ?? 32 * MIB,
+    streamsMax: options.streamsMax ?? 512,
+  };
+  const atMost = (name: Limit, max: number, reason = '') =>
+    config[name] > max
+      ? [{ field: `remote.${name}`, value: config[name], rule: `must be at most ${max}${reason}` }]
+      : [];
+  const sharing = thread === 'worker' ? '' : ", because `listen` and `authorize` put Raft on the application's thread";
+  const hasValidUrl = config.baseUrl === undefined || /^https?:$/.test(URL.parse(config.baseUrl)?.protocol ?? '');
+  const isOpen = node.tls !== undefined && (node.authToken ?? node.credentials) === undefined;
+  const problems = [
+    ...atMost('statementLimitMs', statementMaxMs, sharing),
+    ...atMost('idleLimitMs', LIMIT_MAX_MS),
+    ...atMost('transactionLimitMs', LIMIT_MAX_MS),
+    ...atMost('requestBytesMax', BODY_BYTES_MAX),
+    ...atMost('responseBytesMax', BODY_BYTES_MAX),
+    ...(hasValidUrl ? [] : [{ field: 'remote.baseUrl', value: config.baseUrl, rule: 'must be an http or https URL' }]),
+    ...(isOpen ? [{ field: 'remote', rule: 'requires credentials, because it needs no client certificate' }] : []),
+  ];
+  if (problems.length > 0) {
+    throw new ConfigError(problems);
+  }
+  return config;
+}

@@ -1,0 +1,221 @@
+/** The HTTP server for remote SQL. It runs on the application's thread, where the database's connections are. */
+import { isUtf8 } from 'node:buffer';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import { BusyError, type CommonNodeOptions, consoleLogger } from 'zlayer-consensus';
+import {
+  authenticateCaller,
+  type Caller,
+  checkRole,
+  guardLogger,
+  limitConnections,
+  limitRole,
+  listenAt,
+  NO_OBSERVER,
+  parseAddress,
+  resolveAccess,
+  ServiceCounters,
+  systemClock,
+  TlsRotation,
+} from 'zlayer-consensus/internal';
+import type { Database } from '../database/database.ts';
+import { after } from '../system/pause.ts';
+import { Batons } from './batons.ts';
+import type { RemoteConfig } from './options.ts';
+import { cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';
+import type { Backend, Exchange } from './session.ts';
+import { Turns } from './statement-limits.ts';
+import { type Stream, toWireError } from './stream.ts';
+
+type Endpoint = 'version' | 'pipeline' | 'cursor';
+
+/** Every endpoint needs the role `read`. Each statement is authorized again: see session.ts. */
+export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map([
+  ['GET /v2', 'version'],
+  ['GET /v3', 'version'],
+  ['POST /v2/pipeline', 'pipeline'],
+  ['POST /v3/pipeline', 'pipeline'],
+  ['POST /v3/cursor', 'cursor'],
+]);
+
+/** Longer than common clients keep an idle connection. A write on a connection that is being closed has no clear outcome. */
+const KEEP_ALIVE_MS = 120_000;
+
+export interface ServerOptions {
+  readonly config: RemoteConfig;
+  readonly node: CommonNodeOptions;
+  /** Stops the server. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Starts the server, and resolves once it is listening.
+ * @throws ConfigError if it cannot listen on the address
+ */
+export async function serveRemote(database: Database, { config, node, signal }: ServerOptions): Promise<void> {
+  const logger = guardLogger(node.logger ?? consoleLogger);
+  const tls = node.tls === undefined ? null : new TlsRotation({ source: node.tls, needsCa: true, logger });
+  const server = createServer(tls);
+  server.keepAliveTimeout = KEEP_ALIVE_MS;
+  limitConnections(server);
+  const service = new RemoteService({ database, config, turns: new Turns() }, node, server);
+  await listenAt(server, { address: config.address });
+  server.on('error', (error) => logger.error({ nodeId: node.id }, `the server for remote SQL failed: ${error}`));
+  tls?.start(signal);
+  if (signal.aborted) {
+    service.close();
+  }
+  signal.addEventListener('abort', () => service.close(), { once: true });
+}
+
+/** The modules are loaded only here, because importing them slows down the start of every application. */
+function createServer(tls: TlsRotation | null): Server {
+  if (tls === null) {
+    return process.getBuiltinModule('node:http').createServer();
+  }
+  const options = { ...tls.current, requestCert: true, rejectUnauthorized: false };
+  const server = process.getBuiltinModule('node:https').createServer(options);
+  tls.serve(server);
+  return server;
+}
+
+class RemoteService {
+  readonly #config: RemoteConfig;
+  readonly #server: Server;
+  readonly #batons: Batons;
+  readonly #access: ReturnType<typeof resolveAccess>;
+  readonly #rejections: ServiceCounters;
+  /** The number of requests whose body is being read or run. */
+  #requestCount = 0;
+  /** The number of those that are being run. */
+  #runningCount = 0;
+
+  constructor(backend: Backend, node: CommonNodeOptions, server: Server) {
+    const { address, baseUrl, authorize } = backend.config;
+    const hosts = [parseAddress(address)?.host, URL.parse(baseUrl ?? '')?.hostname];
+    this.#config = backend.config;
+    this.#server = server;
+    this.#batons = new Batons(backend);
+    this.#access = resolveAccess({
+      ...(node.authToken !== undefined && { authToken: node.authToken }),
+      ...(node.credentials !== undefined && { credentials: node.credentials }),
+      authorize,
+      allowedHosts: hosts.filter((host) => host !== undefined),
+    });
+    const logger = guardLogger(node.logger ?? consoleLogger);
+    this.#rejections = new ServiceCounters({ clock: systemClock, logger, observer: NO_OBSERVER });
+    server.on('request', (request, response) => void this.#handle(request, response));
+  }
+
+  /** Requests that are running still get their response, which tells whether a write was applied. */
+  close(): void {
+    this.#batons.close();
+    this.#server.close();
+    this.#closeConnectionsIfDone();
+  }
+
+  async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    try {
+      const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
+      checkRole(caller, { method: 'sql', role: 'read' });
+      const endpoint = ENDPOINTS.get(`${request.method} ${request.url?.split('?', 1)[0]}`);
+      if (endpoint === undefined) {
+        const message = `no such endpoint; this server has ${[...ENDPOINTS.keys()].join(', ')}`;
+        send(response, 404, JSON.stringify({ message, code: 'PROTOCOL' }));
+      } else {
+        send(response, 200, endpoint === 'version' ? '{}' : await this.#serve(endpoint, request, caller));
+      }
+    } catch (error) {
+      this.#reject(request, response, error);
+    }
+    this.#closeConnectionsIfDone();
+  }
+
+  async #serve(endpoint: Endpoint, request: IncomingMessage, caller: Caller): Promise<string> {
+    const { streamsMax, requestBytesMax, responseBytesMax, baseUrl = null } = this.#config;
+    if (this.#requestCount >= streamsMax) {
+      throw new BusyError('transactions', `overloaded: ${streamsMax} requests are in progress; retry later`);
+    }
+    const { socket } = request;
+    const isAbandoned = (): boolean => !socket.writable;
+    const exchange: Exchange = { caller, isAbandoned, bytesLeft: responseBytesMax, hasFailedBegin: false };
+    this.#requestCount += 1;
+    try {
+      const body = await readBody(request, requestBytesMax);
+      if (endpoint === 'pipeline') {
+        const { baton, requests } = decodePipeline(body);
+        const [next, results] = await this.#run(baton, exchange, (stream) => stream.runPipeline(requests, exchange));
+        return JSON.stringify({ baton: next, base_url: baseUrl, results });
+      }
+      const { baton, steps } = decodeCursor(body);
+      const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(steps, exchange));
+      const lines = [{ baton: next, base_url: baseUrl }, ...cursorEntries(batch)];
+      return lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+    } finally {
+      this.#requestCount -= 1;
+    }
+  }
+
+  /** Returns the next baton, and the result of `run`, which reports errors in its result and never rejects. */
+  async #run<T>(
+    baton: string | null,
+    { caller, isAbandoned }: Exchange,
+    run: (stream: Stream) => Promise<T>,
+  ): Promise<[string | null, T]> {
+    const stream = this.#batons.take(baton, caller.identity);
+    this.#runningCount += 1;
+    const result = await run(stream);
+    this.#runningCount -= 1;
+    // The client would never learn the baton.
+    if (isAbandoned()) {
+      stream.close();
+    }
+    return [this.#batons.keep(stream, caller.identity), result];
+  }
+
+  #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {
+    if (error instanceof RemoteError) {
+      send(response, error.code === 'PAYLOAD_TOO_LARGE' ? 413 : 400, JSON.stringify(toWireError(error)));
+      return;
+    }
+    const rejection = this.#rejections.onRejected(error, request);
+    response.setHeader('connection', 'close');
+    if (rejection.kind === 'unauthenticated') {
+      response.setHeader('www-authenticate', 'Bearer');
+    }
+    send(response, rejection.status, JSON.stringify(toWireError(rejection.error)));
+  }
+
+  #closeConnectionsIfDone(): void {
+    if (!this.#server.listening && this.#runningCount === 0) {
+      // The last responses are sent first.
+      after(0, () => this.#server.closeAllConnections());
+    }
+  }
+}
+
+/** The rest of an oversized body is discarded, so that a client that is still sending receives the error. */
+function readBody(request: IncomingMessage, bytesMax: number): Promise<string> {
+  const { promise, resolve, reject } = Promise.withResolvers<string>();
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  request.on('data', (chunk: Buffer) => {
+    bytes += chunk.length;
+    chunks.push(chunk);
+    if (bytes > bytesMax) {
+      chunks.length = 0;
+      reject(new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${bytesMax} bytes (requestBytesMax)`));
+    }
+  });
+  request.on('end', () => {
+    const body = Buffer.concat(chunks);
+    return isUtf8(body) ? resolve(body.toString()) : reject(new RemoteError('PROTOCOL', 'the body is not UTF-8'));
+  });
+  request.on('error', () => reject(new RemoteError('PROTOCOL', 'the body is incomplete')));
+  return promise;
+}
+
+function send(response: ServerResponse, status: number, body: string): void {
+  // libSQL's clients read the code of an error only with exactly this content type.
+  const headers = { 'content-type': 'application/json', 'cache-control': 'no-store' };
+  response.writeHead(status, { ...headers, 'content-length': Buffer.byteLength(body) }).end(body);
+}

@@ -1,0 +1,136 @@
+/** Checks, binds and runs one statement of a remote caller, in addition to the checks that apply to all callers. */
+import type { Connection } from '../sql/connection.ts';
+import type { Sql, SqlValue } from '../sql/sql.ts';
+import type { RemoteConfig } from './options.ts';
+import { encodeValue, RemoteError, type Statement, type WireColumn, type WireResult } from './protocol.ts';
+import { findOwnTable, type ParsedStatement, withTable } from './sql-text.ts';
+import { isInterrupt, withLimits } from './statement-limits.ts';
+
+/** The first would lift the caller's limits, and the other two give access to native code. */
+const FORBIDDEN_FUNCTIONS = ['zlayer_limit', 'load_extension', 'fts3_tokenizer'];
+const SCHEMA_TABLES = ['sqlite_schema', 'sqlite_master'];
+/** The approximate size of a value or a column in JSON, without its content. */
+const OVERHEAD_BYTES = 32;
+
+export interface Executed {
+  readonly result: WireResult;
+  /** The approximate size of the result in JSON. */
+  readonly bytes: number;
+}
+
+export interface RunOptions {
+  readonly config: RemoteConfig;
+  readonly isChange: boolean;
+  readonly wantsRows: boolean;
+  /** How much of `responseBytesMax` earlier results of the same response have left. */
+  readonly bytesLeft: number;
+}
+
+/**
+ * Returns the text to run. The rules use the text and not SQLite's authorizer, which Node.js 22 lacks. That suffices,
+ * because a statement, or a trigger that it creates, cannot use a table or a function without spelling its name.
+ * @throws RemoteError (`SQL_REJECTED`)
+ */
+export function checkedText(parsed: ParsedStatement): string {
+  const { command, names, text } = parsed;
+  const forbidden = FORBIDDEN_FUNCTIONS.find((name) => names.has(name));
+  if (forbidden !== undefined) {
+    throw new RemoteError('SQL_REJECTED', `${forbidden} cannot be used by a remote caller`);
+  }
+  if (command.type === 'read') {
+    // A common table expression has no row ID.
+    return names.has('rowid') ? text : SCHEMA_TABLES.filter((name) => names.has(name)).reduce(hideOwnTables, text);
+  }
+  const own = findOwnTable(parsed);
+  if (own !== undefined) {
+    const advice = 'names that begin with zlayer_ are reserved; pass such a string as a parameter';
+    throw new RemoteError('SQL_REJECTED', `a remote write cannot mention ${own}: ${advice}`);
+  }
+  return text;
+}
+
+/** Otherwise `drizzle-kit push` would try to drop the package's tables, since they are not in its schema. */
+function hideOwnTables(text: string, table: string): string {
+  return withTable(text, `${table} AS (SELECT * FROM main.${table} WHERE tbl_name NOT GLOB 'zlayer_*')`);
+}
+
+/**
+ * Returns the value of each `?` in the statement's text. A name may lack its prefix, and takes precedence over a position.
+ * @throws RemoteError (`ARGS_INVALID`) if a value is missing or has no parameter
+ */
+export function bindValues({ parameters, slots }: ParsedStatement, { args, namedArgs }: Statement): SqlValue[] {
+  const unused = new Set(namedArgs.keys());
+  const values = slots.map((index) => {
+    const name = parameters[index] ?? null;
+    const key = name === null ? undefined : [name, name.slice(1)].find((spelling) => namedArgs.has(spelling));
+    const value = key === undefined ? args[index] : namedArgs.get(key);
+    if (value === undefined) {
+      throw new RemoteError('ARGS_INVALID', `no value was given for parameter ${name ?? index + 1}`);
+    }
+    if (key !== undefined) {
+      unused.delete(key);
+    }
+    return value;
+  });
+  const [extra = args.length > parameters.length ? parameters.length + 1 : null] = unused;
+  if (extra !== null) {
+    throw new RemoteError('ARGS_INVALID', `the statement has no parameter ${extra}`);
+  }
+  return values;
+}
+
+/** @throws RemoteError (`STATEMENT_TIMEOUT`, `RESPONSE_TOO_LARGE`); the errors of `Connection.execute` */
+export function runStatement(connection: Connection, query: Sql, options: RunOptions): Executed {
+  const { config, isChange, wantsRows, bytesLeft } = options;
+  let bytes = 0;
+  const count = (moreBytes: number): void => {
+    bytes += moreBytes;
+    if (bytes > bytesLeft) {
+      const limit = `the rows exceed ${config.responseBytesMax} bytes (responseBytesMax)`;
+      throw new RemoteError('RESPONSE_TOO_LARGE', `${limit}: select fewer at a time`);
+    }
+  };
+  const keepsRow = (row: readonly SqlValue[]): boolean => {
+    count(wantsRows ? row.reduce<number>((sum, value) => sum + sizeOf(value), 0) : 0);
+    return wantsRows;
+  };
+  const { columns, rows, changes } = limited(connection, config, () => connection.execute(query, keepsRow));
+  count(columns.reduce((sum, { name }) => sum + sizeOf(name), 0));
+  const counts = isChange ? (changes ?? changesOfReturning(connection)) : null;
+  const result = {
+    cols: columns.map(({ name, type }) => ({ name, decltype: type })),
+    rows: rows.map((row) => row.map(encodeValue)),
+    affected_row_count: Number(counts?.changes ?? 0),
+    last_insert_rowid: counts === null ? null : String(counts.lastInsertRowid),
+  };
+  return { result, bytes };
+}
+
+/** Compiles a statement without running it. */
+export function describeColumns(connection: Connection, text: string, config: RemoteConfig): readonly WireColumn[] {
+  const columns = limited(connection, config, () => connection.currentColumnsOf(text));
+  return columns.map(({ name, type }) => ({ name, decltype: type }));
+}
+
+function limited<T>(connection: Connection, { statementLimitMs, responseBytesMax }: RemoteConfig, run: () => T): T {
+  try {
+    return withLimits(connection, { limitMs: statementLimitMs, valueBytesMax: responseBytesMax }, run);
+  } catch (error) {
+    const message = `the statement was stopped after ${statementLimitMs} ms (statementLimitMs), and changed nothing`;
+    throw isInterrupt(error) ? new RemoteError('STATEMENT_TIMEOUT', message) : error;
+  }
+}
+
+/** `node:sqlite` reports the counters only from `run`, which returns no rows. Any statement reports the same ones. */
+function changesOfReturning(connection: Connection) {
+  const probe = connection.prepareOwn("SELECT 'changes'");
+  probe.setReadBigInts(true);
+  return connection.counters.ownOf(probe.run());
+}
+
+function sizeOf(value: SqlValue): number {
+  if (typeof value === 'string') {
+    return OVERHEAD_BYTES + Buffer.byteLength(value);
+  }
+  return OVERHEAD_BYTES + (typeof value === 'object' && value !== null ? Math.ceil((value.length * 4) / 3) : 0);
+}

@@ -1,0 +1,181 @@
+/** A stream of Hrana: it runs the requests of a pipeline in order, on one session. */
+import { ConsensusError } from 'zlayer-consensus';
+import { isError } from 'zlayer-consensus/internal';
+import {
+  type Condition,
+  RemoteError,
+  type SqlSource,
+  type Statement,
+  type Step,
+  type StreamRequest,
+  type WireBatchResult,
+  type WireError,
+  type WireResult,
+} from './protocol.ts';
+import { type Backend, type Exchange, RemoteSession } from './session.ts';
+import { parseStatement, splitScript } from './sql-text.ts';
+import type { Turns } from './statement-limits.ts';
+
+/** Limits on the SQL that a stream keeps for `store_sql`. */
+const STORED_COUNT_MAX = 1000;
+const STORED_LENGTH_MAX = 1_000_000;
+/** SQLite's messages can quote a whole statement, which one request can run many times. */
+const MESSAGE_LENGTH_MAX = 400;
+
+type StreamResult = { readonly type: 'ok'; readonly response: object } | { readonly type: 'error'; error: WireError };
+
+export class Stream {
+  readonly #session: RemoteSession;
+  readonly #turns: Turns;
+  readonly #stored = new Map<number, string>();
+  #storedLength = 0;
+  #isClosed = false;
+
+  constructor(backend: Backend) {
+    this.#session = new RemoteSession(backend);
+    this.#turns = backend.turns;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  get hasTransaction(): boolean {
+    return !this.#session.isAutocommit;
+  }
+
+  /** Rolls back the open transaction, if there is one. */
+  close(): void {
+    this.#isClosed = true;
+    this.#session.close();
+  }
+
+  /** Runs every request, even after one has failed. */
+  async runPipeline(requests: readonly StreamRequest[], exchange: Exchange): Promise<StreamResult[]> {
+    const results: StreamResult[] = [];
+    for (const [index, request] of requests.entries()) {
+      try {
+        if (request.type === 'execute' && requests[index + 1]?.type === 'close' && !this.#isClosed) {
+          rejectIfWithoutEffect(this.#textOf(request.statement.source));
+        }
+        results.push({ type: 'ok', response: { type: request.type, ...(await this.#run(request, exchange)) } });
+      } catch (error) {
+        results.push({ type: 'error', error: toWireError(error) });
+      }
+    }
+    return results;
+  }
+
+  async runBatch(steps: readonly Step[], exchange: Exchange): Promise<WireBatchResult> {
+    const batch = { step_results: [] as (WireResult | null)[], step_errors: [] as (WireError | null)[] };
+    for (const { condition, statement } of steps) {
+      let [result, error]: [WireResult | null, WireError | null] = [null, null];
+      try {
+        result = condition === null || this.#holds(condition, batch) ? await this.#execute(statement, exchange) : null;
+      } catch (thrown) {
+        error = toWireError(thrown);
+      }
+      batch.step_results.push(result);
+      batch.step_errors.push(error);
+    }
+    return batch;
+  }
+
+  /** Returns the fields of the response, except its type. */
+  async #run(request: StreamRequest, exchange: Exchange): Promise<object> {
+    if (this.#isClosed) {
+      throw new RemoteError('STREAM_EXPIRED', 'an earlier request has closed the stream');
+    }
+    switch (request.type) {
+      case 'execute':
+        return { result: await this.#execute(request.statement, exchange) };
+      case 'batch':
+        return { result: await this.runBatch(request.steps, exchange) };
+      case 'describe':
+        return { result: await this.#session.describe(this.#textOf(request.source), exchange) };
+      case 'get_autocommit':
+        return { is_autocommit: this.#session.isAutocommit };
+      case 'sequence':
+        await this.#runScript(this.#textOf(request.source), exchange);
+        return {};
+      case 'store_sql':
+        this.#store(request.id, request.text);
+        return {};
+      case 'close_sql':
+        this.#storedLength -= this.#stored.get(request.id)?.length ?? 0;
+        this.#stored.delete(request.id);
+        return {};
+      case 'close':
+        this.close();
+        return {};
+    }
+  }
+
+  #execute(statement: Statement, exchange: Exchange): Promise<WireResult> {
+    return this.#session.execute(this.#textOf(statement.source), statement, exchange);
+  }
+
+  async #runScript(script: string, exchange: Exchange): Promise<void> {
+    const { statements, rest } = await this.#turns.run(() => splitScript(script));
+    for (const source of rest === '' ? statements : [...statements, rest]) {
+      await this.#execute({ source, args: [], namedArgs: new Map(), wantsRows: false }, exchange);
+    }
+  }
+
+  #holds(condition: Condition, batch: WireBatchResult): boolean {
+    switch (condition.type) {
+      case 'ok':
+        return batch.step_results[condition.step] !== null;
+      case 'error':
+        return batch.step_errors[condition.step] !== null;
+      case 'not':
+        return !this.#holds(condition.condition, batch);
+      case 'and':
+        return condition.conditions.every((inner) => this.#holds(inner, batch));
+      case 'or':
+        return condition.conditions.some((inner) => this.#holds(inner, batch));
+      case 'is_autocommit':
+        return this.#session.isAutocommit;
+    }
+  }
+
+  #store(id: number, text: string): void {
+    if (this.#stored.has(id)) {
+      throw new RemoteError('PROTOCOL', `sql_id ${id} is already in use`);
+    }
+    if (this.#stored.size >= STORED_COUNT_MAX || this.#storedLength + text.length > STORED_LENGTH_MAX) {
+      const limits = `${STORED_COUNT_MAX} statements and ${STORED_LENGTH_MAX} characters`;
+      throw new RemoteError('PAYLOAD_TOO_LARGE', `a stream can store at most ${limits}`);
+    }
+    this.#stored.set(id, text);
+    this.#storedLength += text.length;
+  }
+
+  #textOf(source: SqlSource): string {
+    const text = typeof source === 'string' ? source : this.#stored.get(source);
+    if (text === undefined) {
+      throw new RemoteError('PROTOCOL', `no SQL is stored with sql_id ${source}`);
+    }
+    return text;
+  }
+}
+
+/**
+ * `execute` of `@libsql/client` uses a new stream for each statement. A caller that sends BEGIN or disables foreign keys
+ * that way expects an effect on its next statements, and could lose rows without it.
+ */
+function rejectIfWithoutEffect(text: string): void {
+  const command = /^\s*(?:begin|pragma)\b/i.test(text) ? parseStatement(text).command : null;
+  if (command?.type === 'begin' || (command?.type === 'foreign-keys' && command.isOn === false)) {
+    const advice = "use the client's transaction, batch or migrate, or the dialect turso of drizzle-kit";
+    throw new RemoteError('SQL_REJECTED', `the statement would have no effect, since its stream ends: ${advice}`);
+  }
+}
+
+export function toWireError(error: unknown): WireError {
+  const { message = String(error), code }: { message?: string; code?: unknown } = isError(error) ? error : {};
+  const isKnown = error instanceof RemoteError || ConsensusError.is(error) || String(code).startsWith('SQLITE_');
+  // The checks that apply to all callers throw TypeError and RangeError.
+  const otherCode = isError(error) && /^(?:Type|Range)Error$/.test(error.name) ? 'SQL_REJECTED' : 'INTERNAL';
+  return { message: message.slice(0, MESSAGE_LENGTH_MAX), code: isKnown ? String(code) : otherCode };
+}

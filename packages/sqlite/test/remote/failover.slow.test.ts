@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createClient } from '@libsql/client/http';
+import { Random } from '../../../../test/support/random.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { newCluster } from '../support/databases.ts';
+import { runRemoteBank } from './run-bank.ts';
+import { GENEROUS } from './support.ts';
+
+test('the bank keeps its total through @libsql/client while nodes are killed', async () => {
+  const { acknowledged } = await runRemoteBank(new Random(1), 2);
+  assert.ok(acknowledged >= 50, `${acknowledged} transfers`);
+});
+
+test('a write whose outcome is unknown is reported as such, and is not run again', async (t) => {
+  const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
+  const open = await newCluster(t, 2, { migrations });
+  const [address = ''] = await freeAddresses(1);
+  const { promise: hasRun, resolve } = Promise.withResolvers<void>();
+  let runCount = 0;
+  const executed = (): number => {
+    resolve();
+    return ++runCount;
+  };
+  const [first, second] = await Promise.all([
+    open(1, { remote: { address, ...GENEROUS }, functions: { executed } }),
+    open(2),
+  ]);
+  // Without a majority, the write stays in flight.
+  await second.close();
+  const write = createClient({ url: `http://${address}` }).execute('INSERT INTO item (text) VALUES (executed())');
+  const failed = assert.rejects(write, { code: 'INDETERMINATE' });
+  await hasRun;
+  await first.close();
+  await failed;
+  assert.equal(runCount, 1);
+});

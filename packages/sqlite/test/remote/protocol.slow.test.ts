@@ -1,0 +1,274 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { request } from 'node:http';
+import { describe, test } from 'node:test';
+import { eq } from 'drizzle-orm';
+import { drizzle } from 'drizzle-orm/libsql/http';
+import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
+import { sql } from '../../src/index.ts';
+import { Turns } from '../../src/remote/statement-limits.ts';
+import { pause } from '../../src/system/pause.ts';
+import { codesOf, ENDLESS, pipeline, post, serveAlone, textsIn } from './support.ts';
+
+const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
+const CLOSE = { type: 'close' };
+
+describe('@libsql/client', () => {
+  test('binds and reads every type, and reports changes and errors', async (t) => {
+    const { client, url } = await serveAlone(t);
+    const args = [null, 'ä\u{1f600}', 1.5, new Uint8Array([0, 255]).buffer, new ArrayBuffer(0), 7n];
+    const { rows } = await client.execute('SELECT ?, ?, ?, ?, ?, ?, -9e999', args);
+    assert.deepEqual(Array.from(rows[0] ?? []), [...args.slice(0, -1), 7, Number.NEGATIVE_INFINITY]);
+    const largest = { type: 'integer', value: '9223372036854775807' };
+    const reply = await pipeline(url, [{ type: 'execute', stmt: { sql: 'SELECT $1', args: [largest] } }]);
+    assert.deepEqual(reply.results?.[0]?.response?.result?.rows, [[largest]]);
+    const added = await client.execute('INSERT INTO item VALUES (:id, @text) RETURNING text', { id: 5, '@text': 'a' });
+    assert.deepEqual([added.rowsAffected, added.lastInsertRowid, added.columnTypes], [1, 5n, ['TEXT']]);
+    assert.equal((await client.execute("UPDATE item SET text = 'b' WHERE id = 6")).rowsAffected, 0);
+    await assert.rejects(client.execute('INSERT INTO item (id) VALUES (5)'), { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' });
+    await assert.rejects(client.execute('SELECT ?, ?', [1]), { code: 'ARGS_INVALID' });
+    await assert.rejects(client.execute('SELECT ?', [1, 2]), { code: 'ARGS_INVALID' });
+    await assert.rejects(client.execute('SELECT :a', { a: 1, b: 2 }), { code: 'ARGS_INVALID' });
+    await assert.rejects(client.execute('SELECT 1; DELETE FROM item'), { code: 'SQL_REJECTED' });
+  });
+
+  test('runs batches, scripts and transactions atomically', async (t) => {
+    const { client, database } = await serveAlone(t);
+    await assert.rejects(client.batch([insert('lost'), 'SELECT missing']), { code: 'SQLITE_ERROR' });
+    await assert.rejects(client.executeMultiple(`BEGIN; ${insert('lost')}; SELECT missing; COMMIT`));
+    await assert.rejects(client.batch([insert('lost')], 'read'), { code: 'SQL_REJECTED' });
+    await client.batch([insert('a'), insert('b')], 'write');
+    const [reader, writer] = [await client.transaction('read'), await client.transaction('write')];
+    await reader.execute('SELECT 1');
+    await writer.executeMultiple(`${insert('c')}; SAVEPOINT s; ${insert('lost')}; ROLLBACK TO s`);
+    assert.deepEqual(await textsIn(database), ['a', 'b']);
+    await writer.commit();
+    assert.equal((await reader.execute('SELECT * FROM item')).rows.length, 2);
+    assert.deepEqual(await textsIn(database), ['a', 'b', 'c']);
+  });
+
+  test('serves Drizzle', async (t) => {
+    const { client } = await serveAlone(t);
+    const item = sqliteTable('item', { id: integer().primaryKey(), text: text() });
+    const orm = drizzle({ client });
+    await orm.transaction(async (transaction) => {
+      await transaction.insert(item).values([{ text: 'a' }, { text: 'b' }]);
+      await transaction.transaction((nested) => nested.delete(item).where(eq(item.text, 'a')));
+    });
+    assert.deepEqual(await orm.select().from(item), [{ id: 2, text: 'b' }]);
+  });
+
+  test('rebuilds a table without cascading, and shows no internal table, as drizzle-kit needs', async (t) => {
+    const { client } = await serveAlone(t);
+    await client.executeMultiple(`${insert('a')}; CREATE TABLE child (item REFERENCES item ON DELETE CASCADE);
+      INSERT INTO child VALUES (1)`);
+    for (const statement of ['PRAGMA foreign_keys = OFF', 'begin']) {
+      await assert.rejects(client.execute(statement), /no effect/);
+    }
+    await assert.rejects(client.batch(['PRAGMA foreign_keys = OFF', 'DROP TABLE item']), /before BEGIN/);
+    const rebuild = ['CREATE TABLE new (id INTEGER PRIMARY KEY)', 'INSERT INTO new SELECT id FROM item'];
+    await client.migrate(['PRAGMA foreign_keys=OFF', ...rebuild, 'DROP TABLE item', 'ALTER TABLE new RENAME TO item']);
+    assert.equal((await client.execute('SELECT * FROM child')).rows.length, 1);
+    const { rows } = await client.execute(
+      "SELECT m.name, p.name FROM sqlite_master AS m JOIN pragma_table_info(m.name) AS p WHERE m.type = 'table' ORDER BY 1",
+    );
+    assert.deepEqual(
+      rows.map((row) => Array.from(row).join('.')),
+      ['child.item', 'item.id'],
+    );
+  });
+});
+
+describe('the protocol', () => {
+  test('runs a cursor with conditions and stored SQL, and describes statements', async (t) => {
+    const { url } = await serveAlone(t, { baseUrl: 'http://localhost:1' });
+    const first = await pipeline(url, [
+      { type: 'store_sql', sql_id: 1, sql: 'VALUES (NULL)' },
+      { type: 'store_sql', sql_id: 1, sql: 'SELECT 2' },
+      { type: 'describe', sql: 'DELETE FROM item WHERE id IN (?, :a) RETURNING text' },
+    ]);
+    assert.deepEqual(codesOf(first), ['OK', 'PROTOCOL', 'OK']);
+    const [params, cols] = [[{ name: null }, { name: ':a' }], [{ name: 'text', decltype: 'TEXT' }]];
+    assert.deepEqual(first.results?.[2]?.response?.result, { params, cols, is_explain: false, is_readonly: false });
+    const steps = [
+      { stmt: { sql: 'SELECT missing' } },
+      { stmt: { sql_id: 1 }, condition: { type: 'or', conds: [{ type: 'ok', step: 0 }] } },
+      {
+        stmt: { sql_id: 1 },
+        condition: { type: 'and', conds: [{ type: 'error', step: 0 }, { type: 'is_autocommit' }] },
+      },
+    ];
+    const body = JSON.stringify({ baton: first.baton, batch: { steps } });
+    const lines = (await (await fetch(`${url}/v3/cursor`, { method: 'POST', body })).text()).trimEnd().split('\n');
+    const [head, ...entries] = lines.map((line) => JSON.parse(line));
+    assert.equal(head.base_url, 'http://localhost:1');
+    assert.deepEqual(entries, [
+      { type: 'step_error', step: 0, error: { message: 'no such column: missing', code: 'SQLITE_ERROR' } },
+      { type: 'step_begin', step: 2, cols: [{ name: 'column1', decltype: null }] },
+      { type: 'row', row: [{ type: 'null' }] },
+      { type: 'step_end', affected_row_count: 0, last_insert_rowid: null },
+    ]);
+    const requests = [{ type: 'close_sql', sql_id: 1 }, { type: 'sequence', sql_id: 1 }, CLOSE, 'SELECT 1'];
+    const last = await pipeline(url, requests, head);
+    assert.deepEqual([last.baton, ...codesOf(last)], [null, 'OK', 'PROTOCOL', 'OK', 'STREAM_EXPIRED']);
+  });
+
+  test('runs nothing of a malformed or oversized request, and keeps its stream', async (t) => {
+    const { url, database } = await serveAlone(t, { requestBytesMax: 1000 });
+    const { baton } = await pipeline(url, ['BEGIN', insert('a')]);
+    const withValue = (value: object) => ({ type: 'execute', stmt: { sql: 'SELECT ?', args: [value] } });
+    const malformed: readonly (readonly [object, string])[] = [
+      [{ type: 'other' }, 'type'],
+      [{ type: 'execute', stmt: {} }, 'stmt'],
+      [withValue({ type: 'integer', value: '9223372036854775808' }), 'stmt.args[0].value'],
+      [withValue({ type: 'blob', base64: '*' }), 'stmt.args[0].base64'],
+      [{ type: 'batch', batch: { steps: [{ condition: { type: 'ok', step: 0 } }] } }, 'batch.steps[0].condition.step'],
+    ];
+    for (const [invalid, path] of malformed) {
+      const { status, code, message } = await pipeline(url, [insert('lost'), invalid], { baton });
+      assert.deepEqual([status, code, message?.split(' ')[2]], [400, 'PROTOCOL', `body.requests[1].${path}`]);
+    }
+    for (const body of ['{', 'null', new Uint8Array([0xff])]) {
+      assert.equal((await post(`${url}/v2/pipeline`, body)).code, 'PROTOCOL');
+    }
+    const oversized = await pipeline(url, [insert('x'.repeat(300_000))], { baton });
+    assert.deepEqual([oversized.status, oversized.code], [413, 'PAYLOAD_TOO_LARGE']);
+    assert.equal((await post(`${url}/v3-protobuf/pipeline`, '')).status, 404);
+    assert.deepEqual(codesOf(await pipeline(url, ['COMMIT'], { baton })), ['OK']);
+    assert.deepEqual(await textsIn(database), ['a']);
+  });
+
+  test('accepts a baton once, and bounds the number of streams', async (t) => {
+    const { url, database } = await serveAlone(t, { streamsMax: 2 });
+    const idle = await pipeline(url, []);
+    const first = await pipeline(url, ['BEGIN']);
+    const second = await pipeline(url, [insert('a')], first);
+    for (const baton of [first.baton, '0'.repeat(32)]) {
+      assert.equal((await pipeline(url, [insert('a')], { baton })).code, 'STREAM_EXPIRED');
+    }
+    assert.deepEqual(codesOf(await pipeline(url, ['BEGIN TRANSACTION READONLY'])), ['OK']);
+    assert.equal((await pipeline(url, [], idle)).code, 'STREAM_EXPIRED');
+    const { status, code } = await pipeline(url, []);
+    assert.deepEqual([status, code], [503, 'BUSY']);
+    await pipeline(url, ['COMMIT'], second);
+    assert.deepEqual(await textsIn(database), ['a']);
+  });
+
+  test('never commits the rest of a transaction that was rolled back', async (t) => {
+    const { url, database } = await serveAlone(t);
+    const conflict = 'INSERT OR ROLLBACK INTO item (id) VALUES (1)';
+    const aborted = await pipeline(url, [
+      'BEGIN',
+      insert('lost'),
+      conflict,
+      insert('lost'),
+      { type: 'get_autocommit' },
+    ]);
+    assert.deepEqual(codesOf(aborted), ['OK', 'OK', 'SQLITE_CONSTRAINT_PRIMARYKEY', 'TRANSACTION_ABORTED', 'OK']);
+    assert.equal(aborted.results?.[4]?.response?.is_autocommit, false);
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    assert.deepEqual(codesOf(await pipeline(url, ['COMMIT', insert('b')], aborted)), ['TRANSACTION_ABORTED', 'OK']);
+    assert.deepEqual(await textsIn(database), ['a', 'b']);
+  });
+
+  test('stops listening when the database is closed, and tells a waiting writer', async (t) => {
+    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    const authorize = (_: unknown, { argument }: { argument?: unknown }): boolean => {
+      return argument !== insert('lost') || resolve() === undefined;
+    };
+    const { url, database } = await serveAlone(t, { authorize });
+    await database.begin({ limitMs: 600_000 });
+    const waiting = pipeline(url, [insert('lost')]);
+    await isWaiting;
+    await database.close();
+    assert.deepEqual(codesOf(await waiting), ['STOPPED']);
+    await assert.rejects(pipeline(url, []), TypeError);
+  });
+});
+
+describe('limits', () => {
+  test('a transaction whose client has vanished ends at the idle limit', async (t) => {
+    const { url, database } = await serveAlone(t, { idleLimitMs: 20 });
+    const { baton } = await pipeline(url, ['BEGIN IMMEDIATE', insert('lost')]);
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    const { status, code } = await pipeline(url, ['COMMIT'], { baton });
+    assert.deepEqual([status, code, await textsIn(database)], [400, 'STREAM_EXPIRED', ['a']]);
+  });
+
+  test('a client that disconnects while it waits for BEGIN does not keep the write lease', async (t) => {
+    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    const { url, database } = await serveAlone(t, { authorize: () => resolve() === undefined });
+    const blocker = await database.begin({ limitMs: 600_000 });
+    const sent = request(`${url}/v2/pipeline`, { method: 'POST' });
+    sent.end(JSON.stringify({ requests: [{ type: 'execute', stmt: { sql: 'BEGIN IMMEDIATE' } }] }));
+    await isWaiting;
+    // The server closes its side in response, which shows that it has noticed.
+    sent.socket?.end();
+    await once(sent, 'error');
+    blocker.rollBack();
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    assert.deepEqual(await textsIn(database), ['a']);
+  });
+
+  test('a transaction ends at its time limit', async (t) => {
+    const { url, database } = await serveAlone(t, { transactionLimitMs: 20 });
+    const begun = await pipeline(url, ['BEGIN']);
+    await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    const reply = await pipeline(url, [insert('lost'), 'ROLLBACK'], begun);
+    assert.deepEqual([codesOf(reply), await textsIn(database)], [['TRANSACTION_ABORTED', 'OK'], ['a']]);
+    assert.match(reply.results?.[0]?.error?.message ?? '', /transactionLimitMs/);
+  });
+
+  test('a running statement is stopped, once, without harm to the writes in its batch', async (t) => {
+    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    let startCount = 0;
+    const limits = { statementLimitMs: 20, authorize: () => resolve() === undefined };
+    const { url, database } = await serveAlone(t, limits, { functions: { start: () => ++startCount } });
+    const endlessWrite = `INSERT INTO item (text) SELECT start() UNION ALL SELECT * FROM (${ENDLESS})`;
+    const blocker = await database.begin({ limitMs: 600_000 });
+    const before = database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    const stopped = pipeline(url, [endlessWrite]);
+    await isWaiting;
+    const behind = database.run(sql`INSERT INTO item (text) VALUES ('b')`);
+    blocker.rollBack();
+    await Promise.all([before, behind]);
+    assert.deepEqual(codesOf(await stopped), ['STATEMENT_TIMEOUT']);
+    assert.ok(startCount <= 1);
+    const reply = await pipeline(url, [ENDLESS, 'BEGIN', endlessWrite, insert('lost'), 'ROLLBACK']);
+    assert.deepEqual(codesOf(reply), ['STATEMENT_TIMEOUT', 'OK', 'STATEMENT_TIMEOUT', 'TRANSACTION_ABORTED', 'OK']);
+    // The application's own statements have no limit, although the last one has expired.
+    const long = database.prepare(ENDLESS.replace('FROM n)', 'FROM n LIMIT 1000)')).pluck();
+    assert.deepEqual([long.get(), await textsIn(database)], [1000, ['a', 'b']]);
+  });
+
+  test('statements that have used up a turn of the event loop wait for the next', async () => {
+    const turns = new Turns();
+    const events: string[] = [];
+    const slow = (): string[] => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+      events.push('statement');
+      return events;
+    };
+    const application = pause(0).then(() => events.push('application'));
+    await Promise.all([turns.run(slow), turns.run(slow), application]);
+    assert.deepEqual(events, ['statement', 'application', 'statement']);
+  });
+
+  test('a result that is too large fails its statement, and a write with it', async (t) => {
+    const { url, client, database } = await serveAlone(t, { responseBytesMax: 10_000 });
+    await assert.rejects(client.execute(ENDLESS.replace('count(*)', 'i')), { code: 'RESPONSE_TOO_LARGE' });
+    await assert.rejects(client.execute('SELECT length(randomblob(20000))'), { code: 'SQLITE_TOOBIG' });
+    const write = "INSERT INTO item (text) VALUES ('a'), ('b') RETURNING zeroblob(6000)";
+    const reply = await pipeline(url, [write, 'BEGIN', write, 'COMMIT']);
+    assert.deepEqual(codesOf(reply), ['RESPONSE_TOO_LARGE', 'OK', 'RESPONSE_TOO_LARGE', 'TRANSACTION_ABORTED']);
+    assert.deepEqual(await textsIn(database), []);
+    assert.equal(database.prepare('SELECT length(randomblob(20000))').pluck().get(), 20_000);
+  });
+
+  test('rejects a statement limit that could cause an election, and other invalid options', async (t) => {
+    await assert.rejects(serveAlone(t, { statementLimitMs: 60_001, baseUrl: 'node-1' }), /statementLimitMs.*baseUrl/s);
+    await assert.rejects(serveAlone(t, { idleLimitMs: 0 }), TypeError);
+    const { url } = await serveAlone(t);
+    await assert.rejects(serveAlone(t, { address: new URL(url).host }), { code: 'CONFIG' });
+  });
+});

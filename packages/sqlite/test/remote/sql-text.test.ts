@@ -1,0 +1,48 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { parseStatement, splitScript, withTable } from '../../src/remote/sql-text.ts';
+
+test('splits at semicolons, except in strings, names, comments and triggers', () => {
+  const trigger = 'CREATE TEMP TRIGGER t AFTER INSERT ON a BEGIN SELECT CASE 1 WHEN 1 THEN 2 END; DELETE FROM b; END;';
+  const statements = [`SELECT ';''', ";", [;], \`;\` /* ; */ -- ;\n;`, trigger, 'END;'];
+  assert.deepEqual(splitScript(`;; -- first\n${statements.join(' ')} /* c */ SELECT 'open;`).statements, statements);
+  assert.deepEqual(splitScript("SELECT 1; /* c */ SELECT 'a;"), {
+    statements: ['SELECT 1;'],
+    end: 9,
+    rest: "SELECT 'a;",
+  });
+  assert.deepEqual(splitScript('SELECT 1; /* a; '), { statements: ['SELECT 1;'], end: 9, rest: '' });
+});
+
+test('tells reads from writes, and treats what it does not know as a write', () => {
+  const expected = {
+    read: ['/* insert */ SELECT 1', "WITH a AS (SELECT 1) SELECT replace('a', 'b', 'c')", 'EXPLAIN DELETE FROM a'],
+    change: ['\ufeffinsert INTO a VALUES (1)', 'WITH a (b) AS (SELECT (1)) DELETE FROM c', 'REPLACE INTO a VALUES (1)'],
+    write: ['CREATE TABLE a (b)', 'PRAGMA main."user_version" = 3', 'PRAGMA incremental_vacuum', 'VACUUM', 'unknown'],
+    begin: ['BEGIN', 'begin /* c */ immediate transaction;', 'BEGIN TRANSACTION READONLY'],
+    commit: ['COMMIT;', 'END TRANSACTION'],
+    rollback: ['ROLLBACK'],
+    'foreign-keys': ['PRAGMA foreign_keys=OFF;', "pragma foreign_keys('on')", 'PRAGMA foreign_keys'],
+  };
+  for (const [type, texts] of Object.entries(expected)) {
+    for (const text of texts) {
+      assert.equal(parseStatement(text).command.type, type, text);
+    }
+  }
+  assert.equal(parseStatement('ROLLBACK TO a').command.type, 'read');
+  assert.equal(parseStatement('COMMIT; DELETE FROM a').command.type, 'write');
+});
+
+test('numbers parameters as SQLite does', () => {
+  const { text, parameters, slots } = parseStatement("SELECT ?, :a, ?4, $b, :a, '?', a$c, ?1");
+  assert.equal(text, "SELECT ? , ? , ? , ? , ? , '?', a$c, ? ");
+  assert.deepEqual(parameters, ['?1', ':a', null, '?4', '$b']);
+  assert.deepEqual(slots, [0, 1, 3, 4, 1, 0]);
+  assert.throws(() => parseStatement('SELECT ?99999'), RangeError);
+});
+
+test('adds a common table expression to a query', () => {
+  assert.equal(withTable('-- c\nSELECT 1', 'x AS (y)'), 'WITH x AS (y) SELECT 1');
+  assert.equal(withTable('WITH RECURSIVE a AS (b) SELECT 1', 'x AS (y)'), 'WITH RECURSIVE x AS (y), a AS (b) SELECT 1');
+  assert.equal(withTable('PRAGMA table_info(a)', 'x AS (y)'), 'PRAGMA table_info(a)');
+});
