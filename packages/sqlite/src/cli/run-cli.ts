@@ -6,6 +6,7 @@ import { Command, CommanderError } from 'commander';
 import { isError } from 'zlayer-consensus/internal';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
+import { runShell, type ShellOptions } from '../shell/shell.ts';
 
 type ExitCode = 0 | 1 | 2;
 type Print = (line: string) => void;
@@ -14,7 +15,7 @@ const HELP_FOOTER = `
 A database is the data directory of a node, which may be running, or a backup file.
 Exit codes: 0 on success, 1 if corruption or a difference was found, 2 if the command failed.`;
 
-/** Runs one command and resolves with its exit code. All output, including errors, goes to `print`. */
+/** Runs one command and resolves with its exit code. All output goes to `print`, except the errors of `sql`. */
 export async function runCli(args: readonly string[], print: Print): Promise<ExitCode> {
   let exitCode: ExitCode = 0;
   const program = createProgram(print, (code) => {
@@ -36,7 +37,7 @@ export async function runCli(args: readonly string[], print: Print): Promise<Exi
 function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Command {
   const write = (text: string): void => print(text.trimEnd());
   const program = new Command('zlayer-sqlite')
-    .description('Checks, compares, backs up and restores replicated SQLite databases.')
+    .description('Queries, checks, compares, backs up and restores replicated SQLite databases.')
     .addHelpText('afterAll', HELP_FOOTER)
     .configureOutput({ writeOut: write, writeErr: write })
     .exitOverride();
@@ -64,6 +65,14 @@ function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Com
       await restoreFile(path, to);
       print(`restored ${path} to ${to}`);
     });
+  program
+    .command('sql <urls> [script]')
+    .description('run SQL on a node with the option `remote`: the script, standard input, or an interactive shell')
+    .option('--token-file <file>', 'a file with a token on its first line')
+    .option('--json', 'print the rows of each statement as one line of JSON')
+    .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) =>
+      setExitCode((await runShell({ ...options, urls: urls.split(','), script, print })) ? 0 : 2),
+    );
   return program;
 }
 

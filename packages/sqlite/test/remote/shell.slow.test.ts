@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { PassThrough, Readable } from 'node:stream';
+import { test } from 'node:test';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { runCli } from '../../src/cli/run-cli.ts';
+import { sql } from '../../src/index.ts';
+import { ShellClient } from '../../src/shell/client.ts';
+import { runShell, type ShellOptions } from '../../src/shell/shell.ts';
+import { newPath } from '../support/replica.ts';
+import { serveAlone, textsIn } from './support.ts';
+
+const DUMP = `PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+CREATE TABLE zlayer_position (id INTEGER PRIMARY KEY);
+INSERT INTO zlayer_position VALUES(0);
+CREATE TABLE child (parent REFERENCES parent, note);
+INSERT INTO child VALUES(1,'ä;
+''b'); /* a comment; over the end of a chunk */
+CREATE TABLE parent (id INTEGER PRIMARY KEY);
+INSERT INTO parent VALUES(1);
+CREATE TRIGGER t AFTER INSERT ON parent BEGIN DELETE FROM child; END;
+COMMIT;
+`;
+
+async function run(url: string, stdin: Readable, options: Partial<ShellOptions> = {}) {
+  const [lines, stdout, stderr] = [[] as string[], new PassThrough().resume(), new PassThrough()];
+  const print = (line: string): number => lines.push(line);
+  const isOk = await runShell({ urls: [url], print, ...options }, { stdin, stdout, stderr });
+  return { isOk, output: lines.join('\n'), errors: String(stderr.read() ?? '') };
+}
+
+/** Yields single bytes, so that every token and character is cut somewhere. */
+const piped = (text: string): Readable => Readable.from([...Buffer.from(text)].map((byte) => Buffer.of(byte)));
+
+test('prints tables and JSON, from the first node that accepts a connection', async (t) => {
+  const token = 'the-secret-token-of-a-reader';
+  const { url } = await serveAlone(t, {}, { authToken: `${token}-2`, credentials: { a: { role: 'read', token } } });
+  const [[down], tokenFile] = [await freeAddresses(1), `${newPath(t)}-token`];
+  writeFileSync(tokenFile, `${token}\n`);
+  const query = "SELECT 9007199254740993 AS n, '日本' || char(27) AS t, x'00ff' AS t UNION ALL SELECT 1.5, 'a', NULL";
+  const lines: string[] = [];
+  for (const flags of [[], ['--json']]) {
+    const args = ['sql', `${down},${url}`, query, '--token-file', tokenFile, ...flags];
+    assert.equal(await runCli(args, (text) => lines.push(...text.split('\n'))), 0);
+  }
+  assert.deepEqual(lines, [
+    ' n                | t        | t',
+    '------------------+----------+---------',
+    " 9007199254740993 | 日本\\x1b | x'00ff'",
+    '              1.5 | a        | NULL',
+    '(2 rows)',
+    '[{"n":9007199254740993,"t":"日本\\u001b","t:1":{"base64":"AP8="}},{"n":1.5,"t":"a","t:1":null}]',
+  ]);
+  assert.match((await run(url, piped('SELECT 1'))).errors, /--token-file \(UNAUTHENTICATED\)/);
+});
+
+test('loads a dump completely or not at all', async (t) => {
+  const { url, database } = await serveAlone(t);
+  for (const [text, error] of [
+    [DUMP.replace('COMMIT;', ''), /may be truncated/],
+    [DUMP.slice(0, DUMP.indexOf('ä')), /unrecognized token/],
+    [DUMP.replace('parent VALUES', 'missing VALUES'), /no such table.*\n {2}in: INSERT INTO missing/],
+    [DUMP.replace('parent VALUES(1)', 'parent VALUES(2)'), /reference missing rows/],
+  ] as const) {
+    const { isOk, errors } = await run(url, piped(text));
+    assert.match(errors, error);
+    assert.deepEqual([isOk, database.all(sql`SELECT 1 FROM sqlite_schema WHERE name = 'child'`)], [false, []]);
+  }
+  const errors = 'skipping the internal table zlayer_position\n';
+  assert.deepEqual(await run(url, piped(DUMP)), { isOk: true, output: '', errors });
+  assert.deepEqual(database.all(sql`SELECT * FROM child`), [{ parent: 1, note: "ä;\n'b" }]);
+});
+
+test('in a terminal, continues after an error, and keeps a private history', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const historyFile = `${newPath(t)}-history`;
+  const type = (keys: string) => run(url, Object.assign(Readable.from([keys]), { isTTY: true }), { historyFile });
+  const first = await type("nonsense;\rSELECT\x03.schema item\rINSERT INTO item (text)\rVALUES ('a');\r");
+  assert.match(first.errors, /^error: near "nonsense": syntax error \(SQLITE_ERROR\)\n$/);
+  assert.deepEqual(first.output.split('\n').slice(1), [
+    'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT);',
+    '(1 row changed)',
+  ]);
+  // The arrow key recalls the lines of the previous run.
+  await type('\x1b[A\x1b[A\r\x1b[A\x1b[A\r.quit\rDELETE FROM item;\r');
+  assert.deepEqual(await textsIn(database), ['a', 'a']);
+  assert.match(readFileSync(historyFile, 'utf8'), /^nonsense;\n\.schema item\n/);
+  assert.equal(statSync(historyFile).mode & 0o777, 0o600);
+});
+
+test('does not commit the rest of a transaction that has expired', async (t) => {
+  const { url, database } = await serveAlone(t, { idleLimitMs: 20 });
+  const client = new ShellClient([url], null);
+  await client.run(['BEGIN']);
+  await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+  const codes: unknown[] = [];
+  for (const statement of ['DELETE FROM item', 'DELETE FROM item', 'ROLLBACK', 'SELECT 1']) {
+    codes.push((await client.run([statement])).error?.code);
+  }
+  assert.deepEqual(codes, ['STREAM_EXPIRED', 'TRANSACTION_ABORTED', undefined, undefined]);
+  assert.deepEqual(await textsIn(database), ['a']);
+});
