@@ -1,10 +1,10 @@
 /** The option `remote` of `openDatabase`. */
 import { type CommonNodeOptions, ConfigError, resolveConfig } from 'zlayer-consensus';
-import { checkOptions, type OptionRules, POSITIVE, required, STRING, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/internal';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import type { NodeThread } from '../thread/start-node.ts';
 
-/** Serves SQL over Hrana, the HTTP protocol of libSQL, with the node's `credentials` and `tls`. */
+/** Serves SQL over Hrana, the HTTP protocol of libSQL, with the node's `credentials`, `authorize` and `tls`. */
 export interface RemoteOptions {
   /** The `host:port` to listen on. With a host name, the node listens on all interfaces. */
   readonly address: string;
@@ -14,13 +14,8 @@ export interface RemoteOptions {
    */
   readonly baseUrl?: string | undefined;
   /**
-   * Restricts statements that the caller's role allows. The call has the method `sql`, the role `read` or `write`, and
-   * the text of the statement as its argument. Default: the node's `authorize`.
-   */
-  readonly authorize?: CommonNodeOptions['authorize'];
-  /**
    * A statement is stopped after this many milliseconds. Until then it blocks the application's event loop. Default:
-   * 2000. With the node's `listen` or `authorize`, the default and maximum are a quarter of `electionTimeoutMinMs`.
+   * 2000. With the node's `listen`, the default and maximum are a quarter of `electionTimeoutMinMs`.
    */
   readonly statementLimitMs?: number | undefined;
   /** A transaction is rolled back if its client sends nothing for this many milliseconds. Default: 5000. */
@@ -35,7 +30,7 @@ export interface RemoteOptions {
   readonly streamsMax?: number | undefined;
 }
 
-type Limit = Exclude<keyof RemoteOptions, 'address' | 'baseUrl' | 'authorize'>;
+type Limit = Exclude<keyof RemoteOptions, 'address' | 'baseUrl'>;
 
 /** Validated `RemoteOptions`, with their defaults. */
 export type RemoteConfig = Omit<RemoteOptions, Limit> & { readonly [Name in Limit]: number };
@@ -47,7 +42,6 @@ const BODY_BYTES_MAX = 80 * MIB;
 const RULES: OptionRules<RemoteOptions> = {
   address: required(STRING),
   baseUrl: STRING,
-  authorize: SYNC_FUNCTION,
   statementLimitMs: POSITIVE,
   idleLimitMs: POSITIVE,
   transactionLimitMs: POSITIVE,
@@ -64,7 +58,6 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     thread === 'worker' ? LIMIT_MAX_MS : Math.ceil(resolveConfig(node.config).electionTimeoutMinMs / 4);
   const config: RemoteConfig = {
     ...options,
-    authorize: options.authorize ?? node.authorize,
     statementLimitMs: options.statementLimitMs ?? Math.min(2000, statementMaxMs),
     idleLimitMs: options.idleLimitMs ?? 5000,
     transactionLimitMs: options.transactionLimitMs ?? 60_000,
@@ -76,7 +69,7 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     config[name] > max
       ? [{ field: `remote.${name}`, value: config[name], rule: `must be at most ${max}${reason}` }]
       : [];
-  const sharing = thread === 'worker' ? '' : ", because `listen` and `authorize` put Raft on the application's thread";
+  const sharing = thread === 'worker' ? '' : ", because `listen` puts Raft on the application's thread";
   const hasValidUrl = config.baseUrl === undefined || /^https?:$/.test(URL.parse(config.baseUrl)?.protocol ?? '');
   const isOpen = node.tls !== undefined && (node.authToken ?? node.credentials) === undefined;
   const problems = [

@@ -90,7 +90,7 @@ class RemoteService {
   #runningCount = 0;
 
   constructor(backend: Backend, node: CommonNodeOptions, server: Server) {
-    const { address, baseUrl, authorize } = backend.config;
+    const { address, baseUrl } = backend.config;
     const hosts = [parseAddress(address)?.host, URL.parse(baseUrl ?? '')?.hostname];
     this.#config = backend.config;
     this.#server = server;
@@ -98,7 +98,7 @@ class RemoteService {
     this.#access = resolveAccess({
       ...(node.authToken !== undefined && { authToken: node.authToken }),
       ...(node.credentials !== undefined && { credentials: node.credentials }),
-      authorize,
+      authorize: node.authorize,
       allowedHosts: hosts.filter((host) => host !== undefined),
     });
     const logger = guardLogger(node.logger ?? consoleLogger);

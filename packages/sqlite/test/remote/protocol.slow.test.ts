@@ -8,10 +8,22 @@ import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
 import { sql } from '../../src/index.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
 import { pause } from '../../src/system/pause.ts';
+import type { TestOptions } from '../support/databases.ts';
 import { codesOf, ENDLESS, pipeline, post, serveAlone, textsIn } from './support.ts';
 
 const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
 const CLOSE = { type: 'close' };
+const token = 'the-secret-token-of-the-nodes';
+
+/** Returns options for a node, and a promise that resolves when its first remote statement is authorized. */
+function observeArrival(): { readonly isWaiting: Promise<void>; readonly options: TestOptions } {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const authorize = (): boolean => {
+    resolve();
+    return true;
+  };
+  return { isWaiting: promise, options: { authToken: token, authorize } };
+}
 
 describe('@libsql/client', () => {
   test('binds and reads every type, and reports changes and errors', async (t) => {
@@ -172,13 +184,10 @@ describe('the protocol', () => {
   });
 
   test('stops listening when the database is closed, and tells a waiting writer', async (t) => {
-    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
-    const authorize = (_: unknown, { argument }: { argument?: unknown }): boolean => {
-      return argument !== insert('lost') || resolve() === undefined;
-    };
-    const { url, database } = await serveAlone(t, { authorize });
+    const { isWaiting, options } = observeArrival();
+    const { url, database } = await serveAlone(t, {}, options);
     await database.begin({ limitMs: 600_000 });
-    const waiting = pipeline(url, [insert('lost')]);
+    const waiting = pipeline(url, [insert('lost')], { token });
     await isWaiting;
     await database.close();
     assert.deepEqual(codesOf(await waiting), ['STOPPED']);
@@ -196,10 +205,10 @@ describe('limits', () => {
   });
 
   test('a client that disconnects while it waits for BEGIN does not keep the write lease', async (t) => {
-    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
-    const { url, database } = await serveAlone(t, { authorize: () => resolve() === undefined });
+    const { isWaiting, options } = observeArrival();
+    const { url, database } = await serveAlone(t, {}, options);
     const blocker = await database.begin({ limitMs: 600_000 });
-    const sent = request(`${url}/v2/pipeline`, { method: 'POST' });
+    const sent = request(`${url}/v2/pipeline`, { method: 'POST', headers: { authorization: `Bearer ${token}` } });
     sent.end(JSON.stringify({ requests: [{ type: 'execute', stmt: { sql: 'BEGIN IMMEDIATE' } }] }));
     await isWaiting;
     // The server closes its side in response, which shows that it has noticed.
@@ -220,21 +229,21 @@ describe('limits', () => {
   });
 
   test('a running statement is stopped, once, without harm to the writes in its batch', async (t) => {
-    const { promise: isWaiting, resolve } = Promise.withResolvers<void>();
+    const { isWaiting, options } = observeArrival();
     let startCount = 0;
-    const limits = { statementLimitMs: 20, authorize: () => resolve() === undefined };
-    const { url, database } = await serveAlone(t, limits, { functions: { start: () => ++startCount } });
+    const limits = { statementLimitMs: 20 };
+    const { url, database } = await serveAlone(t, limits, { ...options, functions: { start: () => ++startCount } });
     const endlessWrite = `INSERT INTO item (text) SELECT start() UNION ALL SELECT * FROM (${ENDLESS})`;
     const blocker = await database.begin({ limitMs: 600_000 });
     const before = database.run(sql`INSERT INTO item (text) VALUES ('a')`);
-    const stopped = pipeline(url, [endlessWrite]);
+    const stopped = pipeline(url, [endlessWrite], { token });
     await isWaiting;
     const behind = database.run(sql`INSERT INTO item (text) VALUES ('b')`);
     blocker.rollBack();
     await Promise.all([before, behind]);
     assert.deepEqual(codesOf(await stopped), ['STATEMENT_TIMEOUT']);
     assert.ok(startCount <= 1);
-    const reply = await pipeline(url, [ENDLESS, 'BEGIN', endlessWrite, insert('lost'), 'ROLLBACK']);
+    const reply = await pipeline(url, [ENDLESS, 'BEGIN', endlessWrite, insert('lost'), 'ROLLBACK'], { token });
     assert.deepEqual(codesOf(reply), ['STATEMENT_TIMEOUT', 'OK', 'STATEMENT_TIMEOUT', 'TRANSACTION_ABORTED', 'OK']);
     // The application's own statements have no limit, although the last one has expired.
     const long = database.prepare(ENDLESS.replace('FROM n)', 'FROM n LIMIT 1000)')).pluck();
