@@ -5,7 +5,7 @@
 
 /** White space or a comment; or, in the group, a string, a quoted name, a parameter, a word or any other character. */
 const TOKEN =
-  /[ \t\n\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|('[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[:@#]?[\w$\u0080-\uffff]+|[\s\S])/g;
+  /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|('[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[:@#]?[\w$\u0080-\uffff]+|[\s\S])/g;
 const PARAMETER = /^(?:\?|[:@#$].)/;
 const QUOTES = /^['"`[]|['"`\]]$/g;
 /** The longest name that is compared with anything. */
@@ -21,7 +21,9 @@ const END = /^(commit|end|rollback)(?: transaction)?$/;
 const FOREIGN_KEYS = /^pragma (?:main \. )?foreign_keys(?: [=(] (?:(on|1|true|yes)|(off|0|false|no))(?: \))?)?$/;
 const WRITING_PRAGMA = /^pragma (?:\S+ \. )?(?:(?:user_version|application_id) [=(]|incremental_vacuum)/;
 const READ = /^(?:select|values|explain|pragma|savepoint|release|rollback)\b/;
-const CHANGE = /^(?:insert|update|delete|replace)$/;
+const CHANGE = /^(?:insert|update|delete|replace|with)\b/;
+/** Every INSERT, REPLACE, UPDATE and DELETE has one of these reserved words, and no query does. */
+const CHANGE_WORD = /^(?:into|update|delete)$/;
 
 /** `change` is INSERT, UPDATE or DELETE, and `write` is any other statement that may write. */
 export type Command =
@@ -89,7 +91,7 @@ export function parseStatement(original: string): ParsedStatement {
   const head: string[] = [];
   const names = new Set<string>();
   const parameters = new Parameters();
-  let [text, copied, depth, hasChange, previous] = ['', 0, 0, false, ''];
+  let [text, copied, hasChangeWord] = ['', 0, false];
   for (const token of tokensOf(original)) {
     const word = token.text.length <= NAME_LENGTH_MAX ? token.text.toLowerCase() : '';
     const name = word.replace(QUOTES, '');
@@ -102,14 +104,11 @@ export function parseStatement(original: string): ParsedStatement {
     if (word !== ';' && head.length < HEAD_TOKENS) {
       head.push(name);
     }
-    // After WITH, the statement proper follows a closing parenthesis.
-    hasChange ||= depth === 0 && CHANGE.test(word) && (head.length === 1 || (head[0] === 'with' && previous === ')'));
-    depth += Number(word === '(') - Number(word === ')');
+    hasChangeWord ||= CHANGE_WORD.test(word);
     names.add(name);
-    previous = word;
   }
   return {
-    command: hasChange ? { type: 'change' } : commandOf(head.join(' ')),
+    command: hasChangeWord && CHANGE.test(head[0] ?? '') ? { type: 'change' } : commandOf(head.join(' ')),
     text: text + original.slice(copied),
     parameters: parameters.names,
     slots: parameters.slots,

@@ -131,7 +131,7 @@ test('no caller reaches files, native code, its own limits, or the internal tabl
     'SELECT "ZLAYER_LIMIT"(0, 0)',
     'DELETE FROM zlayer_migration',
     "UPDATE main.'zlayer_migration' SET text = ''",
-    'WITH a AS (SELECT 1) DELETE FROM \ufeff[zlayer_migration]',
+    'WITH a AS (SELECT 1) \vDELETE FROM \ufeff[zlayer_migration]',
     'DROP TABLE `zlayer_position`',
     'CREATE TRIGGER t AFTER INSERT ON item BEGIN DELETE FROM zlayer_migration; END',
     'ALTER TABLE item RENAME TO zlayer_done',
