@@ -19,7 +19,10 @@ const database = new DatabaseSync('db');
 const slow = (name) =>
   database.exec(`WITH RECURSIVE n (i) AS (SELECT started() UNION ALL SELECT i + 1 FROM n LIMIT 5000000)
     INSERT INTO finished SELECT '${name}' FROM (SELECT count(*) FROM n)`);
-database.function('started', () => parentPort?.postMessage('started') ?? 1);
+database.function('started', () => {
+  parentPort?.postMessage('started');
+  return 1;
+});
 if (isMainThread) {
   database.exec('CREATE TABLE finished (name)');
   try {
