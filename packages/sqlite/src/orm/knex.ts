@@ -5,9 +5,12 @@
  * const db = knex(knexConfig(database));
  * ```
  */
-import { createRequire } from 'node:module';
 import { types } from 'node:util';
 import type { Knex } from 'knex';
+// @ts-expect-error Knex has no types for its dialects.
+import UntypedDialect from 'knex/lib/dialects/better-sqlite3/index.js';
+// @ts-expect-error As above.
+import UntypedTransaction from 'knex/lib/dialects/sqlite3/execution/sqlite-transaction.js';
 import type { Database } from '../database/database.ts';
 import { toSql } from '../sql/sql.ts';
 import {
@@ -28,12 +31,8 @@ interface KnexTransaction {
   query(connection: unknown, text: string): unknown;
 }
 
-// Knex has no types for its dialects.
-const require = createRequire(import.meta.url);
-const Dialect: typeof Knex.Client = require('knex/lib/dialects/better-sqlite3');
-const DialectTransaction: new (
-  ...parts: unknown[]
-) => KnexTransaction = require('knex/lib/dialects/sqlite3/execution/sqlite-transaction');
+const Dialect: typeof Knex.Client = UntypedDialect;
+const DialectTransaction: new (...parts: unknown[]) => KnexTransaction = UntypedTransaction;
 
 /** The fields of Knex's query object that this client uses. */
 interface KnexQuery {
