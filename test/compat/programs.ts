@@ -1,0 +1,214 @@
+/** Checks with programs that write once and print the result: the README, runtimes, compilers, bundlers and test runners. */
+import assert from 'node:assert/strict';
+import { cpSync, existsSync, globSync, renameSync, rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import library from '../../packages/consensus/package.json' with { type: 'json' };
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { findCodeBlocks, findLinks, readRepositoryFile } from '../docs/markdown.ts';
+import { documentedCommand, type Project } from './project.ts';
+
+const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));
+const IDS = [1, 2, 3];
+
+/** The functions of fixtures/writes.mjs, and the package that each uses. */
+const WRITERS = { library: 'zlayer-consensus', sqlite: 'zlayer-sqlite', coordination: 'zlayer-coordination' };
+type Writer = keyof typeof WRITERS;
+const ALL_WRITERS: readonly Writer[] = ['library', 'sqlite', 'coordination'];
+
+async function freeAddress(): Promise<string> {
+  return (await freeAddresses(1)).join();
+}
+
+/** Runs `command ADDRESS` until it prints the expected count, and kills it. Returns its output. */
+async function expectCount(project: Project, command: string, address: string, count: number): Promise<string> {
+  const program = project.start(`${command} ${address}`);
+  assert.equal(await program.printed(/^count: (\d+)\n/m), String(count), program.output);
+  await program.kill();
+  return program.output;
+}
+
+async function countsAcrossKill(project: Project, command: string): Promise<void> {
+  const address = await freeAddress();
+  await expectCount(project, command, address, 1);
+  await expectCount(project, command, address, 2);
+}
+
+/** Writes `app.mjs`, which imports only the writer's package. It has no top-level `await`, which CommonJS lacks. */
+function writeApp(project: Project, writer: Writer): void {
+  project.addFixtures('writes.mjs');
+  const lines = [
+    `import * as exported from '${WRITERS[writer]}';`,
+    `import { ${writer} as write } from './writes.mjs';`,
+    `write(exported, 'data/${writer}', process.argv[2]).then(({ count }) => console.log('count: ' + count));`,
+  ];
+  project.write('app.mjs', lines.join('\n'));
+}
+
+export async function runWriters(project: Project, runtime: string): Promise<void> {
+  for (const writer of ALL_WRITERS) {
+    writeApp(project, writer);
+    await countsAcrossKill(project, `${runtime} app.mjs`);
+  }
+}
+
+/** Runs three nodes of the README's program twice. Only the leading digits of its ports are changed. */
+export async function runReadmeProgram(project: Project, runtime: string): Promise<void> {
+  const readme = readRepositoryFile('README.md');
+  const [, file = ''] = /Save this as `(.+?)`/.exec(readme) ?? [];
+  const program = findCodeBlocks(readme).find(({ language }) => language === 'ts')?.code ?? '';
+  project.write(file, program.replaceAll('127.0.0.1:900', await freeAddressPrefix()));
+  for (const counts of [IDS, IDS.map((id) => id + IDS.length)]) {
+    const nodes = IDS.map((id) => project.start(`${runtime} ${file} ${id}`));
+    const printed = await Promise.all(nodes.map((node) => node.printed(/^visits of \/home: (\d+)\n/m)));
+    await Promise.all(nodes.map((node) => node.printed(/^read on node \d \d\n/m)));
+    await Promise.all(nodes.map((node) => node.kill()));
+    assert.deepEqual(printed.map(Number).toSorted(), counts);
+  }
+}
+
+/** Returns a text that becomes a free address when any of `IDS` is appended. */
+async function freeAddressPrefix(): Promise<string> {
+  for (;;) {
+    const addresses = await freeAddresses(12);
+    const prefixes = addresses.map((address) => address.slice(0, -1));
+    const prefix = prefixes.find((candidate) => IDS.every((id) => addresses.includes(`${candidate}${id}`)));
+    if (prefix !== undefined) {
+      return prefix;
+    }
+  }
+}
+
+export async function checkReadme(project: Project): Promise<void> {
+  await project.installAsIn('README.md');
+  await runReadmeProgram(project, 'node');
+
+  const entryPoints = Object.keys(library.exports).filter((path) => path !== './package.json');
+  project.write('entry-points.mts', entryPoints.map((path) => `import '${join(library.name, path)}';`).join('\n'));
+  const asReadmeSays = `--module nodenext --types node --typeRoots ${MODULES}@types`;
+  const strict = '--strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --erasableSyntaxOnly';
+  await project.run(`node ${MODULES}typescript/bin/tsc --noEmit --skipDefaultLibCheck ${asReadmeSays} ${strict} *.mts`);
+
+  const installed = join('node_modules', library.name);
+  const documents = globSync([`${installed}/*.md`, `${installed}/docs/**/*.md`], { cwd: project.folder });
+  assert.ok(documents.includes(join(installed, 'docs/operations/running.md')));
+  const broken = documents.flatMap((path) => {
+    const links = findLinks(project.read(path)).filter((link) => !/^(#|https?:)/.test(link));
+    const targets = links.map((link) => join(dirname(path), link.replace(/#.*/, '')));
+    return targets.filter((target) => !existsSync(join(project.folder, target))).map((target) => `${path}: ${target}`);
+  });
+  assert.deepEqual(broken, []);
+}
+
+/** Compiles a CommonJS program with each of the commands, and runs it on the same data. */
+export async function checkCommonJs(project: Project, compilers: readonly string[]): Promise<void> {
+  project.write('app.ts', readRepositoryFile('test/compat/fixtures/common-js.ts.txt'));
+  const address = await freeAddress();
+  for (const [position, compiler] of compilers.entries()) {
+    await project.run(`node node_modules/${compiler} --strict --target es2022 --types node app.ts`);
+    assert.match(project.read('app.js'), /require\("zlayer-consensus"\)/);
+    await expectCount(project, 'node app.js', address, position + 1);
+  }
+}
+
+/** Bundles a program for each package, and runs it without `node_modules`, except for the `lmdb` package. */
+export async function checkBundler(project: Project, command: string, bundle: string): Promise<void> {
+  const at = (path: string): string => join(project.folder, path);
+  rmSync(at('data'), { recursive: true, force: true });
+  for (const writer of ALL_WRITERS) {
+    writeApp(project, writer);
+    await project.run(command);
+    renameSync(at('node_modules'), at('hidden'));
+    if (writer === 'coordination') {
+      const withoutLmdb = project.start(`node ${bundle} ${await freeAddress()}`);
+      assert.equal(await withoutLmdb.exit, 1);
+      assert.match(withoutLmdb.output, /cannot load the package lmdb/);
+      const filter = (path: string): boolean => !/hidden\/(zlayer-|\.bin|@?esbuild|@vercel)/.test(path);
+      cpSync(at('hidden'), at('node_modules'), { recursive: true, filter });
+    }
+    await countsAcrossKill(project, `node ${bundle}`);
+    rmSync(at('node_modules'), { recursive: true, force: true });
+    renameSync(at('hidden'), at('node_modules'));
+  }
+}
+
+export async function checkEsbuild(project: Project): Promise<void> {
+  const command = documentedCommand('esbuild');
+  await checkBundler(project, command, 'dist/app.mjs');
+  await checkBundler(project, command.replace('=esm', '=cjs').replace('dist/app.mjs', 'dist/app.cjs'), 'dist/app.cjs');
+}
+
+/** Runs the guide's test and fixtures/nodes.test.js with each of the commands, which must enable fake timers. */
+async function runTests(project: Project, commands: readonly string[]): Promise<void> {
+  for (const [position, command] of commands.entries()) {
+    const env = { ADDRESS: await freeAddress(), DATA: `data/${position}` };
+    assert.match(await project.run(command, env), /Tests:? +4 passed/);
+  }
+}
+
+export async function checkJest(project: Project): Promise<void> {
+  project.addRecipes('visits.test.js');
+  project.addFixtures('writes.mjs', 'nodes.test.js');
+  const command = `${documentedCommand('npx jest')} --runInBand --no-cache`;
+  const jest = { fakeTimers: { enableGlobally: true }, testTimeout: 120_000 };
+  project.write('package.json', JSON.stringify({ type: 'module', jest }));
+  await runTests(project, [command]);
+
+  rmSync(join(project.folder, 'data'), { recursive: true });
+  project.write('package.json', JSON.stringify({ type: 'commonjs', jest }));
+  for (const name of ['visits.test.js', 'nodes.test.js']) {
+    project.write(
+      name,
+      project.read(name).replaceAll(/^import (?:\* as )?(.+) from (.+);/gm, 'const $1 = require($2);'),
+    );
+  }
+  await runTests(project, [command]);
+}
+
+export async function checkVitest(project: Project): Promise<void> {
+  project.addRecipes('visits.test.js');
+  project.addFixtures('writes.mjs', 'nodes.test.js');
+  project.write('fake-timers.js', 'vi.useFakeTimers();');
+  project.write(
+    'vitest.config.mjs',
+    "export default { test: { setupFiles: 'fake-timers.js', testTimeout: 120_000 } };",
+  );
+  const pools = ['forks', 'threads', 'vmForks', 'vmThreads'];
+  await runTests(
+    project,
+    pools.map((pool) => `${documentedCommand('vitest')} --pool=${pool}`),
+  );
+}
+
+export async function checkLoggers(project: Project): Promise<void> {
+  project.addFixtures('loggers.mjs');
+  const address = await freeAddress();
+  const lines = {
+    console: /^node 1 .*leader.* \{\s[^}]*nodeId: 1/m,
+    pino: /^(?=.*"msg":"node 1 [^"]*leader).*"nodeId":1/m,
+    winston: /^(?=.*"message":"node 1 [^"]*leader).*"nodeId":1/m,
+  };
+  for (const [position, [logger, line]] of Object.entries(lines).entries()) {
+    const program = project.start(`node loggers.mjs ${logger} ${address}`);
+    assert.equal(await program.printed(/^count: (\d+)\n/m), String(position + 1));
+    await program.printed(line);
+    await program.kill();
+  }
+}
+
+export async function checkOldNode(project: Project): Promise<void> {
+  const importOn = async (version: string, name: string): Promise<string | undefined> => {
+    const node = `node_modules/node-${version}/bin/node`;
+    const program = project.start(`${node} --input-type=module --eval "import '${name}'"`);
+    assert.equal(await program.exit, 1);
+    return /^\w*Error.*/m.exec(program.output)?.[0].replace(/(is Node.js \d+)\.\d+\.\d+$/, '$1');
+  };
+  const sentence = (name: string, needed: string, version: string): string =>
+    `Error: ${name} needs Node.js ${needed} or newer, but this is Node.js ${version}`;
+  for (const name of [library.name, `${library.name}/client`, 'zlayer-coordination']) {
+    assert.equal(await importOn('18', name), sentence(library.name, '22.12', '18'));
+    assert.equal(await importOn('20', name), sentence(library.name, '22.12', '20'));
+  }
+  assert.equal(await importOn('20', 'zlayer-consensus-testing'), sentence(library.name, '22.12', '20'));
+  assert.equal(await importOn('20', 'zlayer-sqlite'), sentence('zlayer-sqlite', '22.16', '20'));
+}

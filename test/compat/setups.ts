@@ -1,0 +1,206 @@
+/** The setups of the compatibility suite. Each is a test, and a row of the table in docs/reference/platforms.md. */
+import assert from 'node:assert/strict';
+import * as programs from './programs.ts';
+import { documentedCommand, type Project } from './project.ts';
+import * as services from './services.ts';
+
+export interface Setup {
+  readonly name: string;
+  /** What `check` does, for the table. */
+  readonly summary: string;
+  /** Runs only in `npm run compat`. */
+  readonly isHeavy?: true;
+  /** Our packages to install. */
+  readonly packages?: readonly string[];
+  /** Other packages to install, with exact versions. */
+  readonly tools?: readonly string[];
+  /** The tools whose install script may run, because it provides their executable. */
+  readonly allowedScripts?: readonly string[];
+  check(project: Project): Promise<void>;
+}
+
+const LIBRARY = ['zlayer-consensus'];
+const STORES = [...LIBRARY, 'zlayer-sqlite', 'zlayer-consensus-lmdb', 'zlayer-coordination'];
+const WITH_TESTING = [...STORES, 'zlayer-consensus-testing'];
+export const ALL_PACKAGES: readonly string[] = [...WITH_TESTING, 'zlayer-consensus-cli', 'zlayer-etcd'];
+
+const NODE_TYPES = '@types/node@22.20.5';
+const EACH_STORE = 'the library, SQLite and coordination each write';
+
+export const SETUPS: readonly Setup[] = [
+  {
+    name: '`npm init -y` and the README',
+    summary: 'three nodes write, `kill -9`, restart; the program compiles strictly',
+    check: programs.checkReadme,
+  },
+  {
+    name: 'CommonJS with TypeScript',
+    summary: '`module` is `commonjs` or `nodenext`; a client writes, `kill -9`, restart',
+    isHeavy: true,
+    packages: LIBRARY,
+    tools: [
+      'ts-5.0@npm:typescript@5.0.4',
+      'ts-5.8@npm:typescript@5.8.3',
+      'ts-6@npm:typescript@6.0.3',
+      'ts-7@npm:typescript@7.0.2',
+      '@types/node@22.12.0',
+    ],
+    check: (project) =>
+      programs.checkCommonJs(project, [
+        'ts-5.0/bin/tsc --module commonjs --skipLibCheck',
+        'ts-5.8/bin/tsc --module commonjs',
+        'ts-5.8/bin/tsc --module nodenext',
+        'ts-6/bin/tsc --module commonjs --skipLibCheck',
+        'ts-6/bin/tsc --module nodenext --skipLibCheck',
+        'ts-7/bin/tsc --module commonjs --skipLibCheck',
+        'ts-7/bin/tsc --module nodenext --skipLibCheck',
+      ]),
+  },
+  {
+    name: 'Jest',
+    summary: `ES modules and CommonJS, with fake timers: a test cluster; ${EACH_STORE} and restart`,
+    isHeavy: true,
+    packages: WITH_TESTING,
+    tools: ['jest@30.5.2'],
+    check: programs.checkJest,
+  },
+  {
+    name: 'Vitest',
+    summary: 'the same tests in the pools `forks`, `threads`, `vmForks` and `vmThreads`',
+    isHeavy: true,
+    packages: WITH_TESTING,
+    tools: ['vitest@5.1.2'],
+    check: programs.checkVitest,
+  },
+  {
+    name: 'esbuild',
+    summary: `minified, as an ES module and as CommonJS: ${EACH_STORE}, \`kill -9\`, restart`,
+    packages: STORES,
+    tools: ['esbuild@0.28.2'],
+    check: programs.checkEsbuild,
+  },
+  {
+    name: 'ncc',
+    summary: `minified: ${EACH_STORE}, \`kill -9\`, restart`,
+    isHeavy: true,
+    packages: STORES,
+    tools: ['@vercel/ncc@0.45.0'],
+    check: (project) => programs.checkBundler(project, documentedCommand('ncc'), 'dist/index.mjs'),
+  },
+  {
+    name: 'Fastify',
+    summary:
+      'three mounted nodes write, `kill -9`, restart; a stale read without a majority; graceful shutdown; logs and metrics',
+    packages: LIBRARY,
+    tools: ['fastify@5.12.8', 'prom-client@15.1.3'],
+    check: services.checkFastify,
+  },
+  {
+    name: 'NestJS',
+    summary: "as for Fastify, started in `onModuleInit`, with NestJS's logger and without metrics",
+    isHeavy: true,
+    packages: LIBRARY,
+    tools: [
+      ...['@nestjs/core@12.6.3', '@nestjs/common@12.6.3', '@nestjs/platform-express@12.6.3'],
+      ...['reflect-metadata@0.2.2', 'rxjs@7.8.2', 'typescript@6.0.3', NODE_TYPES],
+    ],
+    check: services.checkNest,
+  },
+  {
+    name: 'Next.js',
+    summary: '`next build`; the library and SQLite write in `next start` and `next dev`; `kill -9`, restart; an edit',
+    isHeavy: true,
+    packages: [...LIBRARY, 'zlayer-sqlite'],
+    tools: ['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1'],
+    check: services.checkNext,
+  },
+  {
+    name: 'Express',
+    summary: 'the example of the SQLite guide writes, `kill -9`, restart; the command-line tools run',
+    tools: ['express@5.3.0'],
+    check: services.checkExpress,
+  },
+  {
+    name: '`node:cluster`',
+    summary: 'two workers write as clients; `kill -9` of the one with the node, and the other takes over',
+    packages: LIBRARY,
+    check: services.checkCluster,
+  },
+  {
+    name: 'PM2',
+    summary: 'two workers in cluster mode write; `pm2 reload`; `kill -9` of both, restart',
+    isHeavy: true,
+    packages: LIBRARY,
+    tools: ['pm2@7.0.4'],
+    check: services.checkPm2,
+  },
+  {
+    name: 'Loggers',
+    summary: '`console`, pino and winston show messages and their fields; writes, `kill -9`, restart',
+    isHeavy: true,
+    packages: LIBRARY,
+    tools: ['pino@10.4.0', 'winston@3.19.0'],
+    check: programs.checkLoggers,
+  },
+  {
+    name: 'pnpm',
+    summary: `installs all tarballs, and none of our packages from a registry; ${EACH_STORE}, \`kill -9\`, restart`,
+    isHeavy: true,
+    tools: ['pnpm@12.30.1'],
+    allowedScripts: ['pnpm'],
+    async check(project) {
+      await project.run('mv node_modules tools');
+      project.write('package.json', '{ "private": true }');
+      await project.run(`tools/.bin/pnpm add --ignore-scripts ${project.pathsOf(ALL_PACKAGES)}`);
+      assert.doesNotMatch(project.read('pnpm-lock.yaml'), /zlayer-[\w-]+@\d/);
+      await programs.runWriters(project, 'node');
+    },
+  },
+  {
+    name: 'Bun',
+    summary: `the README's three nodes; ${EACH_STORE}, \`kill -9\`, restart`,
+    isHeavy: true,
+    packages: STORES,
+    tools: ['bun@1.5.0'],
+    allowedScripts: ['bun'],
+    check: (project) => checkRuntime(project, 'node_modules/.bin/bun'),
+  },
+  {
+    name: 'Deno',
+    summary: 'as for Bun, with `--allow-all`',
+    isHeavy: true,
+    packages: STORES,
+    tools: ['deno@2.9.6'],
+    allowedScripts: ['deno'],
+    check: (project) => checkRuntime(project, 'DENO_NO_UPDATE_CHECK=1 node_modules/.bin/deno run --allow-all'),
+  },
+  {
+    name: 'An unsupported Node.js',
+    summary: 'the import fails with one sentence',
+    isHeavy: true,
+    packages: WITH_TESTING,
+    tools: ['node-18@npm:node@18.20.8', 'node-20@npm:node@20.20.2'],
+    allowedScripts: ['node'],
+    check: programs.checkOldNode,
+  },
+];
+
+async function checkRuntime(project: Project, runtime: string): Promise<void> {
+  await programs.runReadmeProgram(project, runtime);
+  await programs.runWriters(project, runtime);
+}
+
+export const PLATFORMS_PAGE = 'docs/reference/platforms.md';
+
+/** Returns the page with the table of `SETUPS` after its marker. */
+export function withTable(page: string): string {
+  const rows = SETUPS.map(({ name, summary, isHeavy, tools = [] }) => {
+    const versions = tools.map((tool) => tool.replace(/.*@npm:/, '').replace(/(?!^)@/, ' '));
+    return `| ${name} | ${versions.join(', ')} | ${summary} | ${isHeavy === true ? '' : 'yes'} |\n`;
+  });
+  const table = `| setup | versions | what passed | in CI |\n|---|---|---|---|\n${rows.join('')}`;
+  return page.replace(
+    /(<!-- The table is generated .*\n\n)(?:(?:\|.*\n)+\n)?/,
+    (_old, marker) => `${marker}${table}\n`,
+  );
+}
