@@ -43,7 +43,8 @@ export async function runCrashPoints(firstSeed: number, points: number): Promise
     try {
       for (let point = 0; point < Math.min(left, POINTS_PER_SEED); point += 1) {
         const node = random.pick(nodes);
-        await step(random, node, log);
+        const begins = point % 10 === 0 && nodes.every(({ open }) => open === null);
+        await (begins ? leaveOpen(random, node, { nodes, log }) : step(random, node, log));
         openCount += Number(node.open !== null);
         await checkCrash(random, node, { witness, log });
       }
@@ -73,10 +74,8 @@ async function start(path: string, log: Entry[]): Promise<Node> {
 async function step(random: Random, node: Node, log: readonly Entry[]): Promise<void> {
   const { machine, path } = node;
   if (random.once(2)) {
-    const text = `CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, body);
-      REPLACE INTO item VALUES (${random.below(5)}, randomblob(${random.below(30_000)})); PRAGMA incremental_vacuum`;
-    const done = random.once(6) ? leaveOpen(node, text) : machine.transaction((writer) => writer.exec(text));
-    done.catch(assertExpected);
+    const text = randomChange(random);
+    machine.transaction((writer) => writer.exec(text)).catch(assertExpected);
   }
   if (node.open !== null && random.once(2)) {
     endOpen(node, random.once(2)).catch(assertExpected);
@@ -95,11 +94,26 @@ function assertExpected({ code }: { readonly code: string }): void {
   assert.match(code, /STOPPED|INDETERMINATE|TIMEOUT/);
 }
 
-/** The small cache makes SQLite write uncommitted pages to the WAL. */
-async function leaveOpen(node: Node, text: string): Promise<void> {
-  const open = await node.machine.openTransaction(3_600_000, {});
-  open.writer.exec(`PRAGMA cache_size = 2; ${text}; PRAGMA cache_size = 2000`);
-  node.open = open;
+function randomChange(random: Random): string {
+  return `CREATE TABLE IF NOT EXISTS item (id INTEGER PRIMARY KEY, body);
+    REPLACE INTO item VALUES (${random.below(5)}, randomblob(${random.below(30_000)})); PRAGMA incremental_vacuum`;
+}
+
+/** Applies the log on all nodes until `node` has opened a transaction, and makes a change in it. */
+async function leaveOpen(
+  random: Random,
+  node: Node,
+  { nodes, log }: { readonly nodes: readonly Node[]; readonly log: readonly Entry[] },
+): Promise<void> {
+  const opening = node.machine.openTransaction(3_600_000, {});
+  while (node.open === null) {
+    for (const each of nodes) {
+      applyEntries(each.machine, log.slice(indexOf(each)));
+    }
+    node.open = await Promise.race([opening, setImmediate(null)]);
+  }
+  // The small cache makes SQLite write uncommitted pages to the WAL.
+  node.open.writer.exec(`PRAGMA cache_size = 2; ${randomChange(random)}; PRAGMA cache_size = 2000`);
 }
 
 async function endOpen(node: Node, commits: boolean): Promise<void> {
