@@ -82,6 +82,7 @@ async function measureKeys(etcd: Etcd, count: number): Promise<void> {
   await putAll();
   await timed('Range', 'KV.Range', RANGE);
   await timed('Range, sorted by value', 'KV.Range', { ...RANGE, sortTarget: 4, sortOrder: 2 });
+  await timed('Snapshot', 'Maintenance.Snapshot', {});
   await timed('LeaseTimeToLive with keys', 'Lease.LeaseTimeToLive', { ID: 1, keys: true });
   const compare = [{ ...RANGE, result: 1, version: 0 }];
   await watched('Txn that compares, reads and deletes all keys, and a second delete, with a watch', async () => {

@@ -1,6 +1,6 @@
 /** Runs the test suites of etcd, Kubernetes and OpenStack, and kubeadm, against one server. */
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Cluster } from '../test/support/cluster.ts';
@@ -85,21 +85,22 @@ async function runGoTests(
     cwd,
     env: { ...process.env, SERVER_PROGRAM: server },
     encoding: 'utf8',
-    maxBuffer: 2 ** 28,
   } as const;
   const [pattern = '', ...subtests] = tests.split('/');
   const listed = spawnSync(command, [`-test.list=${pattern}`], options).stdout.match(/^Test\w+$/gm) ?? [];
   const outcomes: Record<string, string[]> = { PASS: [], FAIL: [], SKIP: [] };
   const log = `${command}.log`;
-  writeFileSync(log, '');
+  const descriptor = openSync(log, 'w');
   for (const name of listed.filter((each) => !excluded.includes(each))) {
     const selection = `-test.run=${[`^${name}$`, ...subtests].join('/')}`;
-    const { status, stdout, stderr } = spawnSync(command, ['-test.v', selection, ...flags], options);
-    appendFileSync(log, stdout + stderr);
-    const outcome = status === 0 ? (/^--- (SKIP): /m.exec(stdout)?.[1] ?? 'PASS') : 'FAIL';
+    const args = ['-test.v', '-test.timeout=30m', selection, ...flags];
+    const { status } = spawnSync(command, args, { ...options, stdio: ['ignore', descriptor, descriptor] });
+    const isSkipped = readFileSync(log, 'utf8').includes(`--- SKIP: ${name} `);
+    const outcome = status === 0 ? (isSkipped ? 'SKIP' : 'PASS') : 'FAIL';
     outcomes[outcome]?.push(name);
     console.log(`${outcome} ${name}`);
   }
+  closeSync(descriptor);
   const { PASS: passed = [], FAIL: failed = [], SKIP: skipped = [] } = outcomes;
   console.log(`${passed.length} passed, ${failed.length} failed, ${skipped.length} skipped; see ${log}`);
   if (passed.length === 0 || failed.some((name) => !knownFailures.includes(name))) {

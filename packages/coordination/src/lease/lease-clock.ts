@@ -56,6 +56,7 @@ interface Unloaded {
 export class LeaseClock implements LeaseTracker {
   readonly #deps: LeaseClockDeps;
   readonly #failures: FailureLog;
+  readonly #loadFailures: FailureLog;
   /** The term in which this node is the leader; otherwise `null`. */
   #term: number | null = null;
   /** When this node noticed that it leads. Every TTL restarts then, without a pass over all leases. */
@@ -73,6 +74,7 @@ export class LeaseClock implements LeaseTracker {
   constructor(deps: LeaseClockDeps) {
     this.#deps = deps;
     this.#failures = new FailureLog(deps.logger, 'revoking an expired lease');
+    this.#loadFailures = new FailureLog(deps.logger, 'loading the leases');
     deps.state.trackLeases(this);
     this.#tick();
   }
@@ -149,11 +151,12 @@ export class LeaseClock implements LeaseTracker {
       }
       const next = leases.length < KEYS_PER_STEP ? null : { after: leases.at(-1)?.lease };
       this.#unloaded = next;
+      this.#loadFailures.succeeded();
       if (next !== null) {
         timers.scheduleImmediate(() => this.#loadMore(next));
       }
     } catch (error) {
-      this.#failures.failed(error);
+      this.#loadFailures.failed(error);
       timers.setTimer(CHECK_INTERVAL_MS, () => this.#loadMore(position));
     }
   }

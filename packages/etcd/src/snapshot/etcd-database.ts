@@ -1,10 +1,11 @@
 /** Exports the current keys, leases, users and roles as an etcd database that is compacted to the current revision. */
-import type { CoordinationStateMachine } from 'zlayer-coordination';
+import { type CoordinationStateMachine, KEYS_PER_STEP } from 'zlayer-coordination';
 import type { AuthState } from '../auth/auth-state.ts';
 import { scanKeys, scanLeases } from '../kv/scan-keys.ts';
+import { nextTurn } from '../system/timers.ts';
 import { encodeMessage } from '../wire/schema.ts';
 import { authBuckets } from './auth-buckets.ts';
-import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
+import { type BoltFile, type Bucket, type BucketEntry, boltFile } from './bolt-file.ts';
 import type { BoltRow } from './bolt-reader.ts';
 
 /** etcd stores a key-value pair under its last revision and a sub-revision. */
@@ -25,7 +26,7 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
       leaseRows.set(lease, leaseRow(lease, ttlMs));
     }
   }
-  const storedKeys: StoredKey[] = [];
+  const groups = new Map<number, StoredKey[]>();
   for await (const keyValues of scanKeys(state, revision)) {
     for (const keyValue of keyValues) {
       const { key, modRevision, lease } = keyValue;
@@ -33,13 +34,15 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
         // The lease was revoked during its scan. Without it, the key would never expire.
         leaseRows.set(lease, leaseRow(lease, 1));
       }
-      storedKeys.push({ key, modRevision, valueBytes: encodeMessage('KeyValue', keyValue).byteLength });
+      const number = Math.floor(modRevision / KEYS_PER_STEP);
+      const group = groups.get(number) ?? [];
+      groups.set(number, group);
+      group.push({ key, modRevision, valueBytes: encodeMessage('KeyValue', keyValue).byteLength });
     }
   }
-  // The sort is stable, so the keys of one revision stay in key order.
-  storedKeys.sort((left, right) => left.modRevision - right.modRevision);
+  const entries = await inRevisionOrder(groups);
   const valueAt = (index: number): Uint8Array => {
-    const { key = new Uint8Array(0) } = storedKeys[index] ?? {};
+    const key = entries[index]?.stored.key ?? new Uint8Array(0);
     const [keyValue = {}] = state.range({ type: 'range', key, revision }).keyValues;
     return encodeMessage('KeyValue', keyValue);
   };
@@ -48,7 +51,7 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
     emptyBucket('alarm'),
     ...Object.entries(authBuckets(auth)).map(([name, rows]) => bucketOf(name, rows)),
     emptyBucket('cluster'),
-    { name: 'key', entries: entriesOf(storedKeys), value: valueAt },
+    { name: 'key', entries, value: valueAt },
     // The scan has sorted all but a few of them.
     bucketOf(
       'lease',
@@ -62,12 +65,23 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
   ]);
 }
 
-function entriesOf(storedKeys: readonly StoredKey[]): Bucket['entries'] {
+/** Sorts in steps. Each group holds the keys of consecutive revisions, in key order. */
+async function inRevisionOrder(
+  groups: ReadonlyMap<number, readonly StoredKey[]>,
+): Promise<readonly (BucketEntry & { readonly stored: StoredKey })[]> {
+  const entries: (BucketEntry & { readonly stored: StoredKey })[] = [];
   let sub = 0;
-  return storedKeys.map(({ modRevision, valueBytes }, index) => {
-    sub = storedKeys[index - 1]?.modRevision === modRevision ? sub + 1 : 0;
-    return { key: revisionBytes(modRevision, sub), valueBytes };
-  });
+  for (const [, group] of [...groups].sort(([left], [right]) => left - right)) {
+    // The sort is stable, so the keys of one revision stay in key order.
+    for (const stored of group.toSorted((left, right) => left.modRevision - right.modRevision)) {
+      const { modRevision, valueBytes } = stored;
+      sub = entries.at(-1)?.stored.modRevision === modRevision ? sub + 1 : 0;
+      if (entries.push({ key: revisionBytes(modRevision, sub), valueBytes, stored }) % KEYS_PER_STEP === 0) {
+        await nextTurn();
+      }
+    }
+  }
+  return entries;
 }
 
 const emptyBucket = (name: string): Bucket => bucketOf(name, []);

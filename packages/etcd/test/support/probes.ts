@@ -144,6 +144,9 @@ async function probeMaintenance(client: ApiClient): Promise<Outcomes> {
     'activating the NOSPACE alarm': raised,
     ...alarmed,
     UserList: codeOf(await client.call('Auth.UserList', {})),
+    'UserAdd with a password of 73 bytes': codeOf(
+      await client.call('Auth.UserAdd', { name: 'a', password: 'x'.repeat(73) }),
+    ),
     'Downgrade without a version': codeOf(await client.callUnknown('Maintenance/Downgrade')),
     'ID of an initial member depends only on its name': header?.memberId === BigInt(memberIdOf('n0')) ? 'yes' : 'no',
   };
@@ -199,12 +202,14 @@ async function probeMembers(cluster: Cluster): Promise<Outcomes> {
   const client = new ApiClient(cluster.addresses[0] ?? '');
   const { header, members }: Reply = await client.call('Cluster.MemberList', {});
   const updated = await client.call('Cluster.MemberUpdate', { ID: header?.memberId, peerURLs: ['http://127.0.0.1:2'] });
+  const removed = await client.call('Cluster.MemberRemove', { ID: header?.memberId });
   await client.call('Cluster.MemberAdd', { peerURLs: [NOWHERE] });
   const put: Reply = await client.call('KV.Put', { key });
   client.close();
   return {
     'client URLs listed after a restart with new ones': members?.[0]?.clientURLs[0] === NOWHERE ? 'new' : 'old',
     MemberUpdate: codeOf(updated),
+    'MemberRemove of the only member': statusTextOf(removed),
     'Put after MemberAdd of a second member that never starts': put.code === undefined ? 'OK' : 'fails',
   };
 }
