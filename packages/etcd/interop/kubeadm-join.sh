@@ -5,7 +5,7 @@
 set -euo pipefail
 
 pids=()
-trap 'kill -9 "${pids[@]}"' EXIT
+trap 'kill -9 "${pids[@]}" 2> /dev/null || true' EXIT
 
 ip link set lo up
 for i in 1 2 3; do ip address add "10.99.0.$i/32" dev lo; done

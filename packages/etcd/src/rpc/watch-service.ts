@@ -25,6 +25,11 @@ interface OpenWatch {
   /** True if the client requested periodic progress notifications. */
   readonly wantsProgress: boolean;
   readonly acceptsFragments: boolean;
+  /**
+   * The start revision if it is the compaction revision, or else `null`. etcd has no previous values for its events,
+   * and Kubernetes relies on that to end such a watch.
+   */
+  readonly compactedStart: number | null;
   /** True if events were sent since the last progress interval. */
   hadEvents: boolean;
 }
@@ -80,7 +85,8 @@ class WatchStream implements Listener<WatchMessage> {
       const watched = state.watch(request, { signal: abort.signal });
       const startRevision = revisionOf(message.startRevision);
       const { progressNotify: wantsProgress, fragment: acceptsFragments } = message;
-      const open = { watched, startRevision, abort, wantsProgress, acceptsFragments, hadEvents: false };
+      const compactedStart = message.prevKv && startRevision === state.revisions.oldest ? startRevision : null;
+      const open = { watched, startRevision, compactedStart, abort, wantsProgress, acceptsFragments, hadEvents: false };
       this.#watches.set(id, open);
       this.#announce(id, message, revision);
       void this.#deliver(id, open);
@@ -116,7 +122,7 @@ class WatchStream implements Listener<WatchMessage> {
         // Send all fragments together. The Go client cannot reassemble fragments interleaved with those of another
         // watch.
         const sent = (open.acceptsFragments ? fragmentsOf(events) : [events]).map((part, index, { length }) => {
-          const messages = part.map((event) => eventMessage(event, revision));
+          const messages = part.map((event) => eventMessage(event, revision, revision !== open.compactedStart));
           return this.#call.send({ header, watchId: id, events: messages, fragment: index < length - 1 });
         });
         await Promise.all(sent);
@@ -226,8 +232,9 @@ function bytesOf(event: KeyEvent): number {
 }
 
 /** Converts an event to etcd's form, in which a deletion carries its revision as `modRevision`. */
-function eventMessage(event: KeyEvent, revision: number): object {
+function eventMessage(event: KeyEvent, revision: number, withPrevious: boolean): object {
+  const prevKv = withPrevious ? event.previous : null;
   return event.type === 'put'
-    ? { type: 0, kv: event.keyValue, prevKv: event.previous }
-    : { type: 1, kv: { key: event.key, modRevision: revision }, prevKv: event.previous };
+    ? { type: 0, kv: event.keyValue, prevKv }
+    : { type: 1, kv: { key: event.key, modRevision: revision }, prevKv };
 }

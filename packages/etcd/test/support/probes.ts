@@ -103,11 +103,18 @@ async function probeWatches(client: ApiClient): Promise<Outcomes> {
   );
   await client.call('KV.Compact', { revision: last });
   const ended = (await watch({ startRevision }, { canceled: true })).seen.get(0n)?.at(-1);
+  const overwritten = await put('w1');
+  await client.call('KV.Compact', { revision: overwritten });
+  const atCompaction = client.openStream('Watch.Watch').on('error', () => undefined);
+  atCompaction.write({ createRequest: { key: Buffer.from('w1'), startRevision: overwritten, prevKv: true } });
+  const [{ events }] = await atCompaction.drop(1).take(1).toArray();
+  atCompaction.cancel();
   const negative = client.openStream('Watch.Watch').on('error', () => undefined);
   negative.write({ createRequest: { key, startRevision: -1 } });
   const [{ canceled }] = await once(negative, 'data');
   negative.cancel();
   return {
+    '`prev_kv` on a watch from the compaction revision': events[0].prevKv ? 'set' : 'absent',
     'watch from a negative revision': canceled ? 'rejected' : 'created',
     'watch messages for three past revisions': `${replayed.areFragments.length}`,
     'revision of 3 MiB on a watch with `fragment`': large.areFragments[0] ? 'fragmented' : 'whole',
