@@ -85,10 +85,13 @@ async function startTimers(size: number) {
   const { leader, close } = await startCluster(define({ commands: { set }, internalCommands: { ring } }), size);
   const p99LatenessMs = async (count: number): Promise<number> => {
     const first = leader.metrics().app?.pendingTimers ?? 0;
+    const skewBeforeMs = leader.metrics().clockSkewMs;
     latenessMs.clear();
     await leader.commands.set({ first, count, afterMs: 200 });
     await leader.wait(60_000).metrics(({ app }) => app?.pendingTimers === first, 'the timers');
-    return percentile(Float64Array.from(latenessMs.values()).sort(), 0.99);
+    // Timers follow the log's time, which can be ahead of the wall clock after a stall.
+    const skewMs = Math.max(0, skewBeforeMs, leader.metrics().clockSkewMs);
+    return percentile(Float64Array.from(latenessMs.values()).sort(), 0.99) + skewMs;
   };
   return { leader, close, p99LatenessMs };
 }
