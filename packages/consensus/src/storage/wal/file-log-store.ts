@@ -172,16 +172,13 @@ export class FileLogStore implements LogStore {
   }
 
   /** @throws StorageError (`STORAGE`) if the indexes are not consecutive or a term decreases. Nothing is appended. */
-  append(entries: readonly Entry[]): Promise<void> {
-    try {
-      const { writer } = this.#writable('append');
-      // Encode first, so that an entry that cannot be encoded throws before the bounds change.
-      entries.forEach(recordOf);
-      this.#extendBounds(entries);
-      return writer.write(entries.length === 0 ? null : { type: 'append', entries });
-    } catch (error) {
-      return Promise.reject(error);
-    }
+  async append(entries: readonly Entry[]): Promise<void> {
+    const { writer } = this.#writable('append');
+    // Encode first, so that an entry that cannot be encoded throws before the bounds change.
+    entries.forEach(recordOf);
+    this.#extendBounds(entries);
+    // Like every write, this awaits the writer exactly once, so that the promises resolve in call order.
+    await writer.write(entries.length === 0 ? null : { type: 'append', entries });
   }
 
   /** @throws StorageError (`STORAGE`) if `fromIndex` lies within an entry. Nothing is removed. */
