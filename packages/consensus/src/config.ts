@@ -170,7 +170,9 @@ const RULES: OptionRules<ConsensusConfig> = {
   enableElect: BOOLEAN,
 };
 
-/** How long starting peers and an election may take. A node reports a missing peer or leader only after this time. */
+/**
+ * The time allowed for peers to start and elect a leader. A node reports a missing peer or leader only after this time.
+ */
 export function gracePeriodMs({ electionTimeoutMaxMs }: ConsensusConfig): number {
   return 2 * electionTimeoutMaxMs;
 }

@@ -85,7 +85,7 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   return { level: 'risk', title: 'The leader is not responding', advice };
 }
 
-/** A timer that is less late than this may be about to commit, or the clocks may differ. */
+/** A shorter delay is not reported, because the timer may be about to commit, or the clocks may differ. */
 const OVERDUE_MS = 10_000;
 
 /** Returns how late the earliest timer is, or `null` if it is on time. */

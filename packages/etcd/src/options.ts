@@ -72,11 +72,11 @@ export interface EtcdOptions extends LockOptions {
   readonly peerAutoTls?: boolean;
   /** Accepts clients and peers from other machines without certificates. Default `false`. */
   readonly allowUnauthenticated?: boolean;
-  /** Identifies users by JSON Web Tokens, like etcd's `--auth-token jwt`. Default: tokens of this package's own. */
+  /** Identifies users by JSON Web Tokens, like etcd's `--auth-token jwt`. Default: this package's own tokens. */
   readonly jwt?: JwtOptions;
   /**
    * In a cluster with several voters, rejects adding a member or removing a voter until this member has had a leader for
-   * 5 s. A change that would cost the quorum is always rejected. Default `false`, unlike in etcd.
+   * 5 s. A change that would cause a loss of quorum is always rejected. Default `false`, unlike in etcd.
    */
   readonly strictReconfigCheck?: boolean;
   /** The interval between the leader's heartbeats, in milliseconds. Default 100. */

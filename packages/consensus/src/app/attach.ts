@@ -51,7 +51,7 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries), ...operatorApi(node, store) };
 }
 
-/** A call allocates no closure and no second promise, which would be a measurable part of its cost. */
+/** Avoids allocating a closure or a second promise per call, because their cost would be measurable. */
 function callerOf(node: AnyNode, replica: Replica, command: string, handler: AnyCommand): unknown {
   const head = envelopeHead({ command });
   const send = (input: unknown): Promise<unknown> =>

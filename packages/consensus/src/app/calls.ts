@@ -8,8 +8,9 @@ import { type CommandResult, resultOf } from './result.ts';
 /** The options of a command call. */
 export interface CommandCallOptions extends CallOptions {
   /**
-   * Makes a repeated call count once, on any node: it gets the outcome of the first call of this command with the same
-   * key, for as long as that is retained (`keyRetentionMs`, `maxKeys`). The input must be the same. At most 512 bytes.
+   * Deduplicates calls across all nodes: a repeated call gets the outcome of the first call of this command with the
+   * same key, for as long as that is retained (`keyRetentionMs`, `maxKeys`). The input must be the same. At most 512
+   * bytes.
    */
   readonly idempotencyKey?: string | undefined;
 }

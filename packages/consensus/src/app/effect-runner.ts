@@ -115,7 +115,7 @@ export class EffectRunner {
     this.#wake();
   }
 
-  /** Resolves with `null` if the attempt failed after a leader change aborted it, which is not the effect's failure. */
+  /** Resolves with `null` if the attempt failed after a leader change aborted it. That does not count as a failure. */
   async #attempt({ name, effect, row, controller }: Job): Promise<{ result: unknown } | { error: unknown } | null> {
     const { timers, stopSignal } = this.#replica.runtime.context;
     const { timeoutMs = 30_000 } = effect;

@@ -78,7 +78,7 @@ export class Executor {
     return runOnce(transaction, idempotency, context, () => this.#execute(transaction, request, context, null));
   }
 
-  /** A command that throws does not undo what the request has done besides, such as removing the timer that fired. */
+  /** If the command throws, the request's other changes remain, such as the removal of the timer that fired. */
   #execute(
     transaction: AppTransaction,
     call: CommandRequest,
@@ -157,7 +157,7 @@ export class Executor {
     }
   }
 
-  /** Responds with the time in ms that the leader must still wait if it was too early by the log's clock. */
+  /** If the timer is not yet due in log time, responds with the remaining time in ms. */
   #fire(transaction: AppTransaction, { key, id, nextMs }: System<'fire'>, context: ApplyContext): Outcome {
     const timer = transaction.get(TIMERS, key);
     if (timer === undefined || timer.id !== id) {

@@ -50,7 +50,7 @@ export interface Query<View, Given, Input, Result> extends QueryOptions<View, Gi
 export interface EffectOptions<State, Input, Result> {
   /** Does the work. If it throws or times out, it is retried. */
   readonly run: (input: Input, context: EffectContext) => Result | Promise<Result>;
-  /** A command that receives the result, which must then be plain data. It runs once, however often `run` did. */
+  /** A command that receives the result, which must then be plain data. It runs once, even if `run` was retried. */
   readonly onResult?: CommandTaking<NoInfer<{ input: Input; result: Result }>, State> | undefined;
   /** A command that runs when the effect becomes a dead letter. `error` is the message of the last failure. */
   readonly onDead?: CommandTaking<NoInfer<{ input: Input; error: string; key: string }>, State> | undefined;
@@ -60,7 +60,10 @@ export interface EffectOptions<State, Input, Result> {
   readonly timeoutMs?: number | undefined;
   /** After this many failed attempts the effect becomes a dead letter. Default 20. */
   readonly maxAttempts?: number | undefined;
-  /** The pause after the first failure. It doubles with each further one, and up to half is jitter. Default 1,000. */
+  /**
+   * The delay before the first retry. It doubles after each failure, and jitter shortens it by up to half. Default
+   * 1,000.
+   */
   readonly backoffMs?: number | undefined;
   /** The longest pause between two attempts. Default 300,000. */
   readonly maxBackoffMs?: number | undefined;
@@ -103,8 +106,8 @@ export type When =
   | { readonly recurring: true };
 
 /**
- * The third argument of a command's `run`, valid until that returns. Timers and effects take effect together with the
- * command, and not at all if it rejects or throws. Their inputs are copied at once, and are not parsed by a schema.
+ * The third argument of a command's `run`, valid until `run` returns. Timers and effects are stored atomically with the
+ * command, and discarded if it rejects or throws. Their inputs are copied at once, and are not parsed by a schema.
  */
 export interface CommandContext extends ApplyContext, DeterministicRandom {
   /** The timer that fired this command, and the time for which it was scheduled; otherwise `null`. */

@@ -58,7 +58,7 @@ export interface OperatorApi {
   readonly deadLetters: {
     /** Lists the dead letters, the oldest first. */
     list(options?: ListOptions): Promise<DeadLetter[]>;
-    /** Runs the effect again, with the same key and all its attempts. Resolves with `false` if it is not dead. */
+    /** Runs the effect again, with the same key and a reset attempt count. Resolves with `false` if it is not dead. */
     retry(key: string, options?: CallOptions): Promise<boolean>;
     /** Deletes a dead letter. Resolves with `false` if there is none with this key. */
     discard(key: string, options?: CallOptions): Promise<boolean>;

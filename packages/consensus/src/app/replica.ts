@@ -1,4 +1,4 @@
-/** One replica of an application on a running node: what its calls, timers and effects share. */
+/** One replica of an application on a running node. It is shared by the node's calls, timers and effects. */
 
 import { BusyError } from '../base/errors.ts';
 import type { LogIndex } from '../core/ids.ts';
@@ -47,7 +47,7 @@ export class Replica {
   /**
    * Checks that a command may be proposed now. The limits are checked here and not in `apply`, where a failure would
    * leave an in-memory state half changed. Commands that are already in flight can therefore exceed them.
-   * @param isTimer - Timers keep firing up to twice `maxTimers`, because otherwise a full table might never shrink.
+   * @param isTimer - True if a timer fired the command. `maxTimers` is then doubled, so that a full table can drain.
    * @throws BusyError
    */
   admit(name: string, { sinceVersion = 1 }: AnyCommand, isTimer = false): void {

@@ -1,5 +1,5 @@
 /**
- * The replicated state that an application has besides its own: timers, effects and idempotency keys. All are rows in
+ * The replicated state that the library keeps for an application: timers, effects and idempotency keys. All are rows in
  * tables that are ordered by time. Rows are replaced but never modified, and contain only primitive values, so a snapshot
  * does not have to copy them.
  */
@@ -129,7 +129,7 @@ export function unpack(packed: Packed): unknown {
 /** Keeps the keys of all tables within the limit of LMDB. */
 const APP_KEY_BYTES_MAX = 512;
 
-/** @throws TypeError that calls the value `name` */
+/** @throws TypeError whose message refers to the value as `name` */
 export function checkKey(name: string, key: unknown): asserts key is string {
   if (typeof key !== 'string' || key === '' || !key.isWellFormed() || Buffer.byteLength(key) > APP_KEY_BYTES_MAX) {
     const shown = describeValue(typeof key === 'string' ? key.slice(0, 40) : key);
@@ -140,7 +140,7 @@ export function checkKey(name: string, key: unknown): asserts key is string {
 /** The latest time that a `Date` can represent. */
 const TIME_MAX_MS = 8.64e15;
 
-/** Rounds a time up to whole milliseconds. @throws RangeError that calls the value `name` */
+/** Rounds a time up to whole milliseconds. @throws RangeError whose message refers to the value as `name` */
 export function checkedTime(name: string, timeMs: unknown): number {
   if (typeof timeMs !== 'number' || !(Math.abs(timeMs) <= TIME_MAX_MS)) {
     throw new RangeError(`${name} must be a number of milliseconds that a Date can hold, not ${describeValue(timeMs)}`);

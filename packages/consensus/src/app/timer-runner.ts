@@ -106,7 +106,7 @@ export class TimerRunner {
     if (atMs !== null) {
       this.#replica.admit(command, handler, true);
     }
-    // The first occurrence is counted from the scheduling, so an outage right after that does not skip it.
+    // The first occurrence is computed from the time of scheduling, so that an outage cannot skip it.
     const afterMs = atMs === null ? dueMs : nowMs;
     const next = repeat === 'next-time' ? handler.nextTime?.(unpack(input), afterMs) : null;
     if (next === null || next === undefined) {

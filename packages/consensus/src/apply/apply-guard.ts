@@ -2,8 +2,8 @@
  * Detects mistakes in an application's `apply` or commands that would make the replicas diverge: using the clock,
  * randomness or timers, putting a class instance into the state, and changing the state before a rejection.
  *
- * A strict guard, which the test kit uses, fails the request. On a real node a guard only reports, because its nodes
- * may differ in `NODE_ENV` and must still compute the same outcomes.
+ * A strict guard, which the test kit uses, fails the request. On a real node a guard only reports, because the nodes of
+ * a cluster may differ in `NODE_ENV` and must still compute the same outcomes.
  */
 
 import { isDeepStrictEqual, types } from 'node:util';

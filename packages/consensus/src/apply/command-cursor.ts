@@ -51,14 +51,14 @@ export interface EntryPart {
   readonly decoded: readonly unknown[] | null;
 }
 
-/** Makes a response independent of the state, before the next command can change it. */
+/** Detaches a response from the state, so that later commands cannot modify the response. */
 export type Capture = (response: unknown) => unknown;
 
 export interface CursorDeps {
   readonly machine: Pick<StateMachine<unknown, unknown>, 'recoveryRequest'>;
   readonly codec: CheckedCodec;
   readonly table: SessionTable;
-  /** False if the table does not survive a restart, although the state does. Failures are then not recorded in it. */
+  /** False if the state survives a restart but the session table does not. The table then records no failures. */
   readonly isTableStored: boolean;
   /** Throws unless this release can apply requests of the active version. */
   readonly requireVersion: () => void;
@@ -76,7 +76,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   readonly #parts: readonly EntryPart[];
   readonly #capture: Capture | null;
   readonly #firstIndex: LogIndex;
-  /** The next request: its part, its position in the entry, and the offset of its length, which is 0 until it is known. */
+  /** The next request: its part, its position in the entry, and the offset of its length prefix (0 if unknown). */
   #partNumber = 0;
   #position = 0;
   #offset = 0;
@@ -91,7 +91,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   readonly #pending: LogIndex[] = [];
   #answered = 0;
   #issued = 0;
-  /** The session of the unanswered command, and its number there. Such a command is always the only unanswered one. */
+  /** The session and request number of the unanswered command. No other command is issued until it is answered. */
   #session: SessionState | null = null;
   #number = 0;
 
@@ -180,7 +180,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
       if (end <= start || end > payload.byteLength) {
         throw new CorruptionError(`the batch of requests in entry ${part.entry.logId.index} is malformed`);
       }
-      // Any other request changes the session table, which must reflect all earlier responses.
+      // A request that is not plain may change the session table, so all earlier responses must be recorded first.
       if (payload[start] !== PLAIN && this.pendingCount > 0) {
         return false;
       }

@@ -22,7 +22,7 @@ export class ResultSamples {
   /** Called after a sample was added. */
   onChange: () => void = () => undefined;
   readonly #onDifference: (message: string) => void;
-  /** Those of the previous process. */
+  /** The samples recorded by the previous process. */
   #recorded: ReadonlyMap<LogIndex, ResultSample> = new Map();
   readonly #own = new Map<LogIndex, ResultSample>();
   /** The sources whose difference has been reported: other nodes, and `null` for the previous process. */
@@ -34,7 +34,7 @@ export class ResultSamples {
     this.#onDifference = onDifference;
   }
 
-  /** Sets the samples to compare a replay with. */
+  /** Sets the samples against which replayed results are compared. */
   load(recorded: readonly ResultSample[]): void {
     this.#recorded = new Map(recorded.map((sample) => [sample.index, sample]));
   }
@@ -88,7 +88,7 @@ export class ResultSamples {
   }
 }
 
-/** Returns 0 for a value that cannot be encoded. Its caller is told of that. */
+/** Returns 0 for a value that cannot be encoded. The request's caller receives the encoding error. */
 function checksumOf(value: unknown): number {
   try {
     return crcOf([codec.encodeResponse(value)]);

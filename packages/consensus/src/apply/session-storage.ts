@@ -112,8 +112,8 @@ export function formatWithSessions(codecId: string): string {
 }
 
 /**
- * Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions. The
- * method stays the same, so that a node whose table is empty is still compared with one whose table is not.
+ * Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions.
+ * `method` is left unchanged, so that checksums remain comparable between nodes with and without sessions.
  */
 export function checksumWithSessions(
   state: ContentChecksum | null,

@@ -10,7 +10,10 @@ import type { LogIndex } from '../core/ids.ts';
 import type { StateRecord } from '../ports/state-machine.ts';
 import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
 
-/** A further registration evicts a session. Must be the same in all releases, or replicas diverge. */
+/**
+ * At this many sessions, a new registration evicts one. The limit must be the same in all releases, or replicas
+ * diverge.
+ */
 export const SESSIONS_MAX = 10_000;
 
 /** Beyond this size, the oldest sessions lose their cached responses. Their duplicates are still detected. */
@@ -19,7 +22,7 @@ const RESPONSE_BYTES_MAX = 32 * 1024 * 1024;
 export interface SessionState {
   /** The index of the entry that registered the session. */
   readonly id: number;
-  /** Stands for the credential that registered the session. See `session-bytes.ts`. */
+  /** A checksum of the name of the credential that registered the session. See `session-bytes.ts`. */
   readonly owner: number;
   readonly ttlMs: number;
   /** The `timeMs` of the last entry that used the session. */
@@ -52,7 +55,7 @@ export class SessionTable {
    * switch at the same index and remember the version across restarts.
    */
   readonly version: StoredNumber = new StoredNumber('version', 1);
-  /** A running checksum over the indexes for which `apply` threw, so that a comparison of states covers them. */
+  /** A running checksum of the indexes at which `apply` threw, so that state comparisons detect differing failures. */
   readonly #failures = new StoredNumber('failed', 0);
   readonly #sessions = new Map<number, SessionState>();
   /** The result of the last lookup. Consecutive requests often belong to the same session. */
@@ -212,7 +215,7 @@ export class SessionTable {
   }
 }
 
-/** Only the newest indexes are retained. A log that is compacted regularly contains far fewer. */
+/** The number of skipped indexes to retain, newest first. A regularly compacted log has far fewer skipped entries. */
 const SKIPPED_ENTRIES_MAX = 4096;
 
 const SKIPPED_RECORD = 'skipped';

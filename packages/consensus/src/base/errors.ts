@@ -50,7 +50,7 @@ export type Retry = 'safe' | 'unsafe' | 'never';
 
 const BRAND: unique symbol = Symbol.for('zlayer-consensus.ConsensusError') as never;
 
-/** `NOT_LEADER` gives `NotLeaderError`. The name of the class itself would not survive a minifier. */
+/** Derives the error name from the code (`NOT_LEADER` to `NotLeaderError`), because minifiers rename classes. */
 function nameOf(code: ErrorCode): string {
   return `${code.toLowerCase().replaceAll(/(?:^|_)(.)/g, (_match, first: string) => first.toUpperCase())}Error`;
 }
@@ -279,7 +279,7 @@ export class ApplyFailedError extends ConsensusError {
 export class TimeoutError extends ConsensusError {
   readonly timeoutMs: number;
 
-  /** @param outcome - What has been done so far, for an action that stopped safely partway. */
+  /** @param outcome - The steps that have already taken effect, if the action was partly completed. */
   constructor(action: string, timeoutMs: number, outcome: string = 'nothing was changed') {
     super('TIMEOUT', `${action} did not finish within ${timeoutMs} ms; ${outcome}`);
     this.timeoutMs = timeoutMs;
@@ -307,9 +307,9 @@ export class LeaseExpiredError extends ConsensusError {
 }
 
 /**
- * This attempt was not applied, because its client session has expired or had abandoned the request. A `Session`
- * registers again automatically. If an earlier attempt may have been applied, it rejects with `INDETERMINATE`, with
- * this error as the cause.
+ * This attempt was not applied, because its client session has expired, has abandoned the request, or belongs to
+ * another credential. A `Session` registers again automatically. If an earlier attempt may have been applied, it
+ * rejects with `INDETERMINATE`, with this error as the cause.
  */
 export class SessionExpiredError extends ConsensusError {
   constructor(message: string) {
@@ -362,7 +362,10 @@ export class IndeterminateError extends ConsensusError {
 /** The membership change was rejected. Nothing was appended to the log. */
 export class MembershipError extends ConsensusError {
   readonly rejection: MembershipRejection | null;
-  /** If the change would cost the quorum, the voters to repair or remove first. Also set on a remote caller. */
+  /**
+   * If the change would leave the cluster without a quorum, the voters to repair or remove first. Also set on a remote
+   * caller.
+   */
   readonly unresponsiveVoters: readonly NodeId[];
 
   constructor(message: string, rejection: MembershipRejection | null = null, cause?: unknown) {

@@ -1,4 +1,4 @@
-/** The two risks that only an operator may accept. Each call is rejected unless the node awaits that decision. */
+/** Lets an operator accept a log loss or a clock jump. Each call is rejected unless the node has detected one. */
 
 import { type CallOptions, timeLimit } from '../base/deadline.ts';
 import { NotLeaderError, ProtocolError } from '../base/errors.ts';
@@ -17,7 +17,7 @@ export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Pro
   if (leaderId !== null && clock.nowMs() - electionResetMs <= config.electionTimeoutMaxMs) {
     throw new ProtocolError(`node ${nodeId} is recovering its entries from leader ${leaderId}: wait for it to finish`);
   }
-  await step(runtime, { type: 'accept-log-loss' }, options, () => runtime.status.lostUpTo === null);
+  await submit(runtime, { type: 'accept-log-loss' }, options, () => runtime.status.lostUpTo === null);
 }
 
 /** See `ConsensusNode.acceptClockJump`. Runs on the leader. */
@@ -27,13 +27,13 @@ export async function acceptClockJump(runtime: Runtime, options: CallOptions): P
   if (core.heldClockJumpMs === 0) {
     throw new ProtocolError(`leader ${nodeId} is not holding back a jump of the wall clocks`);
   }
-  await step(runtime, { type: 'accept-clock-jump' }, options, () => core.heldClockJumpMs === 0);
+  await submit(runtime, { type: 'accept-clock-jump' }, options, () => core.heldClockJumpMs === 0);
   if (!core.isLeader) {
     throw new NotLeaderError(nodeId, null, null);
   }
 }
 
-async function step(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
+async function submit(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
   const wait = new Wait(runtime, timeLimit(options, runtime.context.config.proposeTimeoutMs));
   options.signal?.throwIfAborted();
   runtime.group.post(input);

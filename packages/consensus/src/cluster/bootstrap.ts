@@ -16,9 +16,8 @@ import type { NodeInfo } from './node-info.ts';
 const SEPARATOR = '/';
 
 /**
- * Returns true if this node belongs to a cluster. With an empty log, a cluster ID that was adopted from a leader
- * counts. A locally generated ID does not: it remains from an `initialize` that a crash interrupted, which may be
- * repeated.
+ * Returns true if this node belongs to a cluster. A node with an empty log belongs to one only if it adopted its
+ * cluster ID from a leader. A locally generated ID is left over from an interrupted `initialize`, which may be retried.
  */
 export function isInitialized(runtime: Runtime): boolean {
   if (runtime.status.last.index > 0) {

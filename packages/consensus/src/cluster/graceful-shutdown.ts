@@ -8,7 +8,7 @@ import { Wait } from '../node/wait.ts';
 import { isLiveLeader } from '../rpc/leadership.ts';
 import type { RaftMetrics } from '../telemetry/metrics.ts';
 
-/** Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, and then leaves the cluster in good order. */
+/** Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, and then leaves the cluster gracefully. */
 export function prepareShutdown(runtime: Runtime): Promise<void> {
   runtime.leaderWork.close();
   return runtime.leaderWork.handOver(() => leave(runtime));

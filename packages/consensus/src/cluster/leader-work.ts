@@ -127,7 +127,7 @@ class LeaderTask implements LeaderJob {
   readonly #deps: LeaderWorkDeps;
   readonly #run: (signal: AbortSignal) => unknown;
   readonly #remove: () => void;
-  /** Of the run in the current period of leadership, even if that run has returned. */
+  /** Belongs to the run of the current leadership period, and stays set after that run has returned. */
   #controller: AbortController | null = null;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   isBusy = false;

@@ -38,7 +38,7 @@ export interface NodeReport {
   readonly checksum: StateChecksum | null;
   /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
   readonly divergedFrom: StateChecksum | null;
-  /** Added when the report is sent. A change of these does not cause a report. */
+  /** Added when the report is sent. Changes to these fields do not trigger a report. */
   readonly details?: NodeDetails | undefined;
   /** Some recent results, if the node samples them (`apply/result-samples.ts`). Also added when the report is sent. */
   readonly results?: readonly ResultSample[] | undefined;

@@ -16,7 +16,10 @@ export function canStop(view: ClusterView, nodeId: NodeId): boolean {
   return quorumMargin(view, (member) => member.id !== nodeId && isAvailable(member)) >= 0;
 }
 
-/** Like `canStop`, but does not count a voter without a report: an earlier leader may have allowed that voter to stop. */
+/**
+ * Like `canStop`, but false while `view.isChanging`. It also excludes voters that have not reported yet, because an
+ * earlier leader may have allowed them to stop.
+ */
 export function canGrantDrain(view: ClusterView, nodeId: NodeId): boolean {
   const counts = (member: MemberView): boolean => member.id !== nodeId && isAvailable(member) && member.report !== null;
   return !view.isChanging && quorumMargin(view, counts) >= 0;
@@ -68,7 +71,7 @@ const UNAVAILABLE = -1;
 const INELIGIBLE = -2;
 
 /**
- * Returns a node's election priority. One rule uses it in two places:
+ * Returns a node's election priority. It has two effects:
  *
  * - A node whose priority is 0 or less waits an additional `electionTimeoutMaxMs` before it campaigns, so any other
  *   voter that can win does so first. It does campaign eventually, because its log may be the only one that a quorum
@@ -92,9 +95,9 @@ export function rankSuccessors(view: ClusterView): MemberView[] {
 }
 
 /**
- * Returns the voter with a higher priority that should take over, or `null`. A leader whose own priority is positive
- * serves well enough, so it waits until that voter has been healthy for `stableMs`. Otherwise a preferred node that
- * crashes repeatedly would cause an election at every restart.
+ * Returns the voter with a higher priority that should take over, or `null`. If the leader's own priority is positive,
+ * the transfer is not urgent, so it waits until that voter has been healthy for `stableMs`. Otherwise a preferred node
+ * that crashes repeatedly would cause an election at every restart.
  */
 export function planTransfer(view: ClusterView, stableMs: number): NodeId | null {
   const { leaderId, leaderReport } = view;
@@ -119,8 +122,8 @@ export function planTransfer(view: ClusterView, stableMs: number): NodeId | null
 /**
  * Returns a voter that would serve clients faster than the leader does now, or `null`. Responses wait for the leader's
  * state machine, which waits for the leader's disk. The leader is the bottleneck if a quorum commits entries before its
- * own disk has them (`isDiskBehind`), or if it spends most of its time applying what a voter applies in less than half
- * that time. Lag alone proves nothing, because every leader lags under overload.
+ * own disk has them (`isDiskBehind`), or if it spends at least half of its time in `apply` and a voter needs less than
+ * half as long. Lag alone proves nothing, because every leader lags under overload.
  */
 export function findFasterVoter(view: ClusterView, isDiskBehind: boolean): NodeId | null {
   const ownLoad = view.leaderReport.applyLoad;
@@ -147,7 +150,10 @@ function voters({ members, membership }: ClusterView): MemberView[] {
   return members.filter(({ id }) => isVoter(membership.membership, id));
 }
 
-/** Returns by how many the voters that count exceed a majority. In a joint configuration, the smaller margin decides. */
+/**
+ * Returns the number of voters that satisfy `counts`, minus the quorum size. For a joint configuration, returns the
+ * smaller of the two margins.
+ */
 function quorumMargin({ members, membership }: ClusterView, counts: (member: MemberView) => boolean): number {
   const margins = membership.membership.configs.map((config) => {
     const counted = members.filter((member) => config.includes(member.id) && counts(member));

@@ -16,9 +16,9 @@ export interface ProbeDeps {
 export interface ProbeOptions {
   readonly signal: AbortSignal | undefined;
   readonly timeoutMs: number;
-  /** The limit to name in the error, if `timeoutMs` is only what remains of it. */
+  /** The original timeout to report in the error, if `timeoutMs` is only the remaining time. */
   readonly limitMs?: number;
-  /** This node, if the other one must verify that it can connect back before it responds. */
+  /** Set to this node to make the peer verify, before it responds, that it can connect back. */
   readonly caller?: Peer | undefined;
 }
 

@@ -19,14 +19,14 @@ export interface BatchTag {
   readonly nodeId: NodeId;
   /** A random number that differs for each start of the node. */
   readonly startId: number;
-  /** Increases with each batch of one start. */
+  /** Increases with each batch until the node restarts. */
   readonly sequence: number;
 }
 
-/** The tag of a batch for whose results no node waits. */
+/** The tag of a batch whose results no node is waiting for. */
 export const NO_TAG: BatchTag = Object.freeze({ nodeId: 0, startId: 0, sequence: 0 });
 
-/** The most requests that a node puts into one batch, whatever `maxPayloadEntries` allows. */
+/** The maximum number of requests in one batch, even if `maxPayloadEntries` is higher. */
 export const BATCH_REQUESTS_MAX = 1024;
 
 export const BATCH_HEADER_BYTES = 24;
@@ -36,7 +36,7 @@ export const REQUEST_PREFIX_BYTES = 4;
 
 const corruption = corruptionErrorIn('batch of requests');
 
-/** The location of one request. Unlike a view, it can be part of an object that exists anyway. */
+/** The location of one request. An existing object can hold these fields, which avoids allocating a view. */
 export interface RequestRange {
   bytes: Uint8Array;
   start: number;
@@ -51,7 +51,7 @@ export function encodeBatch(tag: BatchTag, requests: readonly Uint8Array[]): Uin
   );
 }
 
-/** Like `encodeBatch`. Requests that already lie as they will in the batch are copied together. */
+/** Like `encodeBatch`. Adjacent requests that already have the batch's layout are copied in one operation. */
 export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]): Uint8Array {
   let size = BATCH_HEADER_BYTES;
   for (const { byteLength } of requests) {

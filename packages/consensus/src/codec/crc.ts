@@ -34,8 +34,8 @@ export function crcOf(chunks: readonly Uint8Array[], previous = 0): number {
 }
 
 /**
- * Returns the checksum of the checksums with which the records begin. It binds the records to each other without
- * reading them again. A reader must also verify each record.
+ * Returns a checksum over the leading checksum of each record. It covers the sequence of records without reading their
+ * contents again. A reader must also verify each record.
  */
 export function crcOfChecksums(records: readonly Uint8Array[], previous = 0): number {
   let crc = previous;

@@ -6,7 +6,7 @@ import { PLAIN, PLAIN_HEADER_BYTES } from './session-bytes.ts';
 import { REQUEST_RULES } from './value-format.ts';
 import { ValueWriter } from './value-writer.ts';
 
-/** A buffer with more content is left to its requests, and a new one is started. */
+/** Beyond this size, a new buffer is started. Requests that were already encoded keep the old one. */
 const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;
 
 export class RequestBuffer {

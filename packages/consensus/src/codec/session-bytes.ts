@@ -149,7 +149,7 @@ export function needsSessions(payload: Uint8Array): boolean {
 }
 
 /**
- * Returns a client's payload with the owner that stands for its credential. A checksum of the name suffices, because
+ * Returns a client's payload with the owner field derived from its credential. A checksum of the name suffices, because
  * operators choose the names, not clients.
  */
 export function withOwner(payload: Uint8Array, credentialName: string): Uint8Array {

@@ -5,7 +5,7 @@
  * one, and only if all of the following hold:
  *
  * - The entry is durable, and the log store has declared that it keeps no entries (`LogStore.copiesEntries`).
- * - The entry is applied, so nobody has it from `borrow`.
+ * - The entry is applied, so no caller of `borrow` still uses it.
  * - `slice` never returned it.
  *
  * All other entries are left to the garbage collector, including all that this node has sent to a peer.

@@ -303,7 +303,7 @@ export class Proposals {
     }
   }
 
-  /** Reuses the buffer, after giving those of this step's `added` proposals that were not sealed their own copies. */
+  /** Copies the payloads of the `added` proposals that were not sealed in this step, and then reuses the buffer. */
   #clearBuffer(added: readonly Proposal[]): void {
     for (const proposal of added) {
       if (proposal.isBuffered && proposal.isWaiting) {

@@ -104,7 +104,7 @@ export function entryFailure({ term, index }: LogId, cause: unknown): ConsensusE
 /** Limits the walk along `cause`, which may be cyclic. */
 const CAUSES_MAX = 16;
 
-/** True for an error that may not occur on other nodes. */
+/** True for an error that might not occur on other nodes. */
 export function isLocalFailure(error: unknown): boolean {
   try {
     let cause = error;

@@ -108,7 +108,7 @@ export class NodeService implements Service {
       changes: ({ from }, context) => this.#handleChanges(from, context),
       // Safe: a status is plain data.
       status: () => clusterStatus(raft) as unknown as JsonValue,
-      // Safe: so is an update.
+      // Safe: an update is plain JSON data too.
       watch: (cursor) => leaderUpdate(raft, cursor) as unknown as JsonValue,
     };
   }

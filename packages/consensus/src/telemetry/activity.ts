@@ -1,16 +1,16 @@
-/** Keeps the recent write rate and latency, so that the dashboard can show the time before it was opened. */
+/** Keeps the recent write rate and latency, so that the dashboard can show history from before it was opened. */
 import { BUCKET_ENDS_MS } from '../base/histogram.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { Clock } from '../ports/clock.ts';
 
-/** The writes of about two seconds. While a cluster is idle, only the first and the last sample are kept. */
+/** Write statistics for about two seconds. An idle period is represented by its first and last samples only. */
 export interface ActivitySample {
   /** Counts up from 1 while the node runs. */
   readonly number: number;
   /** The end of the interval by the node's wall clock, in ms since 1970. */
   readonly atMs: number;
-  /** The rate at which the cluster committed entries. Each request is one entry. */
+  /** The rate at which the commit index advanced. Each request occupies one index. */
   readonly entriesPerSecond: number;
   /**
    * The 99th percentile of the time that callers waited, rounded up to a histogram bucket; `null` if no write completed.
@@ -21,7 +21,7 @@ export interface ActivitySample {
 
 const INTERVAL_MS = 2000;
 
-/** Ten minutes of a busy cluster. The oldest sample is dropped. */
+/** Enough for ten minutes of continuous writes. Beyond this, the oldest sample is dropped. */
 const SAMPLES_MAX = 300;
 
 export interface ActivityDeps {

@@ -55,7 +55,7 @@ export interface MemberStatus {
   readonly health: MemberHealth | null;
   /** The leader is sending the member a snapshot. */
   readonly isReceivingSnapshot: boolean;
-  /** `null` if this node has no recent report of the member. Only a leader receives the reports of others. */
+  /** `null` if this node has no recent report from the member. Only a leader receives the reports of others. */
   readonly details: MemberDetails | null;
 }
 

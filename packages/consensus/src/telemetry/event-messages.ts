@@ -46,7 +46,7 @@ const REASON_LEVELS: Partial<Record<HealthCode, keyof Logger>> = {
   DRAINING: 'info',
   CATCHING_UP: 'info',
   VERSION_BLOCKED: 'info',
-  // A long migration does this legitimately.
+  // This is expected during a long migration.
   LONG_WRITE_LEASE: 'warn',
 };
 

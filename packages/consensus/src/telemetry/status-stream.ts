@@ -123,7 +123,7 @@ export class StatusReader {
   }
 }
 
-/** Handles `watch` on the leader. A term has one leader, so a cursor of another term holds another process's numbers. */
+/** Handles `watch` on the leader. A term has one leader, so a cursor from another term may refer to another process. */
 export function leaderUpdate(raft: Raft<unknown, unknown>, cursor: Cursor): NodeUpdate {
   return updateAfter(raft, cursor.term === raft.runtime.status.term ? cursor : START);
 }

@@ -160,7 +160,7 @@ export abstract class Keys {
   }
 
   /**
-   * Grants a lease and renews it in the background until `lease.end()` is called or the process exits.
+   * Grants a lease and renews it in the background until it is lost, `lease.end()` is called, or this object is closed.
    * @param options `timeoutMs` defaults to 10,000 or the TTL, whichever is shorter.
    * @throws CoordinationError `MALFORMED` or `TTL_TOO_LONG` for an invalid `ttlMs`; ConsensusError `TIMEOUT` or
    * `INDETERMINATE`
@@ -249,9 +249,9 @@ export abstract class Keys {
    * Registers a key for as long as this process is alive, for service discovery with `list` and `follow`. If the key is
    * deleted, it is created again after one second. If another process overwrites it, that value stays until it is
    * deleted.
-   * @param task Work that must stop here before another process takes it over. It runs while the key exists, and again
-   * whenever the key is created again. Its signal aborts before the key can expire, or immediately after an explicit
-   * deletion. The registration ends when the task returns. Errors are handled as in `leaderTask`.
+   * @param task Work that must stop in this process before another process takes it over. It runs while the key exists,
+   * and again whenever the key is created again. Its signal aborts before the key can expire, or immediately after an
+   * explicit deletion. The registration ends when the task returns. Errors are handled as in `leaderTask`.
    * @returns Resolves after the signal has aborted or the task has returned, and the lease has been ended.
    */
   async register(
@@ -267,7 +267,7 @@ export abstract class Keys {
       void abortOnDeletion(this.#lockDeps, lease, { key: put.key });
       try {
         // If the lease or the key is lost, this throws and the registration is retried.
-        await within(lease, () => task(AbortSignal.any([lease.signal, signal])));
+        await runUnderLease(lease, () => task(AbortSignal.any([lease.signal, signal])));
       } finally {
         await lease.end();
       }
@@ -275,7 +275,7 @@ export abstract class Keys {
     await this.#supervise(options.signal, attempt);
   }
 
-  /** Restarts `attempt` after a lost lease or a transient error. After the signal or a shutdown, it resolves instead. */
+  /** Restarts `attempt` after a lost lease or a transient error. Resolves when it succeeds, or on abort or shutdown. */
   async #supervise(given: AbortSignal | undefined, attempt: (signal: AbortSignal) => Promise<void>): Promise<void> {
     const { clock, timers } = this.#ports;
     const policy = fixedPause(timers, RESTART_MS, transientOr('LEASE_ENDED'));
@@ -301,7 +301,7 @@ export abstract class Keys {
     await this.resources.run(options.signal, async (signal) => {
       const { held, lease } = await acquireLock(this.#lockDeps, name, { ...options, signal });
       try {
-        const result = await within(lease, () => task(held));
+        const result = await runUnderLease(lease, () => task(held));
         onResult?.(result);
       } finally {
         await lease.end();
@@ -344,9 +344,10 @@ export abstract class Keys {
 }
 
 /**
- * Runs a task under a lease. A lost lease overrides the task's outcome, since an error may only result from the abort.
+ * Runs a task under a lease. If the lease was lost, throws that error instead of the task's outcome, because the abort
+ * may be what made the task fail.
  */
-async function within<T>(lease: Lease, task: () => T | Promise<T>): Promise<T> {
+async function runUnderLease<T>(lease: Lease, task: () => T | Promise<T>): Promise<T> {
   try {
     return await task();
   } finally {

@@ -1,6 +1,6 @@
 /**
- * The reads that belong to a large write, which its proposer does in steps so that no node has to do them while it
- * applies the write: scanning its ranges beforehand, and reading its deferred results afterwards.
+ * The proposer of a large write scans its ranges beforehand and reads its deferred results afterwards, both in steps.
+ * No node then has to perform these reads while it applies the write.
  */
 import type { Comparison, DeleteRequest, KeyRange, Operation, OperationResponse } from './requests.ts';
 import { type Head, isSingleKey, isWithin, type KeyText, keyBytes, type Span, spanOf } from './rows.ts';
@@ -8,7 +8,7 @@ import { holdsFor } from './run-operation.ts';
 import { type Part, readRange } from './run-range.ts';
 import type { Cursor, Steps } from './steps.ts';
 
-/** Returns the operation with a `ScannedPart` for each comparison and delete that would visit many keys in vain. */
+/** Returns the operation with a `ScannedPart` for each comparison and delete that would visit many keys needlessly. */
 export function* withScannedParts(cursor: Cursor, operation: Operation, revision: number): Steps<Operation> {
   if (operation.type === 'delete') {
     return yield* withScannedPart(cursor, operation, revision, () => false);

@@ -12,7 +12,7 @@ type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
 
-/** Reading this many value bytes, or this many comparisons in a sort, cost as much as reading one row. */
+/** Reading this many value bytes, or this many comparisons in a sort, costs as much as reading one row. */
 const BYTES_PER_ROW = 4096;
 const COMPARISONS_PER_ROW = 32;
 

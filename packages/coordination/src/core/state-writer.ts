@@ -37,7 +37,7 @@ const SWEPT_PER_REQUEST = { revisions: 4, changes: 16 };
 /** Every version with a multiple of this number is indexed in `past`, which bounds the cost of a historical read. */
 const INDEXED_VERSIONS = 8;
 
-/** A deletion removes this many keys at once even if its batch has used up the step, so small ones are not deferred. */
+/** A deletion removes this many keys even if the step's budget is spent, so small deletions are never deferred. */
 const KEYS_PER_DELETION_MIN = 16;
 
 export class StateWriter extends StateReader {
@@ -123,14 +123,14 @@ export class StateWriter extends StateReader {
   revoke(lease: bigint, keysPerStep: number): void {
     const { next } = this.#deleteFirst(this.#visitLeased(lease), keysPerStep);
     if (next !== null) {
-      // The end spares the watchers of later keys from waiting.
+      // Recording the end of the range means that watchers of later keys do not have to wait.
       const [last = next] = this.storedKeysOf(lease, { reverse: true });
       this.#defer({ from: next, to: nextKey(last) }, lease);
     }
     this.#leases.remove(leaseText(lease));
   }
 
-  /** In key order, in which etcd also deletes them. */
+  /** The keys are deleted in key order, as in etcd. */
   *#visitLeased(lease: bigint): IterableIterator<VisitedKey> {
     for (const key of this.storedKeysOf(lease, {})) {
       yield [key, this.get(key)];

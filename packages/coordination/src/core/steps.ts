@@ -1,5 +1,5 @@
 /**
- * Reads that can pause, so that a large one does not hold the event loop. They are generators over a `Cursor`. The
+ * Reads that can pause, so that a large one does not block the event loop. They are generators over a `Cursor`. The
  * same code runs in one step, with a cursor that has no limit.
  */
 import { type Head, type KeyText, nextKey, type Span } from './rows.ts';

@@ -68,7 +68,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly isDurable: boolean;
   readonly snapshotFormat: SnapshotFormat;
   readonly records?: NonNullable<TablesMachine['records']>;
-  /** Reads of any size that do not hold the event loop. */
+  /** Reads of any size that do not block the event loop. */
   readonly stepwise: StepwiseReader;
   readonly #machine: TablesMachine;
   readonly #feed: ChangeFeed;

@@ -23,13 +23,13 @@ interface StepwiseDeps extends Pick<Ports, 'timers'> {
 type Read<T> = (cursor: Cursor, revision: number) => Steps<T>;
 
 /**
- * A read that a compaction overtakes starts again at the newest revision. The last attempt runs in one
+ * If its revision is compacted, a read restarts at the newest revision. The last attempt runs in one
  * step, so that constant compactions cannot starve it.
  */
 const ATTEMPTS_MAX = 3;
 
 /**
- * Reads the local state without holding the event loop, for a server whose clients choose the size of a read. Each
+ * Reads the local state without blocking the event loop, for a server whose clients choose the size of a read. Each
  * result shows one revision, which was current at some time during the call.
  */
 export class StepwiseReader {

@@ -108,7 +108,7 @@ export class ChangeFeed {
       return;
     }
     if (state.deletions.at(-1)?.revision === revision) {
-      // The watchers of the keys that have no change yet wait for them in the history.
+      // Watchers of keys whose changes are not written yet will read those changes from the history.
       for (const watcher of this.#synced.clear((each) => each.mustWaitFor(revision, state.deletions))) {
         watcher.skipTo(revision);
         watcher.wake();

@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import type { Logger } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/internal';
 
-/** The request fields that are logged. It lists what is allowed, so that a password can never be among them. */
+/** The request fields that are logged. This is an allowlist, so that a password is never logged. */
 const LOGGED_FIELDS = new Set([
   ...['name', 'user', 'role', 'perm', 'permType', 'key', 'rangeEnd', 'revision'],
   ...['ID', 'peerURLs', 'isLearner', 'targetID', 'action', 'alarm', 'memberID'],

@@ -74,7 +74,7 @@ export function isPermitted(auth: AuthState, user: AuthUser, type: 'read' | 'wri
   return denied === null || (end !== null && Buffer.compare(denied, end) >= 0 && Buffer.compare(denied, keys.key) > 0);
 }
 
-/** Returns the first key from `from` on that no role of the user covers, or `null` if there is none. */
+/** Returns the first key at or after `from` that no role of the user covers, or `null` if there is none. */
 export function firstDenied(
   { roles }: AuthState,
   user: AuthUser,

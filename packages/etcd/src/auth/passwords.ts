@@ -1,4 +1,4 @@
-/** Passwords, stored with bcrypt as in etcd, so that snapshots carry them in both directions. */
+/** Passwords, stored with bcrypt as in etcd, so that they survive a snapshot import or export. */
 import { StatusError, status } from '../rpc/status.ts';
 import { authError } from './auth-state.ts';
 
@@ -25,7 +25,7 @@ export class Passwords {
     return await this.#inTurn((bcrypt) => bcrypt.hash(password, COST));
   }
 
-  /** Takes as long without a hash, so that the time does not reveal which users exist. */
+  /** Takes the same time if there is no hash, so that timing does not reveal which users exist. */
   async matches(password: string, hash: string | null): Promise<boolean> {
     // `htpasswd` writes `$2y$`, which is the same algorithm under a name that the package does not know.
     const known = hash?.replace(/^\$2y/, '$$2b') ?? UNUSED_HASH;

@@ -45,7 +45,7 @@ export class RangeReader {
         const count = page.hasMore ? await this.#countAll(read, end, request.revision || page.revision) : read.count;
         return { ...page, count };
       } catch (error) {
-        // A read of the current revision must not fail because a compaction overtook it, so it is repeated.
+        // A read of the current revision must not fail because of a concurrent compaction, so it is retried.
         if (!(error instanceof RevisionCompactedError)) {
           throw error;
         }

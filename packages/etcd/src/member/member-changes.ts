@@ -26,7 +26,10 @@ const CHECK_INTERVAL_MS = 500;
 /** etcd's `HealthInterval`. */
 const HEALTHY_MS = 5000;
 
-/** etcd's `--strict-reconfig-check`. @throws StatusError if there are several voters, and a leader only recently */
+/**
+ * etcd's `--strict-reconfig-check`. @throws StatusError if there are several voters, and this member has had a leader
+ * for only a short time
+ */
 export function checkHealthy(member: Member, nowMs: number = systemClock.nowMs()): void {
   if (member.node.voterIds().length > 1 && nowMs - member.leaderlessAtMs < HEALTHY_MS) {
     throw new StatusError(status.UNAVAILABLE, 'etcdserver: unhealthy cluster');

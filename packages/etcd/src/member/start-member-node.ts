@@ -1,5 +1,5 @@
 /**
- * Starts a member's Raft node. It can listen for peers on other addresses than it advertises, for example behind NAT.
+ * Starts a member's Raft node. Its listen addresses may differ from its advertised one, for example behind NAT.
  */
 
 import { once } from 'node:events';
@@ -17,11 +17,11 @@ export async function startMemberNode(
   { node: options, peerPorts }: ResolvedOptions,
   deps: { readonly stateMachine: CoordinationStateMachine; readonly logger: Logger },
 ): Promise<ConsensusNode<Request, Response>> {
-  const over = new AbortController();
+  const closing = new AbortController();
   const open = async ({ host, port }: ResolvedOptions['peerPorts'][number]): Promise<Server> => {
-    const server = createPeerServer(options.tls, deps.logger, over.signal);
+    const server = createPeerServer(options.tls, deps.logger, closing.signal);
     // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
-    server.listen({ port, exclusive: true, signal: over.signal, ...(host !== '0.0.0.0' && { host }) });
+    server.listen({ port, exclusive: true, signal: closing.signal, ...(host !== '0.0.0.0' && { host }) });
     await once(server, 'listening').catch((error: unknown) => {
       const rule = `must be a local address that is not in use (${String(error)})`;
       throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);
@@ -29,7 +29,7 @@ export async function startMemberNode(
     return server;
   };
   try {
-    // The node needs its address, so a free port is bound first. Other ports wait until the directory is locked.
+    // Bind port 0 now, because the node needs the resulting address. Bind fixed ports once the directory is locked.
     const free = peerPorts[0]?.port === 0 ? await open(peerPorts[0]) : null;
     const bound = free?.address();
     const address = typeof bound === 'object' && bound !== null ? `${bound.address}:${bound.port}` : null;
@@ -44,10 +44,10 @@ export async function startMemberNode(
       ...(peerPorts.length > 0 && { listen }),
       ...(address !== null && { address, peers: [address] }),
     });
-    node.signal.addEventListener('abort', () => over.abort());
+    node.signal.addEventListener('abort', () => closing.abort());
     return node;
   } catch (error) {
-    over.abort();
+    closing.abort();
     throw error;
   }
 }

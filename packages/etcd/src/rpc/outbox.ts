@@ -20,7 +20,7 @@ export class Outbox<Encoded> {
     this.#deps = deps;
   }
 
-  /** Resolves when the messages that were sent so far are written; `null` if they are. */
+  /** Resolves when all queued messages have been written. Returns `null` if none are queued. */
   get whenEmpty(): Promise<void> | null {
     return this.#last;
   }

@@ -9,7 +9,7 @@ const OPTIONS = { ignoreUnknownFields: true };
 
 /** A string, a number or a brace. The closing quote is optional, so that matching takes linear time on any input. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*|[{}]/g;
-/** An integer with enough digits for `JSON.parse` to round it. */
+/** An integer so long that `JSON.parse` may round it. */
 const LONG_INTEGER = /^-?[1-9]\d{15,}$/;
 
 /** Converts a JSON object to the binary format. @throws Error if `text` is not a valid message */
@@ -19,7 +19,7 @@ export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
   // Protobuf also accepts an integer as a string, which keeps all 64 bits.
   const exact = replacing((digits) => `"${digits}"`);
   if (exact !== text) {
-    // With the quotes, a number would pass where only a string is allowed.
+    // Quoting would make a number valid in a string field, so check the field types with unquoted numbers first.
     const withSmallNumbers = replacing(() => '0');
     protojson.fromJsonString(type, withSmallNumbers, OPTIONS);
   }

@@ -1,5 +1,5 @@
 /**
- * Keeps streams between their requests. A baton is 128 random bits that only this node's memory gives a meaning. It is
+ * Keeps streams between their requests. A baton is a random 128-bit handle to a stream in this node's memory. It is
  * valid for one request, by the caller that received it, so a repeated request cannot run twice in a transaction.
  */
 import { BusyError } from 'zlayer-consensus';

@@ -9,8 +9,8 @@ export interface RemoteOptions {
   /** The `host:port` to listen on. With a host name, the node listens on all interfaces. */
   readonly address: string;
   /**
-   * The URL at which clients reach this very node. Set it behind a load balancer, so that the requests of a transaction
-   * all go to the node that began it. Default: none.
+   * The URL at which clients reach this particular node. Set it behind a load balancer, so that the requests of a
+   * transaction all go to the node that began it. Default: none.
    */
   readonly baseUrl?: string | undefined;
   /**

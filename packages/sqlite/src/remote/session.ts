@@ -1,6 +1,7 @@
 /**
- * What a connection is to a client of SQLite: a transaction and PRAGMA foreign_keys. Every statement is authorized here,
- * with the role that the connection on which it runs would allow, so a reader's SQL never reaches the write connection.
+ * The state that a SQLite client expects of a connection: its transaction and PRAGMA foreign_keys. Every statement is
+ * authorized here, with the role that the connection on which it runs would allow, so a reader's SQL never reaches the
+ * write connection.
  */
 import { ConsensusError } from 'zlayer-consensus';
 import { type Caller, checkAccess } from 'zlayer-consensus/internal';

@@ -8,7 +8,7 @@ const TOKEN =
   /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|('[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[:@#]?[\w$\u0080-\uffff]+|[\s\S])/g;
 const PARAMETER = /^(?:\?|[:@#$].)/;
 const QUOTES = /^['"`[]|['"`\]]$/g;
-/** The longest name that is compared with anything. */
+/** The maximum length of a name that is checked. */
 const NAME_LENGTH_MAX = 64;
 /** Enough tokens to recognize the kind of any statement. */
 const HEAD_TOKENS = 8;

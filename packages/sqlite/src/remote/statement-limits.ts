@@ -6,7 +6,7 @@ import type { Connection } from '../sql/connection.ts';
 import { nowMs, pause } from '../system/pause.ts';
 
 const SQLITE_INTERRUPT = 9;
-/** No further remote statement starts in a turn of the event loop in which they have run for this long. */
+/** Once remote statements have run for this long in one turn of the event loop, the rest wait for the next turn. */
 const TURN_MS = 25;
 
 export interface Limits {

@@ -128,7 +128,7 @@ class Shell {
     lines.on('history', (entries) => this.#writeHistory(historyFile, entries));
     lines.on('SIGINT', () => {
       if (isRunning) {
-        // A statement that has been sent cannot be called back, so this ends the process as it would any other.
+        // A statement that has been sent cannot be cancelled, so this ends the process as it would any other.
         process.kill(process.pid, 'SIGINT');
       }
       pending = '';

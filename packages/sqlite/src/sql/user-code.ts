@@ -24,7 +24,7 @@ export interface UserCode {
   readonly extensions?: readonly string[] | undefined;
   /**
    * If true, a name in double quotes that matches no column is a string, as in the `sqlite3` driver. A misspelled column
-   * is then no error. Default: false.
+   * then causes no error. Default: false.
    */
   readonly doubleQuotedStrings?: boolean | undefined;
 }

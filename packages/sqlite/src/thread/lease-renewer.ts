@@ -26,7 +26,7 @@ type Proposer = Pick<ConsensusNode<Uint8Array, unknown>, 'propose'>;
 export interface LeaseContext {
   readonly nodeId: NodeId;
   readonly logger: Logger;
-  /** The node's health, which also logs what it is told. */
+  /** The node's health, which also logs the problems that are reported to it. */
   readonly health: {
     state(code: HealthCode, message: string): void;
     withdraw(code: HealthCode): void;

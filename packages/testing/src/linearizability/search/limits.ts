@@ -1,6 +1,6 @@
 /** Resource limits of a search. */
 
-/** The limit that stopped a search: `maxSteps`, `maxCacheEntries` or `isOverdue`. */
+/** The limit that stopped a search. The values correspond to `maxSteps`, `maxCacheEntries` and `isOverdue`. */
 export type LimitReached = 'steps' | 'memory' | 'deadline';
 
 export interface SearchLimits {

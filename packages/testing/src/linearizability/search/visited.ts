@@ -32,8 +32,8 @@ export class PlacedSet {
   }
 
   /**
-   * Returns a copy of the words from `firstWord` to the last nonzero word. All bits before `firstWord` must be set, so
-   * that the count determines where to stop.
+   * Returns a copy of the words from `firstWord` to the last nonzero word. All bits before `firstWord` must be set,
+   * because the last nonzero word is found by counting the remaining bits.
    */
   wordsFrom(firstWord: number): Uint32Array {
     let missing = this.#count - firstWord * WORD_BITS;
@@ -116,7 +116,7 @@ export class Visited {
 
   /** True if the configuration, or a better one, is cached. */
   has(configuration: Configuration): boolean {
-    return this.#find(configuration)?.open.some((known) => isWithin(known, configuration.open)) ?? false;
+    return this.#find(configuration)?.open.some((known) => isSubset(known, configuration.open)) ?? false;
   }
 
   /** Finds the entry with the same required operations placed and the same state. */
@@ -132,10 +132,10 @@ export class Visited {
   }
 
   #addOpen(entry: Entry, open: Uint32Array): boolean {
-    if (entry.open.some((known) => isWithin(known, open))) {
+    if (entry.open.some((known) => isSubset(known, open))) {
       return false;
     }
-    const kept = entry.open.filter((known) => !isWithin(open, known));
+    const kept = entry.open.filter((known) => !isSubset(open, known));
     this.#size += kept.length + 1 - entry.open.length;
     kept.push(open);
     entry.open = kept;
@@ -155,7 +155,7 @@ function areEqual(a: Uint32Array, b: Uint32Array): boolean {
   return true;
 }
 
-function isWithin(part: Uint32Array, whole: Uint32Array): boolean {
+function isSubset(part: Uint32Array, whole: Uint32Array): boolean {
   for (let i = 0; i < part.length; i += 1) {
     if (((part[i] ?? 0) & ~(whole[i] ?? 0)) !== 0) {
       return false;
