@@ -161,7 +161,7 @@ const LINES: {
     fields: { peer },
   }),
   'states-differ': ({ at, checksums }) => {
-    const message = `nodes ${[...checksums.keys()].join(', ')} have different states after entry ${at.term}:${at.index}`;
+    const message = `nodes ${[...checksums.keys()].join(', ')} do not all have the same state after entry ${at.term}:${at.index}`;
     return { level: 'error', subject: 'states', message, fields: { at, checksums: Object.fromEntries(checksums) } };
   },
   'clock-wrong': ({ nodeId, aheadMs }) => ({
