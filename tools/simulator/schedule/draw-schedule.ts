@@ -61,9 +61,6 @@ const RATES: Readonly<Record<FaultKind, number>> = {
 /** The possible fractions of all kinds that a run includes. */
 const KIND_SHARES = [0.15, 0.3, 0.6, 0.9];
 
-/** Each kind draws from the random stream with its name, except these. Changing a label changes what every seed does. */
-const STREAM_LABELS: Partial<Record<FaultKind, string>> = { 'non-member': 'stranger' };
-
 export function drawSchedule(random: SeededRandom, options: DrawOptions): readonly FaultItem[] {
   const { settings, durationMs, intensity } = options;
   const possible = options.kinds.filter((kind) => settings.nodes >= 3 || !DESTRUCTIVE_KINDS.has(kind));
@@ -73,7 +70,7 @@ export function drawSchedule(random: SeededRandom, options: DrawOptions): readon
   const unitMs = timeUnitMs(settings);
   const drawn: { atMs: number; action: FaultAction }[] = [];
   for (const kind of kinds) {
-    const ofKind = random.fork(STREAM_LABELS[kind] ?? kind);
+    const ofKind = random.fork(kind);
     const emphasis = ofKind.pick([0.3, 1, 1, 3]);
     const count = (RATES[kind] * emphasis * intensity * durationMs) / (100 * unitMs);
     for (let left = count; left > 0; left -= 1) {
