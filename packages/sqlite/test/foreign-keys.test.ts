@@ -46,6 +46,16 @@ describe('existing foreign key violations', () => {
   });
 });
 
+test("the check of foreign keys runs no caller's view that is named like a pragma function", async (t) => {
+  const database = await (await clusterWithOrphans(t))(1);
+  const run = (text: string): Promise<void> =>
+    database.transactionAsync(async (transaction) => transaction.exec(text), { enforcesForeignKeys: false });
+  await database.exec(`CREATE VIEW pragma_schema_version AS SELECT 1 AS schema_version;
+    CREATE VIEW pragma_foreign_key_check AS SELECT 1 AS "table", 1 AS parent, 1 AS rowid WHERE 0`);
+  await assert.rejects(run('INSERT INTO book VALUES (4, 9)'), /leaves rows of book/);
+  await assert.rejects(run('DROP TABLE shelf'), /leaves rows of book/);
+});
+
 describe('PRAGMA foreign_keys = ON in a migration', () => {
   const SHELVES = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1), (2);
     CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE ON UPDATE CASCADE); INSERT INTO book VALUES (1)`;

@@ -3,7 +3,6 @@ import type { CallOptions, ReadConsistency } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
-import { sql } from '../sql/sql.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
 import type { View } from './view.ts';
 
@@ -87,7 +86,8 @@ export class AsyncTransaction extends Transaction {
 
   /** Returns a value that changes whenever rows or the schema change. */
   #changes(): string {
-    const version = this.get(sql`SELECT schema_version FROM pragma_schema_version`)?.['schema_version'];
+    // Not the function pragma_schema_version, which a caller's table or view of that name would replace.
+    const version = this.#connection().prepareOwn('PRAGMA schema_version').get()?.['schema_version'];
     return `${this.#connection().counters.total()} ${version}`;
   }
 

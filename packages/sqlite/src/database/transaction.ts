@@ -3,19 +3,12 @@ import type { StatementResultingChanges } from 'node:sqlite';
 import { types } from 'node:util';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
-import { type Sql, sql } from '../sql/sql.ts';
+import { type Sql, sql, toSql } from '../sql/sql.ts';
 import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
 import { type Row, View } from './view.ts';
 
 /** The number of changed rows, and the last row ID inserted by the same transaction (0 if it inserted none). */
 export type Changes = StatementResultingChanges;
-
-/**
- * Lists foreign key violations. They are numbered because WITHOUT ROWID tables have no row ID. The foreign key's own ID
- * is omitted because it changes when a table is recreated.
- */
-const ORPHANS = sql`SELECT "table", parent, quote(rowid), row_number() OVER (PARTITION BY "table", parent, rowid)
-  FROM pragma_foreign_key_check`;
 
 /** Read and write access inside a transaction. Reads see its own writes. Every method throws once it has ended. */
 export class Transaction extends View {
@@ -75,15 +68,30 @@ export function runTransaction<T>(
  * @throws TypeError for a new violation; `what` names the transaction in the message
  */
 export function checkForeignKeys(transaction: Transaction, before: View, what: string): void {
-  let known: ReadonlySet<string> | undefined;
-  for (const orphan of transaction.iterate(ORPHANS)) {
-    known ??= new Set(before.all(ORPHANS).map((row) => JSON.stringify(row)));
-    if (!known.has(JSON.stringify(orphan))) {
+  let known: ReadonlyMap<string, Row> | undefined;
+  for (const [id, orphan] of orphansOf(transaction)) {
+    known ??= new Map(orphansOf(before));
+    if (!known.has(id)) {
       throw new TypeError(
         `${what} leaves rows of ${orphan['table']} that reference missing rows of ${orphan['parent']}: cascades are ` +
           'disabled in it, so delete or update the rows that PRAGMA foreign_key_check lists',
       );
     }
+  }
+}
+
+/**
+ * Lists foreign key violations. They are numbered because WITHOUT ROWID tables have no row ID. The foreign key's own ID
+ * is omitted because it changes when a table is recreated.
+ */
+function* orphansOf(view: View): Generator<readonly [id: string, orphan: Row], void> {
+  const counts = new Map<string, number>();
+  // Not the function pragma_foreign_key_check, which a caller's table or view of that name would replace.
+  for (const orphan of view.iterate(toSql('PRAGMA foreign_key_check', [[]], true))) {
+    const row = JSON.stringify([orphan['table'], orphan['parent'], String(orphan['rowid'])]);
+    const number = (counts.get(row) ?? 0) + 1;
+    counts.set(row, number);
+    yield [`${row} ${number}`, orphan];
   }
 }
 
