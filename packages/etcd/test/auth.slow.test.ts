@@ -12,9 +12,12 @@ import { Passwords } from '../src/auth/passwords.ts';
 import { RULES } from '../src/auth/rules.ts';
 import { jsonWebTokens, OWN_TOKENS } from '../src/auth/tokens.ts';
 import { ROUTES } from '../src/http/json-gateway.ts';
+import { Member } from '../src/member/member.ts';
 import { GrpcServer } from '../src/rpc/grpc-server.ts';
 import { status } from '../src/rpc/status.ts';
+import { readAuth } from '../src/snapshot/auth-buckets.ts';
 import { restoreSnapshot } from '../src/snapshot/restore-snapshot.ts';
+import { encodeMessage } from '../src/wire/schema.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { rawCall } from './support/raw-call.ts';
@@ -343,6 +346,37 @@ test('does not apply a write that was admitted before a revocation', async (t) =
   );
   const { header }: { header?: { revision: bigint } } = await client.call('KV.Range', keys('b'), root);
   assert.equal(header?.revision, 2n);
+});
+
+test('catches up before it checks the keys of a lease that is to be revoked', async (t) => {
+  const { client } = await startEnabled(t);
+  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
+  await client.call('Lease.LeaseGrant', { ID: 7, TTL: 600 }, alice);
+  // The member applies this put only while it catches up, as it would if it lagged.
+  const { read } = Member.prototype;
+  t.mock.method(Member.prototype, 'read').mock.mockImplementationOnce(async function (this: Member, ...args) {
+    await client.call('KV.Put', { ...keys('z'), lease: 7 }, root);
+    return (await read.apply(this, args)) as never;
+  });
+  const { code }: { code?: number } = await client.call('Lease.LeaseRevoke', { ID: 7 }, alice);
+  assert.equal(code, status.PERMISSION_DENIED);
+  const { count }: { count?: bigint } = await client.call('KV.Range', keys('z'), root);
+  assert.equal(count, 1n);
+});
+
+test('restores no password for a user whom the snapshot marks as having none', () => {
+  const { users } = readAuth({
+    *rows(bucket) {
+      for (const noPassword of bucket === 'authUsers' ? [false, true] : []) {
+        const user = { name: `${noPassword}`, password: 'hash', options: { noPassword } };
+        yield [Buffer.from(user.name), Buffer.from(encodeMessage('StoredUser', user))];
+      }
+    },
+  });
+  assert.deepEqual(
+    users.map(({ password }) => password),
+    ['hash', null],
+  );
 });
 
 test('accepts a bcrypt hash in place of a password, and rejects a password that bcrypt would truncate', async (t) => {

@@ -20,6 +20,11 @@ export function leaseService(member: Member): Service {
       if (ID === 0n) {
         throw rejection('LEASE_NOT_FOUND', 'lease ID 0 is invalid');
       }
+      if (member.setting('auth').tokenKey !== null) {
+        // The permission depends on the keys of the lease, and this member may not have applied all of them yet.
+        await member.read('linearizable', () => null);
+        caller.authorize?.({ ID });
+      }
       const { revision } = await member.change({ type: 'revoke', lease: ID }, caller);
       return { header: member.header(revision) };
     }),

@@ -4,6 +4,10 @@ import { randomSecret } from '../system/timers.ts';
 import { decodeMessage, encodeMessage } from '../wire/schema.ts';
 import type { BoltReader, BoltRow } from './bolt-reader.ts';
 
+interface StoredUser extends AuthUser {
+  readonly options?: { readonly noPassword: boolean } | null;
+}
+
 const [ENABLED, REVISION] = ['authEnabled', 'authRevision'];
 
 /** Returns the sorted rows of each bucket, with the buckets in the order of their names. */
@@ -33,15 +37,20 @@ export function authBuckets({
 }
 
 /** If authentication is enabled, the result has a new key for tokens. @throws CorruptionError */
-export function readAuth(bolt: BoltReader): AuthState {
+export function readAuth(bolt: Pick<BoltReader, 'rows'>): AuthState {
   const fields = new Map(Array.from(bolt.rows('auth'), ([name, value]) => [name.toString(), value]));
   // Safe: these are the types of the messages.
-  const users = Array.from(bolt.rows('authUsers'), ([, value]) => decodeMessage('StoredUser', value) as AuthUser);
+  const users = Array.from(bolt.rows('authUsers'), ([, value]) => decodeMessage('StoredUser', value) as StoredUser);
   const roles = Array.from(bolt.rows('authRoles'), ([, value]) => decodeMessage('StoredRole', value) as AuthRole);
   return {
     tokenKey: fields.get(ENABLED)?.[0] === 1 ? randomSecret() : null,
     revision: Number(fields.get(REVISION)?.readBigUInt64BE() ?? 1),
-    users: users.map((user) => ({ name: user.name, password: user.password || null, roles: user.roles })),
+    users: users.map((user) => ({
+      name: user.name,
+      // etcd refuses such a user's password even if it has stored one.
+      password: user.options?.noPassword === true ? null : user.password || null,
+      roles: user.roles,
+    })),
     roles,
   };
 }
