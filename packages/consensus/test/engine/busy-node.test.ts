@@ -222,6 +222,8 @@ test('leaves uncommitted proposals undecided when a leader with a hanging disk s
   await time.advance(1500);
   assert.equal(node.isLeader, false);
   assert.equal(answer.status(), 'pending', 'another leader may still commit it');
-  await time.advance(6000);
+  await time.advance(8000);
+  assert.equal(answer.status(), 'pending', 'it waits for a leader until its deadline');
+  await time.advance(1000);
   assert.ok(answer.result?.status === 'rejected' && answer.result.reason instanceof IndeterminateError);
 });
