@@ -65,6 +65,8 @@ class GuardedCall implements Call {
   readonly listener: CallListener;
   readonly #deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> };
   readonly #call: Call;
+  /** Read at the start, because a stream that its client has reset no longer knows the address. */
+  readonly #address: string;
   readonly #inner: CallListener;
   /** A token has to be valid only at the start of a call, so that streams outlive it. */
   readonly #startedAtMs = systemClock.wallMs();
@@ -85,6 +87,7 @@ class GuardedCall implements Call {
   ) {
     this.#deps = deps;
     this.#call = call;
+    this.#address = call.remoteAddress();
     this.#inner = handler(this);
     this.listener = {
       onMessage: (message) => this.#receive(message),
@@ -102,7 +105,7 @@ class GuardedCall implements Call {
   }
 
   remoteAddress(): string {
-    return this.#call.remoteAddress();
+    return this.#address;
   }
 
   certificateName(): string | null {
@@ -198,18 +201,23 @@ class GuardedCall implements Call {
     if (this.#request === null) {
       this.#request = message;
       this.#admittedVersion = this.#deps.member.state.settingsVersion;
-    }
-    if (this.#logResult === null && !this.hasEnded && this.#deps.rule.isAudited?.(message) === true) {
-      const { audit, member, method } = this.#deps;
-      const auth = member.setting('auth');
-      const user = auth.tokenKey === null ? (this.certificateName() ?? 'anonymous') : this.#userOf(auth).name;
-      this.#logResult = audit.requested({ method, address: this.remoteAddress() }, user, message);
+      this.#logRequest(message);
     }
     this.#inner.onMessage(message);
   }
 
+  /** Logs an administrative call even if its client has disconnected, because the handler still executes it. */
+  #logRequest(message: object): void {
+    const { audit, member, method, rule } = this.#deps;
+    if (rule.isAudited?.(message) === true) {
+      const auth = member.setting('auth');
+      const user = auth.tokenKey === null ? (this.certificateName() ?? 'anonymous') : this.#userOf(auth).name;
+      this.#logResult = audit.requested({ method, address: this.#address }, user, message);
+    }
+  }
+
   #logRejection(error: unknown): void {
-    this.#deps.audit.rejected({ method: this.#deps.method, address: this.remoteAddress() }, statusOf(error).details);
+    this.#deps.audit.rejected({ method: this.#deps.method, address: this.#address }, statusOf(error).details);
   }
 
   #reject(error: unknown): void {

@@ -138,12 +138,16 @@ class JsonCall implements Call {
   readonly headers: Call['headers'];
   /** The status with which the call has ended, unless the client cancelled it. */
   code: number = status.CANCELED;
+  /** Read before the body, because the client may disconnect as soon as it has sent that. */
+  readonly #address: string;
   readonly #response: HttpResponse;
   readonly #body: Writable;
   readonly #method: MethodDescription;
   readonly #outbox: Outbox<string>;
 
-  constructor({ headers: { authorization } }: HttpRequest, response: HttpResponse, method: MethodDescription) {
+  constructor({ headers, socket }: HttpRequest, response: HttpResponse, method: MethodDescription) {
+    const { authorization } = headers;
+    this.#address = socket.remoteAddress ?? 'unknown';
     this.headers = authorization === undefined ? {} : { authorization };
     this.#response = response;
     this.#body = bodyStreamOf(response);
@@ -161,7 +165,7 @@ class JsonCall implements Call {
   }
 
   remoteAddress(): string {
-    return this.#response.req.socket.remoteAddress ?? 'unknown';
+    return this.#address;
   }
 
   /** As in etcd, the gateway takes only tokens. A browser would present a certificate for any page's requests. */

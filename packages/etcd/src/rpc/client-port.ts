@@ -139,7 +139,7 @@ export async function openClientPort(
     return !unauthenticated.has(socket);
   };
   const http = createHttpServer(HTTP_OPTIONS, (request, response) => {
-    // If a probe kept its connection, the limits could close it during a later request.
+    // An unauthenticated connection, such as a probe's, is not kept alive: the limits could close it mid-request.
     if (!authenticate(request.socket, request.headers)) {
       response.setHeader('connection', 'close');
     }
