@@ -134,10 +134,11 @@ export class LogWriter {
         if (this.#failure !== null) {
           throw this.#failure.error;
         }
+        // Taken before any wait, so that a change that arrives during the wait is kept for the next batch.
+        const piggybacked = this.#takePiggybacked(batch);
         if (batch[0]?.precondition) {
           await batch[0].precondition();
         }
-        const piggybacked = this.#takePiggybacked(batch);
         const frames = framesOfBatch(piggybacked, batch);
         if (frames.length > 0) {
           if (!this.#segments.hasSpaceFor(frames)) {

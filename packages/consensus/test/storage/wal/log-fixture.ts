@@ -17,6 +17,8 @@ const SEGMENT_BYTES = 4096;
 export class LogFixture {
   /** The disk operations so far. Tests reset this list. */
   operations: DiskOperation[] = [];
+  /** Called before each disk operation. */
+  onOperation: ((operation: DiskOperation) => void) | null = null;
   /** If true, the next sync fails, other than one of the preallocation in the background. */
   isSyncFailing = false;
   /** The errors that the store passed to `onCleanupFailure`. */
@@ -28,6 +30,7 @@ export class LogFixture {
     const faults: DiskFaults = {
       before: (operation) => {
         this.operations.push(operation);
+        this.onOperation?.(operation);
         if (!this.isSyncFailing || !operation.type.startsWith('sync') || operation.path.endsWith(PREALLOCATED_NAME)) {
           return null;
         }

@@ -51,3 +51,20 @@ test('truncates an entry that is corrupt', async () => {
   await fixture.store.truncate(7);
   assert.deepEqual(await fixture.readAll(), LOG.slice(0, 2));
 });
+
+test('keeps a committed LogId that is saved while a truncation is being checked', async () => {
+  const fixture = await openFilled();
+  const { store } = fixture;
+  const truncated = store.truncate(10);
+  await store.saveCommitted(logId(1, 3));
+  // The check starts by reading the entry.
+  fixture.onOperation = ({ type }) => {
+    if (type === 'read') {
+      fixture.onOperation = null;
+      void store.saveCommitted(logId(1, 6));
+    }
+  };
+  await truncated;
+  await store.close();
+  assert.deepEqual((await fixture.open()).committed, logId(1, 6));
+});
