@@ -136,7 +136,8 @@ export class AdmissionControl {
   }
 
   /**
-   * Admits the ticket's requests, which are pending until `leave`. If nothing else is pending, they may exceed the byte limit.
+   * Admits the ticket's requests, which are pending until `leave`. If nothing else is pending, they may exceed the
+   * byte limit.
    * @throws BusyError if one of the three checks fails
    */
   enter(

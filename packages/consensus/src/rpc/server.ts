@@ -120,7 +120,7 @@ export class RpcServer {
     }
     this.#checkSender(from, caller, method);
     let request = decodeRequest(method, body);
-    // A request that a member relays already has the owner that this member determined.
+    // The member that relays a client's request has already set the session's owner in it.
     const isRelayed = !isClientId(from) && caller.identity.role === 'peer';
     if (method === 'propose' && 'payload' in request && !isRelayed) {
       request = { ...request, payload: withOwner(request.payload, caller.identity.name) };

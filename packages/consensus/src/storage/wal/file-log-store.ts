@@ -181,7 +181,7 @@ export class FileLogStore implements LogStore {
     await writer.write(entries.length === 0 ? null : { type: 'append', entries });
   }
 
-  /** @throws StorageError (`STORAGE`) if `fromIndex` lies within an entry. Nothing is removed. */
+  /** @throws StorageError (`STORAGE`) if `fromIndex` lies within an entry. Nothing is removed; later writes fail. */
   async truncate(fromIndex: LogIndex): Promise<void> {
     const log = this.#writable('truncate');
     const hasEntries = fromIndex <= this.#bounds.last.index;

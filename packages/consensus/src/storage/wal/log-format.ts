@@ -151,8 +151,8 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
 }
 
 /**
- * A batch is one atomic write: a header followed by frames. All checksums are seeded with the segment header's
- * checksum, which the functions below take as `crc`.
+ * A batch is one atomic write: a header followed by frames. The checksums in its header and end marker are seeded with
+ * the segment header's checksum, which the functions below take as `crc`. Those of the frames are not.
  *
  * ```text
  *    0  CRC-32 of bytes 4 to 23 and of the checksum of each frame : u32
