@@ -1,4 +1,7 @@
-/** The buffer into which a node encodes the requests of one step, laid out as in a batch. It is used for every step. */
+/**
+ * The buffer into which a node encodes the requests of one step, and which the next step reuses. The requests are
+ * spaced as in a batch, so that one copy can move them all there.
+ */
 
 import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
 import type { ValueCodec } from './msgpack-codec.ts';

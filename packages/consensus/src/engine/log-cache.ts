@@ -19,8 +19,9 @@ import type { LogIndex } from '../core/ids.ts';
 const OBJECTS_BYTES = 208;
 
 /**
- * Up to this much, and half of the cache, is retained even when no component is known to need it, for change feeds and for the followers of a new
- * leader. Retaining more lengthens garbage collection pauses, because surviving objects are copied twice.
+ * This much, but at most half of the cache, is retained even when no component is known to need it, for change feeds
+ * and for the followers of a new leader. Retaining more lengthens garbage collection pauses, because surviving objects
+ * are copied twice.
  */
 const TAIL_BYTES = 256 * 1024;
 
@@ -76,14 +77,17 @@ export class LogCache {
     this.#bytes = 0;
   }
 
-  /** Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
+  /**
+   * Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. The caller
+   * may keep them, because their buffers will never be reused.
+   */
   slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     const entries = this.borrow(fromIndex, toIndex);
     entries?.forEach(shareEntry);
     return entries;
   }
 
-  /** Like `slice`, but an entry that has been applied is valid only until the caller returns or awaits. */
+  /** Like `slice`, but once an entry is applied, its buffer may be reused as soon as the caller returns or awaits. */
   borrow(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;

@@ -1,8 +1,8 @@
 /**
  * The write path, from a call to its batch. Every proposal takes the same route:
  *
- * 1. It is encoded into the node's `RequestBuffer`, and waits in one queue until the next step in which a leader is
- *    available.
+ * 1. It is encoded, and waits in one queue until the next step in which a leader is available. A local request with
+ *    the default codec, no session and no tracing is encoded into the node's `RequestBuffer`.
  * 2. The step seals the queued proposals into batches. No proposal is ever delayed to fill a batch.
  * 3. A leader appends each batch as one entry. A follower forwards it (`rpc/forward-batch.ts`).
  * 4. The caller gets its result when this node applies the batch (`batch-tracker.ts`). The proposals of a batch that is
@@ -73,10 +73,10 @@ const NO_BYTES: Uint8Array = new Uint8Array(0);
 const NO_PROPOSALS: readonly Proposal[] = [];
 
 export class Proposal extends Call implements RequestRange {
-  /** Contains the payload, which has `byteLength` bytes. */
+  /** Contains the payload, which begins at `start` and has `byteLength` bytes. */
   bytes: Uint8Array = NO_BYTES;
   start = 0;
-  /** True while the payload may lie in the `RequestBuffer`. It is moved before the end of the next step. */
+  /** True while the payload may be in the `RequestBuffer`. The next step copies it out, unless the call has ended. */
   isBuffered = false;
   readonly route: Route;
   readonly toResult: PayloadResultMapper<unknown>;
@@ -90,7 +90,7 @@ export class Proposal extends Call implements RequestRange {
     this.toResult = toResult;
   }
 
-  /** Refers to a copy of the payload from now on. */
+  /** Points the proposal at a copy of its payload outside the `RequestBuffer`. */
   moveTo(bytes: Uint8Array, start: number): void {
     this.bytes = bytes;
     this.start = start;
