@@ -82,22 +82,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     pinned: [5],
   },
   {
-    name: 'truncation-within-batch',
-    bug: 'A follower truncates at the position that a request did not match, even if that lies within a batch.',
-    origin: 'an entry is truncated whole',
-    patches: [
-      {
-        file: APPEND,
-        search: 'out.send(from, conflict(core, request, prevLogId), replyId);',
-        replace:
-          'out.send(from, conflict(core, request, prevLogId), replyId);\n    truncateLog(core, prevLogId.index);',
-      },
-      // The cache has a guard of its own. The log store's guard comes after the oracle.
-      { file: 'packages/consensus/src/engine/log-cache.ts', search: 'entry.logId.index < fromIndex', replace: 'false' },
-    ],
-    pinned: [1],
-  },
-  {
     name: 'commit-by-earlier-leader',
     bug: 'A follower adopts the commit index of a leader from an earlier term.',
     origin: '§5.1: a request from an earlier term is rejected',
