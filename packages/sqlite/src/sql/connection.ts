@@ -266,7 +266,8 @@ export class Connection {
 
   #prepareAndCache(text: string): Compiled {
     const compiled = this.#prepare(text);
-    if (!compiled.needsTransaction) {
+    // SQLite does not recompile EXPLAIN for a new schema, so it must never be reused.
+    if (!compiled.needsTransaction && !/^explain\b/i.test(skipGap(text))) {
       this.#prepared.offer(text, compiled);
     }
     return compiled;

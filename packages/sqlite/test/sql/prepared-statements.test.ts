@@ -20,6 +20,16 @@ const HALF = PREPARED_LENGTH_MAX / 2;
 const LONG = SHORT_LENGTH_MAX + 1;
 
 describe('the statement cache', () => {
+  test('never holds an EXPLAIN statement', (t) => {
+    const database = new DatabaseSync(':memory:');
+    t.after(() => database.close());
+    const query = { text: '/* plan */ explain SELECT 1', values: [], readsBigInts: false };
+    Connection.of(database).execute(query);
+    const { mock } = t.mock.method(database, 'prepare');
+    Connection.of(database).execute(query);
+    assert.ok(mock.callCount() > 0);
+  });
+
   test('evicts the oldest statement at its count limit', (t) => {
     const prepares = open(t);
     for (let number = 0; number <= PREPARED_MAX; number += 1) {
