@@ -40,7 +40,9 @@ function writeApp(project: Project, writer: Writer): void {
   const lines = [
     `import * as exported from '${WRITERS[writer]}';`,
     `import { ${writer} as write } from './writes.mjs';`,
-    `write(exported, 'data/${writer}', process.argv[2]).then(({ count }) => console.log('count: ' + count));`,
+    `write(exported, 'data/${writer}', process.argv[2]).then(({ count }) => console.log('count: ' + count))`,
+    // For an uncaught error, Node.js prints the line of minified code first, and may exit before the pipe has taken it.
+    '  .catch((error) => { console.log(error.stack); process.exit(1); });',
   ];
   project.write('app.mjs', lines.join('\n'));
 }
@@ -112,7 +114,12 @@ export async function checkCommonJs(project: Project, compilers: readonly string
 }
 
 /** Bundles a program for each package, and runs it without `node_modules`, except for the `lmdb` package. */
-export async function checkBundler(project: Project, command: string, bundle: string): Promise<void> {
+export async function checkBundler(
+  project: Project,
+  command: string,
+  bundle: string,
+  missingLmdb: RegExp = /cannot load the package lmdb/,
+): Promise<void> {
   const at = (path: string): string => join(project.folder, path);
   rmSync(at('data'), { recursive: true, force: true });
   for (const writer of ALL_WRITERS) {
@@ -122,7 +129,7 @@ export async function checkBundler(project: Project, command: string, bundle: st
     if (writer === 'coordination') {
       const withoutLmdb = project.start(`node ${bundle} ${await freeAddress()}`);
       assert.equal(await withoutLmdb.exit, 1);
-      assert.match(withoutLmdb.output, /cannot load the package lmdb/);
+      assert.match(withoutLmdb.output, missingLmdb);
       const filter = (path: string): boolean => !/hidden\/(zlayer-|\.bin|@?esbuild|@vercel)/.test(path);
       cpSync(at('hidden'), at('node_modules'), { recursive: true, filter });
     }
@@ -184,9 +191,9 @@ export async function checkLoggers(project: Project): Promise<void> {
   project.addFixtures('loggers.mjs');
   const address = await freeAddress();
   const lines = {
-    console: /^node 1 .*leader.* \{\s[^}]*nodeId: 1/m,
-    pino: /^(?=.*"msg":"node 1 [^"]*leader).*"nodeId":1/m,
-    winston: /^(?=.*"message":"node 1 [^"]*leader).*"nodeId":1/m,
+    console: /^node 1 leads in term \d+ \{\s[^}]*nodeId: 1/m,
+    pino: /^(?=.*"msg":"node 1 leads).*"nodeId":1/m,
+    winston: /^(?=.*"message":"node 1 leads).*"nodeId":1/m,
   };
   for (const [position, [logger, line]] of Object.entries(lines).entries()) {
     const program = project.start(`node loggers.mjs ${logger} ${address}`);

@@ -39,7 +39,7 @@ export const SETUPS: readonly Setup[] = [
     isHeavy: true,
     packages: LIBRARY,
     tools: [
-      'ts-5.0@npm:typescript@5.0.4',
+      'ts-5.4@npm:typescript@5.4.5',
       'ts-5.8@npm:typescript@5.8.3',
       'ts-6@npm:typescript@6.0.3',
       'ts-7@npm:typescript@7.0.2',
@@ -47,7 +47,7 @@ export const SETUPS: readonly Setup[] = [
     ],
     check: (project) =>
       programs.checkCommonJs(project, [
-        'ts-5.0/bin/tsc --module commonjs --skipLibCheck',
+        'ts-5.4/bin/tsc --module commonjs',
         'ts-5.8/bin/tsc --module commonjs',
         'ts-5.8/bin/tsc --module nodenext',
         'ts-6/bin/tsc --module commonjs --skipLibCheck',
@@ -85,7 +85,8 @@ export const SETUPS: readonly Setup[] = [
     isHeavy: true,
     packages: STORES,
     tools: ['@vercel/ncc@0.45.0'],
-    check: (project) => programs.checkBundler(project, documentedCommand('ncc'), 'dist/index.mjs'),
+    check: (project) =>
+      programs.checkBundler(project, documentedCommand('ncc'), 'dist/index.mjs', /Cannot find package 'lmdb'/),
   },
   {
     name: 'Fastify',

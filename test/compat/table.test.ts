@@ -3,16 +3,8 @@ import { test } from 'node:test';
 import { readRepositoryFile } from '../docs/markdown.ts';
 import { PLATFORMS_PAGE, withTable } from './setups.ts';
 
-test(`${PLATFORMS_PAGE} has every setup of CI, and no outdated row; if not, run npm run compat`, () => {
+test(`${PLATFORMS_PAGE} lists the current setups; if not, run npm run compat`, () => {
   const page = readRepositoryFile(PLATFORMS_PAGE);
-  const listed = page.split('\n').filter((line) => line.startsWith('|'));
-  const current = withTable(page).split('\n');
-  assert.deepEqual(
-    listed.filter((row) => !current.includes(row)),
-    [],
-  );
-  assert.deepEqual(
-    current.filter((row) => row.endsWith('| yes |') && !listed.includes(row)),
-    [],
-  );
+  assert.match(page, /^\| setup \| versions \|/m);
+  assert.equal(page, withTable(page));
 });
