@@ -132,7 +132,8 @@ export default {
     tsConfig: { fileName: 'tsconfig.json' },
     tsPreCompilationDeps: true,
     doNotFollow: { path: ['node_modules', '/dist/'] },
-    exclude: { path: '/dist/' },
+    // The fixtures of the compatibility suite run in other projects, with their dependencies.
+    exclude: { path: '/dist/|^test/compat/fixtures/' },
     enhancedResolveOptions: {
       exportsFields: ['exports'],
       conditionNames: ['zlayer-source', 'import', 'node', 'default'],
