@@ -35,20 +35,24 @@ export function repairSegment(bytes: Uint8Array): void {
   }
   for (let at = SEGMENT_HEADER_BYTES; at + BATCH_HEADER_BYTES < bytes.byteLength; ) {
     const end = at + BATCH_HEADER_BYTES + readU32(bytes, at + 8);
-    repairFrames(bytes.subarray(at + BATCH_HEADER_BYTES, end));
+    const checksums = repairFrames(bytes.subarray(at + BATCH_HEADER_BYTES, end));
     putCrc(bytes, at + HEAD_CRC_AT, bytes.subarray(at + 4, at + HEAD_CRC_AT), headerCrc);
-    putCrc(bytes, at, bytes.subarray(at + 4, end), headerCrc);
+    putCrc(bytes, at, Buffer.concat([bytes.subarray(at + 4, at + BATCH_HEADER_BYTES), ...checksums]), headerCrc);
     at = end;
   }
 }
 
-function repairFrames(bytes: Uint8Array): void {
+/** Returns the checksums of the frames. */
+function repairFrames(bytes: Uint8Array): Uint8Array[] {
+  const checksums: Uint8Array[] = [];
   for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.byteLength; ) {
     const isEntry = (bytes[at + 5] ?? 0) < BATCH_KIND;
     const end = at + (isEntry ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES) + readU32(bytes, at + 8);
     putCrc(bytes, at, bytes.subarray(at + 4, end));
+    checksums.push(bytes.subarray(at, at + 4));
     at = end;
   }
+  return checksums;
 }
 
 export function repairSnapshotFile(bytes: Uint8Array): void {

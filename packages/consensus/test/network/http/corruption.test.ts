@@ -84,7 +84,7 @@ for (const direction of DIRECTIONS) {
     connection.send(heartbeat(2));
     await events.unreachable.first();
     const pending = connection.request(WRITE, { signal: neverAborted() });
-    await assert.rejects(pending, { code: 'UNREACHABLE', retry: 'safe', message: /corrupt frame/ });
+    await assert.rejects(pending, { code: 'UNREACHABLE', retry: 'safe', message: /checksum mismatch/ });
   });
 }
 
