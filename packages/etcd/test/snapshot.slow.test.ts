@@ -88,7 +88,7 @@ async function checkRestore(t: TestContext, file: string, expected: object): Pro
   await promisify(execFile)(command, [...args, 'snapshot', 'restore', file, '--name=n1', `--data-dir=${dataDir}`]);
   const [n1 = '', n2 = ''] = (await freeAddresses(2)).map((address) => `http://${address}`);
   const first = await startMember(t, { name: 'n1', dataDir, advertisePeerUrl: n1 });
-  t.after(() => rmSync(dataDir, { recursive: true }));
+  t.after(() => rmSync(dataDir, { recursive: true, maxRetries: 5 }));
   const { client } = await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   const [before, after] = [contentOf(expected), contentOf(await client.call('KV.Range', ALL))];
   assert.deepEqual(after.kvs, before.kvs);

@@ -12,7 +12,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     origin: 'the race between reading a schedule and writing to the log',
     patches: [
       { file: EXECUTOR, search: 'timer === undefined || timer.id !== id', replace: 'timer === undefined' },
-      { file: EXECUTOR, search: 'context.timeMs < timer.dueMs', replace: 'false' },
+      { file: EXECUTOR, search: 'context.timeMs < timer.dueMs', replace: 'timer.dueMs < 0' },
     ],
     options,
     pinned: [1],

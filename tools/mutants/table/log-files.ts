@@ -30,7 +30,7 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: "      { type: 'hard-state', hardState: { ...hardState, votedFor: null } },\n",
       },
     ],
-    pinned: [2],
+    pinned: [5],
   },
   {
     name: 'vote-after-corrupt-tail',

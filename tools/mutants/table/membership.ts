@@ -153,7 +153,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         replace: 'if (status.matchIndex < targetIndex) return true;\n    if (status.matchIndex < targetIndex)',
       },
     ],
-    pinned: [2],
+    pinned: [5],
   },
   {
     name: 'learner-counted-in-quorum',

@@ -176,7 +176,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.max(core.state.commitIndex, Math.min(leader.blankIndex, 0));',
       },
     ],
-    pinned: [9],
+    pinned: [5],
   },
   {
     name: 'read-index-by-earlier-round',

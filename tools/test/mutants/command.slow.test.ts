@@ -29,7 +29,7 @@ function runFile(t: TestContext, mutants: readonly object[], ...args: string[]):
 
 function writeMutants(t: TestContext, mutants: readonly object[]): string {
   const directory = mkdtempSync(join(tmpdir(), 'mutants-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
   const file = join(directory, 'mutants.json');
   writeFileSync(file, JSON.stringify(mutants));
   return file;

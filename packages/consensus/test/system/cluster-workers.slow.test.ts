@@ -31,4 +31,6 @@ test('cluster workers share neither the directory nor the ports, and a waiting w
 
   first.process.kill('SIGINT');
   assert.equal(await waiting.result, '2');
+  waiting.process.kill('SIGKILL');
+  await once(waiting.process, 'exit');
 });

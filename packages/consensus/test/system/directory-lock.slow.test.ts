@@ -16,7 +16,7 @@ const HOLDER = new URL('hold-lock.ts', import.meta.url);
 
 function newDirectory(t: TestContext, name = ''): string {
   const root = mkdtempSync(join(tmpdir(), 'zlayer-lock-'));
-  t.after(() => rmSync(root, { recursive: true }));
+  t.after(() => rmSync(root, { recursive: true, maxRetries: 5 }));
   const directory = join(root, name);
   mkdirSync(directory, { recursive: true });
   return directory;

@@ -9,7 +9,7 @@ const IN_FLIGHT = 4;
 
 test('a killed node retains every acknowledged transaction exactly once', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
   let newest = 0;
   for (let round = 1; round <= 3; round += 1) {
     const node = new NodeProcess(t, [new URL('../support/node-process.ts', import.meta.url), directory]);

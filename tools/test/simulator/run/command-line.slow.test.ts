@@ -59,7 +59,7 @@ describe('the command', () => {
 
   test('runs a schedule from a file and writes its trace', (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'sim-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+    t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
     const [scheduleFile, traceFile] = [join(directory, 's.json'), join(directory, 't')];
     const items = [{ id: 1, atMs: 200, action: { type: 'crash', target: 2, afterCalls: 0, downMs: 100 } }];
     writeFileSync(scheduleFile, JSON.stringify({ seed: 9, nodes: 3, durationMs: 1000, items }));
@@ -70,7 +70,7 @@ describe('the command', () => {
 
   test('reports a usage error and exits with 1', (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'sim-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+    t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
     const file = join(directory, 's.json');
     const action = { type: 'crash', target: 1, afterCalls: 0, downMs: null };
     writeFileSync(file, JSON.stringify({ nodes: 1, items: [{ id: 1, atMs: 0, action }] }));

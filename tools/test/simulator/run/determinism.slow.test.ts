@@ -32,7 +32,7 @@ test('produces the same run when the drawn schedule is passed explicitly', async
 
 test('writes byte-identical traces in two processes', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'sim-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
   const script = join(import.meta.dirname, '../../../simulator/main.ts');
   const traces = ['a', 'b'].map((name) => {
     const traceFile = join(directory, name);

@@ -234,7 +234,7 @@ describe('a node that starts from a data directory', () => {
 
 function temporary(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'zlayer-durable-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5, force: true }));
   return directory;
 }
 
