@@ -68,14 +68,18 @@ export function startClock(core: Core, leader: Leader, ballotClocks: Ballot['clo
   followClocks(core, leader);
 }
 
-/** Samples a peer's clock at the midpoint of the round trip. Slow responses are ignored as too imprecise. */
+/**
+ * Samples a peer's clock, which was read at some time between the start of the round and now. The midpoint would be too
+ * early, because commit notices reuse the current round. Of the possible times, this takes the one that agrees best with
+ * the leader's clock. Slow responses are ignored as too imprecise.
+ */
 export function noteClock(core: Core, leader: Leader, progress: Progress, response: HeartbeatResponse): void {
-  const { nowMs } = core.time;
+  const { nowMs, wallMs } = core.time;
   const sentMs = leader.rounds.sentMs(response.round);
   if (nowMs - sentMs > core.options.electionTimeoutMinMs) {
     return;
   }
-  progress.clockAheadMs = response.clockMs - (sentMs + nowMs) / 2;
+  progress.clockAheadMs = Math.min(Math.max(wallMs - nowMs, response.clockMs - nowMs), response.clockMs - sentMs);
 }
 
 /** Moves the log time to the median of the voters' clocks, unless the median has jumped. */

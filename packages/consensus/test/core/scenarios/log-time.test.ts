@@ -51,6 +51,18 @@ describe('the log time', () => {
     assert.equal(leader.core.state.lastTimeMs, START_MS);
   });
 
+  test('is not moved by correct clocks in responses to late commit notices', () => {
+    const leader = leaderOf({ voters: [1, 2, 3] });
+    const { term, rounds } = leader.leader();
+    leader.nowMs = 80;
+    for (const peer of [2, 3]) {
+      const { epoch } = leader.progressOf(peer);
+      leader.receive(peer, heartbeatResponse(term, { epoch, round: rounds.current, clockMs: at(80).wallMs }));
+    }
+    leader.tickAt(100);
+    assert.equal(stamp(leader, at(100)), START_MS + 100);
+  });
+
   test('follows the earlier of two clocks', () => {
     const leader = leaderOf({ voters: [1, 2] });
     const wrong = { nowMs: 100, wallMs: START_MS + 100 + YEAR_MS };
