@@ -3,7 +3,6 @@
 import { CALL_OPTIONS, NO_OPTIONS } from '../base/deadline.ts';
 import { ConsensusError, describeValue, InvalidRequestError } from '../base/errors.ts';
 import { checkOptions, type OptionRules } from '../base/validation.ts';
-import { envelopeHead } from '../codec/value-writer.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { thrownOf } from '../ports/apply-function.ts';
@@ -14,7 +13,7 @@ import { idempotencyOf } from './idempotency.ts';
 import { type OperatorApi, operatorApi } from './operator-api.ts';
 import type { AnyCommand } from './registry.ts';
 import type { Replica } from './replica.ts';
-import { CommandEnvelope, type CommandRequest } from './requests.ts';
+import type { CommandRequest } from './requests.ts';
 import { resultOf } from './result.ts';
 import { parseThen } from './schema.ts';
 
@@ -53,9 +52,7 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
 
 /** Avoids allocating a closure or a second promise per call, because their cost would be measurable. */
 function callerOf(node: AnyNode, replica: Replica, command: string, handler: AnyCommand): unknown {
-  const head = envelopeHead({ command });
-  const send = (input: unknown): Promise<unknown> =>
-    node.write(new CommandEnvelope(command, input, head), NO_OPTIONS, asResult);
+  const send = (input: unknown): Promise<unknown> => node.write({ command, input }, NO_OPTIONS, asResult);
   return (input: unknown, options: CommandCallOptions = NO_OPTIONS): unknown => {
     try {
       if (options !== NO_OPTIONS) {

@@ -1,6 +1,5 @@
 /** The requests that an application writes to the log. */
 
-import { Envelope } from '../codec/value-writer.ts';
 import type { LogIndex } from '../core/ids.ts';
 
 /** A call of a command, with its parsed input. */
@@ -8,25 +7,6 @@ export interface CommandRequest {
   readonly command: string;
   readonly input: unknown;
   readonly idempotency?: Idempotency;
-}
-
-/** A `CommandRequest` without a key, in the form that is fastest to encode. */
-export class CommandEnvelope extends Envelope implements CommandRequest {
-  readonly command: string;
-  readonly input: unknown;
-  readonly #head: Uint8Array;
-
-  /** @param head - `envelopeHead({ command })` */
-  constructor(command: string, input: unknown, head: Uint8Array) {
-    super();
-    this.command = command;
-    this.input = input;
-    this.#head = head;
-  }
-
-  get head(): Uint8Array {
-    return this.#head;
-  }
 }
 
 /** The limits are those of the proposing node, so that nodes with different settings still retain the same keys. */

@@ -12,7 +12,6 @@ import {
   itemsAndHoles,
   MEMORY_TYPES,
   nameOfClass,
-  VALUE_RULES,
   type ValueRules,
 } from './value-format.ts';
 
@@ -36,23 +35,6 @@ export class ValueFault extends Error {
     super(reason);
     this.path = path;
   }
-}
-
-/**
- * An object whose last field is `input`, and whose other fields are constant primitive values that were encoded in
- * advance. It is decoded as a plain object. Writing a wrapper in the usual way costs as much as a small request itself.
- */
-export abstract class Envelope {
-  abstract readonly input: unknown;
-  /** The encoding of the object up to the value of `input`; see `envelopeHead`. */
-  abstract get head(): Uint8Array;
-}
-
-export function envelopeHead(fields: Readonly<Record<string, string>>): Uint8Array {
-  const writer = new ValueWriter(VALUE_RULES);
-  const end = writer.encode({ ...fields, input: null }, 0);
-  // The last byte is the `null`.
-  return new Uint8Array(writer.output.subarray(0, end - 1));
 }
 
 export class ValueWriter {
@@ -79,11 +61,7 @@ export class ValueWriter {
   encode(value: unknown, start: number): number {
     this.at = start;
     try {
-      if (value instanceof Envelope) {
-        this.#envelope(value);
-      } else {
-        this.write(value, 0);
-      }
+      this.write(value, 0);
       return this.at;
     } finally {
       this.ids.clear();
@@ -181,14 +159,6 @@ export class ValueWriter {
     } else {
       this.#u32Ext(EXT.reference, id);
     }
-  }
-
-  #envelope(envelope: Envelope): void {
-    const { head, input } = envelope;
-    this.ids.register(envelope);
-    this.#raw(head);
-    this.path[0] = 'input';
-    this.write(input, 1);
   }
 
   #plainObject(value: Fields, depth: number): void {
