@@ -137,7 +137,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
-    pinned: [4],
+    pinned: [1],
   },
   {
     name: 'timeout-now-from-any-node',
@@ -176,6 +176,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
-    pinned: [13],
+    pinned: [18],
   },
 ];

@@ -65,7 +65,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         replace: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs.slice(-1)) {',
       },
     ],
-    pinned: [2],
+    pinned: [9],
   },
   {
     name: 'membership-effective-on-commit',
@@ -106,7 +106,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: CHURN,
-    pinned: [18],
+    pinned: [36],
   },
   {
     name: 'removal-rollback-forgotten',

@@ -51,7 +51,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [21, 15, 9],
+    pinned: [4],
   },
   {
     name: 'promise-shortened-by-restart',
@@ -139,7 +139,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 6000 }]],
       }),
     },
-    pinned: [5],
+    pinned: [14],
   },
   {
     name: 'lease-kept-after-transfer',
@@ -163,7 +163,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [1],
+    pinned: [6],
   },
   {
     name: 'read-index-without-own-commit',
@@ -200,7 +200,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [104],
+    pinned: [36],
   },
   {
     name: 'read-index-without-quorum',

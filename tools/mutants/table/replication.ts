@@ -95,7 +95,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           '  commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],
-    pinned: [87],
+    pinned: [80],
   },
   {
     name: 'log-time-by-one-clock',

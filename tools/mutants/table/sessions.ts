@@ -82,6 +82,6 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [2],
+    pinned: [17],
   },
 ];

@@ -41,7 +41,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: '  if (state.membership.effective.logId.index === 0) state.membership.resetTo(membership);\n',
       },
     ],
-    pinned: [2],
+    pinned: [5],
   },
   {
     name: 'purge-beyond-snapshot',
