@@ -23,7 +23,7 @@ import { Replica } from './replica.ts';
 import { SCHEMA } from './schema.ts';
 import type { AppLogic, AppStore } from './tables.ts';
 
-/** What `startNode({ app })` adds to the node. */
+/** The members that `startNode({ app })` adds to the node. */
 export interface AppApi<Commands, Queries> extends AppCalls<Commands, Queries>, OperatorApi {}
 
 /** The type of the node that runs an application: `AppNode<typeof app>`. */

@@ -3,7 +3,7 @@
 import { ConsensusError, type ErrorCode } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 
-/** Of the other codes, those that are safe to retry map to 503, and the rest to 500. */
+/** Any other code maps to 503 if a retry is safe, and otherwise to 500. */
 const STATUSES: { readonly [Code in ErrorCode]?: number } = {
   INVALID_REQUEST: 400,
   SERIALIZATION: 400,

@@ -6,11 +6,11 @@ import type { LogId } from '../core/ids.ts';
 /** A business error: plain data with a `code`, and any other fields. */
 export interface BusinessError {
   readonly code: string;
-  /** What `httpStatus` returns for this error, from 400 to 599. Default 422. */
+  /** The status that `httpStatus` returns for this error, from 400 to 599. Default 422. */
   readonly status?: number;
 }
 
-/** What a command returns in order to reject; see `reject`. */
+/** The value that a command returns in order to reject; see `reject`. */
 export interface Rejection<Reason extends BusinessError = BusinessError> {
   readonly [Symbol.toStringTag]: 'Rejection';
   readonly error: Reason;

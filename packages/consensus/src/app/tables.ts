@@ -39,7 +39,7 @@ export interface Tables extends ReadTables {
   remove(table: string, key: string): boolean;
 }
 
-/** What one request may change. */
+/** The state and the tables that one request may change. */
 export interface AppTransaction extends Tables {
   /** The first argument of a command's `run`. */
   readonly state: unknown;

@@ -10,7 +10,7 @@
  *   20  body
  * ```
  *
- * Of a `message`, the CRC covers only the first four bytes, which are the message's own checksum.
+ * For a `message`, the CRC covers only the first four bytes of the body, which are the message's own checksum.
  */
 import { ProtocolError } from '../base/errors.ts';
 import { putU32, u32At } from './bytes.ts';

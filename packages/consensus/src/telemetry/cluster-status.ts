@@ -16,7 +16,7 @@ import type { RaftMetrics } from './metrics.ts';
  */
 export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
 
-/** What a member has reported about itself. */
+/** The status that a member has reported about itself. */
 export interface MemberDetails {
   /** The version of zlayer-consensus that it runs. */
   readonly libraryVersion: string;
