@@ -28,6 +28,7 @@ export {
   LeaseExpiredError,
   MembershipError,
   NoClusterError,
+  NoReplicaError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,

@@ -9,6 +9,7 @@
 import './system/check-node-version.ts';
 
 export { ApplyGuard } from './apply/apply-guard.ts';
+export { logOf } from './apply/change-feed.ts';
 export { CheckedCodec } from './apply/checked-codec.ts';
 export { ReplicatedState } from './apply/replicated-state.ts';
 export type { AppliedSnapshot } from './apply/session-storage.ts';
@@ -63,6 +64,7 @@ export type { Caller, Identity } from './ports/access.ts';
 export { checkAccess, checkRole, limitRole, PendingDecision } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
+export { COMMON_NODE_OPTIONS } from './start-node.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
 export {

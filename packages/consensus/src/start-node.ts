@@ -135,7 +135,7 @@ export interface CreatedNode<Request, Response, State = unknown> extends Consens
   readonly ready: Promise<void>;
 }
 
-const COMMON: OptionRules<CommonNodeOptions> = {
+export const COMMON_NODE_OPTIONS: OptionRules<CommonNodeOptions> = {
   id: true,
   address: true,
   peers: true,
@@ -159,18 +159,18 @@ const COMMON: OptionRules<CommonNodeOptions> = {
   signal: SIGNAL,
 };
 const IN_MEMORY: OptionRules<CommonNodeOptions & MemoryStateOptions<unknown, unknown, unknown>> = {
-  ...COMMON,
+  ...COMMON_NODE_OPTIONS,
   initialState: required(SYNC_FUNCTION),
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
   versions: true,
 };
 const CUSTOM_STATE: OptionRules<CommonNodeOptions & CustomStateOptions<unknown, unknown, unknown>> = {
-  ...COMMON,
+  ...COMMON_NODE_OPTIONS,
   stateMachine: true,
 };
 const APP: OptionRules<CommonNodeOptions & AppOptions<unknown, unknown>> = {
-  ...COMMON,
+  ...COMMON_NODE_OPTIONS,
   app: required(rule('the result of define or lmdbApp', (value) => typeof Object(value).instantiate === 'function')),
 };
 

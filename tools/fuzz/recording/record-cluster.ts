@@ -87,6 +87,9 @@ export async function recordCluster(seed: number): Promise<Recording> {
   for (const [nodeId, disk] of disks) {
     recording.addDisk(nodeId, disk);
   }
+  // Only the replicas of a host send this message.
+  const hibernate = encodeMessage({ type: 'hibernate', term: 2, last: { term: 2, index: WRITES } });
+  recording.add('message', 'hibernate', Buffer.concat(hibernate));
   // The run uses only some of the methods.
   for (const { method, request, reply } of ENCODED_SAMPLES) {
     recording.add('peer request', method, Buffer.concat(encodePeerRequest(request)));

@@ -125,14 +125,14 @@ export class HostilePeer {
       mayLead: true,
       autoPromote: true,
       drain: 'none',
-      checksum: null,
+      checksums: [],
       divergedFrom: null,
     };
     const request = random.pick<PeerRequest>([
       encodeRequest('propose', { payload: wrapPlain(unknownRequest(random)) }, 1000),
       encodeRequest('readIndex', {}, 1000),
       encodeRequest('report', { ...report, hasDiskSpace: false }, 1e9),
-      encodeRequest('report', { ...report, checksum }, 1000),
+      encodeRequest('report', { ...report, checksums: [checksum] }, 1000),
       encodeRequest('report', { ...report, divergedFrom: checksum }, 1000),
     ]);
     this.#request(node, NON_MEMBER, request);

@@ -13,6 +13,8 @@ import { isError } from './realm.ts';
 export const ERROR_CODES = {
   CONFIG: 'never',
   NO_CLUSTER: 'never',
+  NO_GROUP: 'never',
+  NO_REPLICA: 'safe',
   NOT_LEADER: 'safe',
   BUSY: 'safe',
   NO_SPACE: 'safe',
@@ -123,6 +125,19 @@ export class NoClusterError extends ConsensusError {
   }
 }
 
+/**
+ * This host has no working replica of the group, and the call had no effect. Only hosts of `zlayer-groups` throw it.
+ */
+export class NoReplicaError extends ConsensusError {
+  /** The other hosts that have a replica, if they are known. */
+  readonly addresses: readonly string[];
+
+  constructor(message: string, addresses: readonly string[] = [], cause?: unknown) {
+    super('NO_REPLICA', message, cause);
+    this.addresses = addresses;
+  }
+}
+
 /** The leader's address. */
 export type LeaderNode = Pick<BasicNode, 'addr'>;
 
@@ -161,6 +176,7 @@ export class BusyError extends ConsensusError {
    * - `'session'`: unacknowledged requests of one client session;
    * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
    * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
+   * - `'deletion'`: the group is being deleted;
    * - `'version'`: the cluster has not agreed on the request version that the request needs.
    */
   readonly limit:
@@ -172,6 +188,9 @@ export class BusyError extends ConsensusError {
     | 'maxStreams'
     | 'maxTimers'
     | 'maxEffects'
+    | 'maxGroups'
+    | 'maxAwakeGroups'
+    | 'deletion'
     | 'requests'
     | 'pending-entries'
     | 'delayed-entries'

@@ -6,12 +6,14 @@
  * garbage collection.
  */
 
-/** Must be a power of two. A value that is still present when its slot is reused moves to the overflow map. */
-const SLOTS = 2048;
+/** The ring grows between these powers of two. A value whose slot is reused moves to the overflow map. */
+const SLOTS_MIN = 8;
+const SLOTS_MAX = 2048;
 
 export class SerialMap<Value extends object> {
-  readonly #keys = new Float64Array(SLOTS);
-  readonly #values = new Array<Value | undefined>(SLOTS).fill(undefined);
+  #keys = new Float64Array(SLOTS_MIN);
+  #values = new Array<Value | undefined>(SLOTS_MIN).fill(undefined);
+  #mask = SLOTS_MIN - 1;
   readonly #displaced = new Map<number, Value>();
   #size = 0;
 
@@ -20,7 +22,7 @@ export class SerialMap<Value extends object> {
   }
 
   get(key: number): Value | undefined {
-    const slot = key & (SLOTS - 1);
+    const slot = key & this.#mask;
     if (this.#keys[slot] === key) {
       return this.#values[slot];
     }
@@ -30,7 +32,10 @@ export class SerialMap<Value extends object> {
   /** Returns the previous value of the key. */
   set(key: number, value: Value): Value | undefined {
     const before = this.take(key);
-    const slot = key & (SLOTS - 1);
+    if (2 * this.#size > this.#mask && this.#values.length < SLOTS_MAX) {
+      this.#grow();
+    }
+    const slot = key & this.#mask;
     const other = this.#values[slot];
     if (other !== undefined) {
       this.#displaced.set(this.#keys[slot] ?? 0, other);
@@ -47,7 +52,7 @@ export class SerialMap<Value extends object> {
     if (value === undefined) {
       return undefined;
     }
-    const slot = key & (SLOTS - 1);
+    const slot = key & this.#mask;
     if (this.#keys[slot] === key) {
       this.#values[slot] = undefined;
     } else {
@@ -62,6 +67,22 @@ export class SerialMap<Value extends object> {
     const [key] = this.#displaced.keys();
     if (key !== undefined) {
       this.take(key);
+    }
+  }
+
+  /** Keys that have different slots also have different slots in a larger ring. */
+  #grow(): void {
+    const [keys, values] = [this.#keys, this.#values];
+    const slots = 4 * values.length;
+    // An unused slot must not match a key of the overflow map.
+    this.#keys = new Float64Array(slots).fill(Number.NaN);
+    this.#values = new Array<Value | undefined>(slots).fill(undefined);
+    this.#mask = slots - 1;
+    for (const [slot, key] of keys.entries()) {
+      if (values[slot] !== undefined) {
+        this.#keys[key & this.#mask] = key;
+        this.#values[key & this.#mask] = values[slot];
+      }
     }
   }
 

@@ -85,8 +85,11 @@ export function checkOptions<Options extends object>(
   const table = rules as AnyRules;
   for (const name of Object.keys(table)) {
     const rule = table[name];
-    const value: unknown = Reflect.get(options, name);
-    if (typeof rule === 'object' && (value !== undefined || rule.isRequired) && !rule.accepts(value)) {
+    if (typeof rule !== 'object') {
+      continue;
+    }
+    const value: unknown = options[name as keyof Options];
+    if ((value !== undefined || rule.isRequired) && !rule.accepts(value)) {
       throw new TypeError(`${owner}: ${name} must be ${rule.expected}, not ${describeValue(value)}`);
     }
   }

@@ -23,6 +23,8 @@ import type { ClientDeps } from './options.ts';
 export interface ClientCall<Name extends MethodName> {
   readonly method: Name;
   readonly request: RequestOf<Name>;
+  /** Wraps the encoded request in another one that has the same response, such as a call to a group. */
+  readonly wrap?: (request: PeerRequest) => PeerRequest;
   /** If set, only this node is called. */
   readonly address?: string | undefined;
   /** See `ClientCallOptions.isLongPoll`. */
@@ -47,6 +49,8 @@ interface Progress {
   /** Aborts with the caller's signal or at the deadline. */
   readonly signal: AbortSignal;
   readonly triedAddresses: Set<string>;
+  /** The addresses of the nodes that belong to no cluster. */
+  readonly outsiders: Set<string>;
   /** True while a node may have received the request without its response having arrived. */
   isSent: boolean;
   /** True if every other node would return the same error. */
@@ -99,11 +103,11 @@ export class Failover {
   call<Name extends MethodName>(call: ClientCall<Name>, deadline: Deadline): Promise<Reply<Name>> {
     const { timers } = this.#deps;
     return withTimeout(timers, deadline.rest, async (signal) => {
-      const triedAddresses = new Set<string>();
       const progress = {
         deadline,
         signal,
-        triedAddresses,
+        triedAddresses: new Set<string>(),
+        outsiders: new Set<string>(),
         isSent: false,
         isFinal: false,
         lastError: null,
@@ -117,7 +121,7 @@ export class Failover {
       try {
         return await retry(deadline, policy, () => this.#attempt(call, progress));
       } catch (error) {
-        throw this.#finalError(call, progress, error);
+        throw withoutOutsiderError(this.#finalError(call, progress, error), progress);
       }
     });
   }
@@ -165,7 +169,12 @@ export class Failover {
 
   async #attempt<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name>> {
     const address = call.address ?? (await this.#nextAddress(progress.signal));
-    const reply = await this.#callNode(address, call, progress);
+    const reply = await this.#callNode(address, call, progress).catch((error: unknown) => {
+      if (isNoCluster(error)) {
+        progress.outsiders.add(address);
+      }
+      throw error;
+    });
     if (call.provesFreshness !== false) {
       this.#lastError = null;
       this.#servedAtMs = this.#deps.clock.nowMs();
@@ -199,7 +208,7 @@ export class Failover {
 
   async #callNode<Name extends MethodName>(
     address: string,
-    { method, request, isLongPoll }: ClientCall<Name>,
+    { method, request, wrap, isLongPoll }: ClientCall<Name>,
     progress: Progress,
   ): Promise<Reply<Name>> {
     if (this.#isClosed) {
@@ -209,7 +218,8 @@ export class Failover {
     const isShortened = isLongPoll === true && this.#lastError !== null;
     const timeoutMs = isShortened ? Math.min(remainingMs, POLL_AFTER_FAILURE_MS) : remainingMs;
     progress.triedAddresses.add(address);
-    const response = await this.#send(address, method, encodeRequest(method, request, timeoutMs), progress);
+    const encoded = encodeRequest(method, request, timeoutMs);
+    const response = await this.#send(address, method, wrap?.(encoded) ?? encoded, progress);
     try {
       const reply = unwrapResponse(method, response, address);
       this.#selector.onResponse(address, reply.leader);
@@ -264,6 +274,16 @@ export class Failover {
       this.#selector.demote(address);
     }
   }
+}
+
+/** A node that waits to be added says nothing about the others, and its advice to bootstrap a cluster would be wrong. */
+function withoutOutsiderError(error: unknown, { triedAddresses, outsiders, deadline }: Progress): unknown {
+  const isMisleading = isNoCluster(error) && outsiders.size < triedAddresses.size && error !== deadline.signal?.reason;
+  return isMisleading ? new TimeoutError('the call to the cluster', deadline.timeoutMs) : error;
+}
+
+function isNoCluster(error: unknown): boolean {
+  return ConsensusError.is(error) && error.code === 'NO_CLUSTER';
 }
 
 /** True if the call had no effect, and another node, or the same node a moment later, may succeed. */

@@ -18,6 +18,7 @@ import {
   canGrantDrain,
   electionPriority,
   findFasterVoter,
+  findRepairingVoter,
   planTransfer,
   planVersion,
   rankSuccessors,
@@ -123,6 +124,7 @@ export class Coordinator {
     }
     stateCheck.compareOwn(view);
     this.#transferByPriority(view);
+    this.#transferForRepair(view);
     this.#transferIfSlow(view);
     this.#upgradeVersion(view);
     for (const policy of this.policies) {
@@ -188,6 +190,26 @@ export class Coordinator {
     } else {
       this.#transfer.run(transfer, OPTIONAL_TRANSFER_TIMEOUTS * config.electionTimeoutMaxMs);
     }
+  }
+
+  #transferForRepair(view: ClusterView): void {
+    const { nodeId, config, logger, stateCheck } = this.#deps;
+    // A leader that has diverged itself transfers by priority.
+    const successor =
+      view.leaderReport.divergedFrom === null
+        ? findRepairingVoter(view, (diverged, majority) => stateCheck.mayRepair(diverged, majority, view))
+        : null;
+    if (successor === null) {
+      return;
+    }
+    const transfer = (): Promise<void> => {
+      logger.info(
+        { nodeId, successor },
+        `transferring leadership to node ${successor}, which can repair a diverged state`,
+      );
+      return this.#transferTo(successor);
+    };
+    this.#transfer.run(transfer, OPTIONAL_TRANSFER_TIMEOUTS * config.electionTimeoutMaxMs);
   }
 
   #transferIfSlow(view: ClusterView): void {

@@ -51,7 +51,10 @@ export class CopiedStore {
   constructor(deps: CopiedStoreDeps) {
     this.#deps = deps;
     this.#task = new BackgroundTask(deps.clock, (error) => this.#logFailure(error));
-    deps.events.listen(({ type }) => {
+  }
+
+  probeOnRoleChanges(): void {
+    this.#deps.events.listen(({ type }) => {
       if (type === 'role-changed') {
         this.#startProbe();
       }

@@ -69,3 +69,18 @@ export class DiskSpace {
     this.#hasFailed = true;
   }
 }
+
+/** The disk space of a replica, which its host measures. */
+export class HostDiskSpace implements Pick<DiskSpace, 'hasSpace' | 'freeBytes' | 'usedBytes'> {
+  readonly freeBytes = null;
+  readonly usedBytes = null;
+  readonly #host: { readonly hasDiskSpace: () => boolean };
+
+  constructor(host: { readonly hasDiskSpace: () => boolean }) {
+    this.#host = host;
+  }
+
+  get hasSpace(): boolean {
+    return this.#host.hasDiskSpace();
+  }
+}

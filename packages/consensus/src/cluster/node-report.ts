@@ -34,8 +34,11 @@ export interface NodeReport {
   /** See `ConsensusConfig.autoPromote`. */
   readonly autoPromote: boolean;
   readonly drain: DrainState;
-  /** The checksum of the node's latest comparable snapshot; `null` if it has none or its state has diverged. */
-  readonly checksum: StateChecksum | null;
+  /**
+   * The checksums of the node's latest comparable snapshots, oldest first. Empty if its state has diverged. Those from
+   * before the state was last replaced are omitted.
+   */
+  readonly checksums: readonly StateChecksum[];
   /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
   readonly divergedFrom: StateChecksum | null;
   /** Added when the report is sent. Changes to these fields do not trigger a report. */
@@ -71,7 +74,10 @@ export interface ReportResponse {
   readonly majority: StateChecksum | null;
 }
 
-const checksum = is.nullable(is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string }));
+/** Under load, a node may have built further snapshots by the time it learns the majority's checksum. */
+export const RETAINED_CHECKSUMS = 8;
+
+const checksum = is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string });
 
 const details = is.object<NodeDetails>({
   libraryVersion: is.string,
@@ -97,13 +103,13 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   mayLead: is.boolean,
   autoPromote: is.boolean,
   drain: is.oneOf('none', 'requested', 'granted'),
-  checksum,
-  divergedFrom: checksum,
+  checksums: is.array(checksum, RETAINED_CHECKSUMS),
+  divergedFrom: is.nullable(checksum),
   details: is.optional(details),
   results: is.optional(resultSamplesSchema),
 });
 
 export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
   isDrainGranted: is.boolean,
-  majority: checksum,
+  majority: is.nullable(checksum),
 });

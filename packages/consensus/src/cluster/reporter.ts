@@ -26,6 +26,9 @@ import type { StateCheck } from './state-check.ts';
 /** A node that gave up leadership for being slow does not claim it back for this many election timeouts. */
 const SUSPEND_PREFERENCE_TIMEOUTS = 100;
 
+/** A replica of a host that has no news reports once in this many election timeouts. */
+const ROUTINE_REPORT_TIMEOUTS = 10;
+
 export interface ReporterDeps {
   readonly nodeId: NodeId;
   readonly config: ConsensusConfig;
@@ -35,10 +38,13 @@ export interface ReporterDeps {
   readonly group: Group;
   readonly health: Health;
   readonly switches: Switches;
-  readonly diskSpace: DiskSpace;
+  readonly diskSpace: Pick<DiskSpace, 'hasSpace' | 'freeBytes' | 'usedBytes'>;
   readonly stateCheck: StateCheck;
   readonly hooks: Pick<NodeHooks, 'results'>;
+  readonly isReplica: boolean;
   readonly maxVersion: number;
+  /** The request version that this node currently applies. */
+  readonly activeVersion: () => number;
   /** The total time that this process has spent applying entries. */
   readonly applyTimeMs: () => number;
   /** See `NodeDetails.latencyCounts`. */
@@ -57,14 +63,24 @@ export class Reporter {
   #lastSent: { readonly key: string; readonly sentMs: number } | null = null;
   /** The time of the first of the consecutive reports that could not reach the leader. */
   #unreachableSinceMs: number | null = null;
+  /** When the last report was sent; initially, when the node started. */
+  #reportedMs: number;
 
   constructor(deps: ReporterDeps) {
     this.#deps = deps;
     this.#apply = { load: 0, totalMs: deps.applyTimeMs(), sampledMs: deps.clock.nowMs() };
+    this.#reportedMs = deps.clock.nowMs();
   }
 
   get drain(): DrainState {
     return this.#drain;
+  }
+
+  /** True if the leader must act on this node's report. Otherwise it can do without one. */
+  get hasNews(): boolean {
+    const { diskSpace, stateCheck, switches, maxVersion, activeVersion } = this.#deps;
+    const isImpaired = !diskSpace.hasSpace || this.#isFarBehind || this.#drain !== 'none' || !switches.mayLead;
+    return isImpaired || stateCheck.isUndecided || activeVersion() < maxVersion;
   }
 
   report(): NodeReport {
@@ -83,7 +99,7 @@ export class Reporter {
       mayLead: switches.mayLead,
       autoPromote: config.autoPromote,
       drain: this.#drain,
-      checksum: stateCheck.checksum,
+      checksums: stateCheck.checksums,
       divergedFrom: stateCheck.divergedFrom,
     };
   }
@@ -147,7 +163,8 @@ export class Reporter {
     }
     const { leaderId } = group.status;
     const connection = leaderId === null || leaderId === nodeId ? null : this.#deps.connection(leaderId);
-    if (connection === null) {
+    const isRoutineDue = clock.nowMs() - this.#reportedMs >= ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs;
+    if (connection === null || (this.#deps.isReplica && !this.hasNews && !isRoutineDue)) {
       return;
     }
     // These two fields change with every write, so they do not count as a change.
@@ -156,6 +173,7 @@ export class Reporter {
     const nowMs = clock.nowMs();
     if (key !== this.#lastSent?.key || nowMs - this.#lastSent.sentMs >= intervalMs) {
       this.#lastSent = { key, sentMs: nowMs };
+      this.#reportedMs = nowMs;
       this.#send(connection, report).catch((error: unknown) => this.#onFailure(report, error));
     }
   }

@@ -6,6 +6,9 @@
  * the checksum on which a majority agrees. A node that disagrees with the majority is not ready, sends no snapshots,
  * gives up leadership (see `electionPriority`), and has its state replaced by the leader's. Without a majority it is
  * unknown which state is correct, so the leader only emits a `states-differ` event.
+ *
+ * A leader sends its state only if that is known to match the majority's. Otherwise it transfers leadership to a voter
+ * that was part of the majority (see `findRepairingVoter`).
  */
 
 import type { ReplicatedState } from '../apply/replicated-state.ts';
@@ -19,10 +22,7 @@ import type { StateChecksum } from '../ports/state-machine.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { Health } from '../telemetry/health.ts';
 import type { ClusterView } from './cluster-view.ts';
-import type { NodeReport } from './node-report.ts';
-
-/** Under load, a node may have built further snapshots by the time it learns the majority's checksum. */
-const RETAINED_CHECKSUMS = 8;
+import { type NodeReport, RETAINED_CHECKSUMS } from './node-report.ts';
 
 export interface StateCheckDeps {
   readonly nodeId: NodeId;
@@ -33,7 +33,7 @@ export interface StateCheckDeps {
   readonly stateMachine: Pick<ReplicatedState, 'checksumOf'>;
   /** Sends this leader's state to a member whose own has diverged. */
   readonly sendState: (to: NodeId) => void;
-  /** Called when `checksum` or `divergedFrom` has changed. */
+  /** Called when `checksums` or `divergedFrom` has changed. */
   readonly onChange: () => void;
 }
 
@@ -41,7 +41,7 @@ export class StateCheck {
   readonly #deps: StateCheckDeps;
   /** This node's latest checksums, oldest first. */
   #checksums: readonly StateChecksum[] = [];
-  /** The latest position at which this node agreed with the majority. */
+  /** The latest position at which this node agreed with the majority, since its state was last replaced. */
   #agreedAt: LogId = NO_LOG_ID;
   #divergedFrom: StateChecksum | null = null;
   /** For a member that reported before a majority existed, and whose next report is about a newer snapshot. */
@@ -55,14 +55,20 @@ export class StateCheck {
     this.#deps = deps;
   }
 
-  /** See `NodeReport.checksum`. */
-  get checksum(): StateChecksum | null {
-    return this.#divergedFrom === null ? (this.#checksums.at(-1) ?? null) : null;
+  /** See `NodeReport.checksums`. */
+  get checksums(): readonly StateChecksum[] {
+    return this.#divergedFrom === null ? this.#checksums : [];
   }
 
   /** See `NodeReport.divergedFrom`. */
   get divergedFrom(): StateChecksum | null {
     return this.#divergedFrom;
+  }
+
+  /** True while this node's latest checksum has not been confirmed by a majority, or its state has diverged. */
+  get isUndecided(): boolean {
+    const latest = this.#checksums.at(-1);
+    return this.#divergedFrom !== null || (latest !== undefined && compareLogIds(latest.at, this.#agreedAt) > 0);
   }
 
   /** Records the checksum of a snapshot at an index at which all nodes build one. */
@@ -71,9 +77,10 @@ export class StateCheck {
     this.#deps.onChange();
   }
 
-  /** Called after a leader's snapshot has replaced this node's state. */
+  /** Called after a leader's snapshot has replaced this node's state. That leader may have diverged unnoticed. */
   onReplaced(): void {
     this.#checksums = [];
+    this.#agreedAt = NO_LOG_ID;
     if (this.#divergedFrom !== null) {
       this.#divergedFrom = null;
       this.#deps.group.applyQueue.isStateWrong = false;
@@ -108,15 +115,16 @@ export class StateCheck {
 
   /** On the leader: compares its own latest checksum with those that the members have reported. */
   compareOwn(view: ClusterView): void {
-    const { checksum } = this;
-    if (checksum !== null) {
+    const checksum = this.checksums.at(-1);
+    if (checksum !== undefined) {
       this.compareWith(this.#majorityAt(checksum.at, view));
     }
   }
 
   /** On the leader: repairs a diverged member, or returns the majority's checksum for the sender to compare with. */
-  handleReport(from: NodeId, { checksum, divergedFrom }: NodeReport, view: ClusterView): StateChecksum | null {
-    if (checksum !== null) {
+  handleReport(from: NodeId, { checksums, divergedFrom }: NodeReport, view: ClusterView): StateChecksum | null {
+    const checksum = checksums.at(-1);
+    if (checksum !== undefined) {
       const majority = this.#majorityAt(checksum.at, view);
       this.compareWith(majority);
       return majority ?? this.#lastMajority;
@@ -124,7 +132,7 @@ export class StateCheck {
     if (divergedFrom === null || this.#divergedFrom !== null) {
       return null;
     }
-    if (this.#mayRepair(from, divergedFrom, view)) {
+    if (this.mayRepair(from, divergedFrom, view)) {
       this.#deps.sendState(from);
     } else {
       // The member repeats its report. If the snapshot cannot be read, the next comparison decides.
@@ -137,7 +145,7 @@ export class StateCheck {
   }
 
   /** Returns true if this leader's state may replace that of a member which disagreed with `majority`. */
-  #mayRepair(diverged: NodeId, majority: StateChecksum, view: ClusterView): boolean {
+  mayRepair(diverged: NodeId, majority: StateChecksum, view: ClusterView): boolean {
     const own = this.#comparableTo(majority);
     if (own?.value === majority.value) {
       // Also vouches for this leader towards members that diverged earlier; that majority may never report again.
@@ -181,7 +189,9 @@ export class StateCheck {
   }
 
   #majorityAt(at: LogId, { members, membership }: ClusterView): StateChecksum | null {
-    const checksums = new Map(members.flatMap(({ id, report }) => (report?.checksum ? [[id, report.checksum]] : [])));
+    const checksums = new Map(
+      members.flatMap(({ id, report }) => (report?.checksums ?? []).slice(-1).map((latest) => [id, latest])),
+    );
     const { majority, differing } = findMajority(checksums, at, membership.membership);
     const { index, nodeCount } = this.#lastEvent;
     if (at.index > index ? differing.size > 0 : at.index === index && differing.size > nodeCount) {

@@ -7,6 +7,8 @@ export interface WatchdogDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly observer: Observer;
+  /** A replica leaves it to its host to report a slow disk or event loop. It still acts on a disk that hangs. */
+  readonly isReplica?: boolean;
   /** The time between two ticks. An operation that takes longer counts as slow. */
   readonly intervalMs: number;
   /** `onDiskHang` is called while a log write has been in flight for longer than this. */
@@ -51,17 +53,11 @@ export class Watchdog {
     if (this.#timer === null) {
       return;
     }
-    const { clock, observer, intervalMs, diskHangMs, oldestWriteMs, applyStartedMs, onTick, onSlow, onDiskHang } =
-      this.#deps;
+    const { clock, intervalMs, diskHangMs, oldestWriteMs, applyStartedMs, onTick, onSlow, onDiskHang } = this.#deps;
     const nowMs = clock.nowMs();
-    const lateMs = Math.max(0, nowMs - this.#dueMs);
-    observer.record('event-loop.late.ms', lateMs);
-    if (lateMs > intervalMs) {
-      onSlow('event-loop', lateMs);
-    }
     const writeMs = nowMs - (oldestWriteMs() ?? nowMs);
-    if (writeMs > intervalMs) {
-      onSlow('disk', writeMs);
+    if (!this.#deps.isReplica) {
+      this.#reportDelays(Math.max(0, nowMs - this.#dueMs), writeMs);
     }
     if (writeMs > diskHangMs) {
       onDiskHang();
@@ -75,6 +71,17 @@ export class Watchdog {
     // A callback may have stopped the node.
     if (this.#timer !== null) {
       this.start();
+    }
+  }
+
+  #reportDelays(lateMs: number, writeMs: number): void {
+    const { observer, intervalMs, onSlow } = this.#deps;
+    observer.record('event-loop.late.ms', lateMs);
+    if (lateMs > intervalMs) {
+      onSlow('event-loop', lateMs);
+    }
+    if (writeMs > intervalMs) {
+      onSlow('disk', writeMs);
     }
   }
 

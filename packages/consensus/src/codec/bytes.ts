@@ -79,6 +79,15 @@ export class ByteWriter {
     this.#bytes.set(value, at);
   }
 
+  /** Writes what `bytes` would write for the concatenation of `chunks`. */
+  chunks(chunks: readonly Uint8Array[]): void {
+    this.u32(chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0));
+    for (const chunk of chunks) {
+      const at = this.#take(chunk.byteLength);
+      this.#bytes.set(chunk, at);
+    }
+  }
+
   string(value: string): void {
     if (!value.isWellFormed()) {
       throw new RangeError(`${JSON.stringify(value)} contains a lone surrogate, which UTF-8 cannot represent`);

@@ -23,6 +23,7 @@ export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
   'heartbeat-response': 8,
   'timeout-now': 9,
   'snapshot-response': 10,
+  hibernate: 11,
 };
 
 /** The size of an append request without its entries: header, type, six counters, entry count and their checksum. */
@@ -109,6 +110,9 @@ function writeFields(writer: ByteWriter, message: Message): void {
       break;
     case 'timeout-now':
       break;
+    case 'hibernate':
+      writer.logId(message.last);
+      break;
     case 'snapshot-response':
       writer.counter(message.epoch);
       writer.counter(message.matchIndex);
@@ -149,6 +153,8 @@ function readOther(type: number, reader: ByteReader): Message {
       };
     case MESSAGE_TYPES['timeout-now']:
       return { type: 'timeout-now', term };
+    case MESSAGE_TYPES.hibernate:
+      return { type: 'hibernate', term, last: reader.logId() };
     case MESSAGE_TYPES['snapshot-response']:
       return { type: 'snapshot-response', term, epoch: reader.counter(), matchIndex: reader.counter() };
     default:

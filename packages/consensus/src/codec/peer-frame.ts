@@ -30,7 +30,6 @@ export const FRAME_TYPES = {
 
 export type FrameType = keyof typeof FRAME_TYPES;
 
-/** @internal */
 export interface Frame {
   readonly type: FrameType;
   readonly id: number;

@@ -34,6 +34,11 @@ export class RequestBuffer {
     this.#usedBytes = end + REQUEST_PREFIX_BYTES;
   }
 
+  /** Frees the buffer, which a burst may have enlarged. Requests that were already encoded keep it. */
+  release(): void {
+    this.#writer = null;
+  }
+
   /** Lets `encode` overwrite all earlier requests. */
   clear(): void {
     this.#usedBytes = 0;

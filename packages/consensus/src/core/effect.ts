@@ -91,6 +91,10 @@ export type Effect =
   /** The log entries up to and including `upTo` can be deleted. */
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'role-changed'; readonly role: RoleName; readonly term: Term; readonly leaderId: NodeId | null }
+  /** The leader of `term` has stepped down and the whole log is committed. Respond with `finish-hibernation` or `wake`. */
+  | { readonly type: 'hibernating'; readonly term: Term }
+  /** The hard state without a promise is durable, so the node can stop. */
+  | { readonly type: 'hibernated' }
   | { readonly type: 'membership-effective'; readonly membership: StoredMembership; readonly isCommitted: boolean }
   /** A leader sent an entry that conflicts with one committed on this node. The message was rejected. */
   | {

@@ -28,6 +28,7 @@ export type {
   AppendResponse,
   HeartbeatRequest,
   HeartbeatResponse,
+  Hibernate,
   Message,
   PreVoteRequest,
   PreVoteResponse,

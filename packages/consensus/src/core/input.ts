@@ -1,6 +1,6 @@
 /** The inputs of the core: messages, requests, timer ticks and I/O completions. */
 
-import type { LogId, LogIndex, NodeId } from './ids.ts';
+import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { BasicNode, MembershipChange } from './membership/membership.ts';
 import type { Message, SnapshotMeta, SnapshotOffer } from './message.ts';
 
@@ -84,6 +84,12 @@ export type Input =
   | { readonly type: 'peer-waits'; readonly peer: NodeId }
   /** Starts an election now, unless a leader is live. */
   | { readonly type: 'elect' }
+  /** Makes a leader that has no work left step down and tell its peers. Each that agrees produces `hibernating`. */
+  | { readonly type: 'hibernate' }
+  /** The runtime is ready to stop after `hibernating`. Produces `hibernated`, unless the hibernation is abandoned. */
+  | { readonly type: 'finish-hibernation'; readonly term: Term }
+  /** Abandons a hibernation. Starts an election now, unless one has begun since the start or the hibernation. */
+  | { readonly type: 'wake' }
   /** Starts a heartbeat round now. */
   | { readonly type: 'heartbeat' }
   /** Purges the log up to `upToIndex`, but not beyond the latest snapshot. */

@@ -126,6 +126,14 @@ export interface TimeoutNow {
   readonly term: Term;
 }
 
+/** Tells the peers that the leader of `term` has stepped down, because its group is idle (see `handler/hibernate.ts`). */
+export interface Hibernate {
+  readonly type: 'hibernate';
+  readonly term: Term;
+  /** The leader's last entry, which is committed. */
+  readonly last: LogId;
+}
+
 /** The response to an offered or streamed snapshot (InstallSnapshot, §7). */
 export interface SnapshotResponse {
   readonly type: 'snapshot-response';
@@ -146,6 +154,7 @@ export type Message =
   | HeartbeatRequest
   | HeartbeatResponse
   | TimeoutNow
+  | Hibernate
   | SnapshotResponse;
 
 /** Describes the log prefix that a snapshot replaces (§7). The snapshot's bytes are in a snapshot store. */

@@ -2,6 +2,7 @@
 
 import type { Effect } from './effect.ts';
 import { advanceChange, confirmChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
+import { finishHibernation, reportHibernated, startHibernation, wake } from './handler/hibernate.ts';
 import {
   finishInstallation,
   handleSnapshotBuilt,
@@ -37,6 +38,8 @@ import { isLeaderLive } from './role/transition.ts';
 import { type Core, createState, type InitialState } from './state.ts';
 import { type PeerStatus, peersOf, Status } from './status.ts';
 
+type HibernationInput = Extract<Input, { type: 'hibernate' | 'finish-hibernation' | 'wake' }>;
+
 /** Notifications from the runtime and administrative commands. None of them has a result. */
 type ControlInput = Extract<
   Input,
@@ -53,7 +56,8 @@ type ControlInput = Extract<
       | 'defer-elections'
       | 'purge'
       | 'accept-log-loss'
-      | 'accept-clock-jump';
+      | 'accept-clock-jump'
+      | HibernationInput['type'];
   }
 >;
 
@@ -136,7 +140,18 @@ export class RaftCore {
   /** True if progress depends on a local write. Otherwise a completed write need not trigger a step. */
   get awaitsDisk(): boolean {
     const { role, ownVoteSeq, installing, initializing } = this.#core.state;
-    return role.name === 'leader' || ownVoteSeq !== null || installing !== null || initializing !== null;
+    const isWriting = ownVoteSeq !== null || installing !== null || initializing !== null;
+    return role.name === 'leader' || isWriting || this.isHibernating;
+  }
+
+  /** True from the `hibernating` effect until the hibernation is abandoned. */
+  get isHibernating(): boolean {
+    return this.#core.state.hibernation !== null;
+  }
+
+  /** False if a `wake` input would do nothing. */
+  get mayWake(): boolean {
+    return this.#core.state.mayWake;
   }
 
   /** Returns the replication status of each peer on a leader, and an empty map on other nodes. */
@@ -376,7 +391,7 @@ export class RaftCore {
         }
         break;
       default:
-        assertNever(input);
+        handleHibernationInput(core, input);
     }
   }
 
@@ -388,6 +403,22 @@ export class RaftCore {
       return false;
     }
     return isOnlyLeader(core, from);
+  }
+}
+
+function handleHibernationInput(core: Core, input: HibernationInput): void {
+  switch (input.type) {
+    case 'hibernate':
+      startHibernation(core);
+      break;
+    case 'finish-hibernation':
+      finishHibernation(core, input.term);
+      break;
+    case 'wake':
+      wake(core);
+      break;
+    default:
+      assertNever(input);
   }
 }
 
@@ -417,6 +448,7 @@ function handlePersisted(core: Core, seq: number): void {
     finishInstallation(core);
   }
   clearLossMarkIfRefilled(core);
+  reportHibernated(core, seq);
   if (state.initializing !== null && seq >= state.initializing.seq) {
     const { id } = state.initializing;
     state.initializing = null;

@@ -88,7 +88,7 @@ export interface CoreState {
   clusterOffsetMs: number | null;
   /** The effective membership is the newest in the log or snapshot. The committed one is at or before `commitIndex`. */
   readonly membership: MembershipState;
-  /** Until this time the node does not vote or campaign, except in a leadership transfer. Never decreases. */
+  /** Until this time the node does not vote or campaign, except in a leadership transfer. Only hibernation lowers it. */
   promisedUntilMs: number;
   /** When the election timer was last reset; never in the future. */
   electionResetMs: number;
@@ -100,6 +100,13 @@ export interface CoreState {
   initializing: { readonly id: number; readonly seq: number } | null;
   /** The transfer that this node started. It may outlast the leadership, but ends before the node leads again. */
   transfer: OutgoingTransfer | null;
+  /**
+   * Set while the node prepares to hibernate. It then has no leader, no promise and no election timer. `seq` is the
+   * pending write that drops the stored promise.
+   */
+  hibernation: { readonly seq: number | null } | null;
+  /** True on a replica that has seen no leader and joined no election since it started or began to hibernate. */
+  mayWake: boolean;
   /** These three flags change only with the `switch` input. */
   tickEnabled: boolean;
   heartbeatEnabled: boolean;
@@ -171,6 +178,8 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     ownVoteSeq: null,
     initializing: null,
     transfer: null,
+    hibernation: null,
+    mayWake: options.isReplica === true,
     tickEnabled: options.enableTick,
     heartbeatEnabled: options.enableHeartbeat,
     electEnabled: options.enableElect,

@@ -5,7 +5,8 @@
  *
  * `enter` applies three checks, in this order:
  *
- * 1. Capacity. Fixed limits on the number and the bytes of pending proposals bound memory use.
+ * 1. Capacity. Fixed limits on the number and the bytes of pending proposals bound memory use. The replicas of a
+ * host also share one budget for these bytes.
  * 2. Log lag. The number of entries that are not yet both applied and durable on this node is limited. Response latency
  * does not reveal this lag: a quorum can commit without this node's disk, and calls that time out are not measured.
  * 3. Queue delay. The node estimates how long a new proposal would wait, from the rate of recent responses and the rate
@@ -28,6 +29,7 @@
  * `npm run bench -- overload` measures the result.
  */
 
+import type { ByteBudget } from '../base/byte-budget.ts';
 import { BusyError } from '../base/errors.ts';
 import { Lag } from '../base/lag.ts';
 import type { ConsensusConfig } from '../config.ts';
@@ -67,6 +69,8 @@ export interface AdmissionControlDeps {
    * The last index that is both applied and durable on this node. Later entries count even if no caller waits for them.
    */
   readonly settledIndex: () => LogIndex;
+  /** See `ReplicaHost.proposalBudget`. */
+  readonly budget?: ByteBudget | undefined;
   readonly log: { readonly lastIndex: LogIndex; logBytesBetween(fromIndex: LogIndex): number };
 }
 
@@ -172,6 +176,7 @@ export class AdmissionControl {
     ticket.sinceMs = nowMs;
     ticket.ahead = this.#count;
     this.#bytes += bytes;
+    this.#deps.budget?.add(bytes);
     this.#count += count;
     this.#ownCount += isOwn ? count : 0;
     return ticket;
@@ -185,6 +190,7 @@ export class AdmissionControl {
       this.#lastLatencyMs = respondedMs - ticket.sinceMs;
     }
     this.#bytes -= chargedBytes(ticket);
+    this.#deps.budget?.add(-chargedBytes(ticket));
     this.#count -= ticket.count;
     this.#ownCount -= ticket.caller === 'elsewhere' ? 0 : ticket.count;
     if (this.#cachedRejection?.isFromLeader === false) {
@@ -251,14 +257,16 @@ export class AdmissionControl {
   }
 
   #checkCapacity(bytes: number): BusyError | null {
-    const { config } = this.#deps;
+    const { config, budget } = this.#deps;
     const waitingBytes = this.bytes;
+    const limitBytes = Math.min(config.maxUncommittedBytes, budget?.shareOf(this.#bytes) ?? config.maxUncommittedBytes);
     if (this.#count >= WAITING_REQUESTS_MAX) {
       const message = `overloaded: ${this.#count} proposals are pending; retry later`;
       return new BusyError('requests', message, Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs));
     }
-    if (waitingBytes > 0 && waitingBytes + bytes > config.maxUncommittedBytes) {
-      const message = `overloaded: ${waitingBytes} bytes of proposals are pending, the limit is ${config.maxUncommittedBytes}; retry later`;
+    if ((waitingBytes > 0 && waitingBytes + bytes > limitBytes) || budget?.isExhausted === true) {
+      const limit = budget === undefined ? 'the limit' : "this group's share of the host's limit";
+      const message = `overloaded: ${waitingBytes} bytes of proposals are pending, ${limit} is ${limitBytes}; retry later`;
       return new BusyError(
         'maxUncommittedBytes',
         message,

@@ -214,6 +214,11 @@ export class Calls {
     return true;
   }
 
+  /** The number of pending calls of all kinds. */
+  get size(): number {
+    return this.#calls.size;
+  }
+
   /** The number of pending proposals. */
   get requestCount(): number {
     return this.#counts.request;

@@ -32,6 +32,7 @@ export class ConditionWaiters {
   #lastLatencyMs = 0;
   #timer: TimerHandle | null = null;
   #changes = 0;
+  #waits = 0;
 
   constructor(deps: ConditionWaitersDeps) {
     this.#deps = deps;
@@ -40,6 +41,11 @@ export class ConditionWaiters {
   /** The number of times that the node may have changed. */
   get changes(): number {
     return this.#changes;
+  }
+
+  /** True while a call of `until` is pending. */
+  get hasWaits(): boolean {
+    return this.#waits > 0;
   }
 
   /** Calls `listener` after changes, which may be coalesced. Returns a function that unsubscribes. */
@@ -63,7 +69,11 @@ export class ConditionWaiters {
       if (this.#listeners.size >= WAITS_MAX) {
         throw new BusyError('waits', `${WAITS_MAX} calls are waiting for a leader or another condition; retry later`);
       }
+      this.#waits += 1;
+      let isSettled = false;
       const settle = (how: () => void): void => {
+        this.#waits -= isSettled ? 0 : 1;
+        isSettled = true;
         unsubscribe();
         timer.cancel();
         stopListening?.();

@@ -24,6 +24,7 @@ import type { ConditionWaiters } from './condition-waiters.ts';
 import type { Group } from './group.ts';
 import type { LogCache } from './log-cache.ts';
 import type { NodeHooks } from './node-hooks.ts';
+import type { ReplicaHost } from './runtime-deps.ts';
 import type { Switches } from './switches.ts';
 
 /** The part of a node that belongs to its process, independent of any Raft group. */
@@ -31,6 +32,8 @@ interface ProcessContext {
   readonly nodeId: NodeId;
   /** The `host:port` at which peers reach this node. */
   readonly address: string;
+  /** Absent unless the node is a replica of a host. */
+  readonly host?: ReplicaHost | undefined;
   readonly config: ConsensusConfig;
   readonly clock: Clock;
   readonly timers: Timers;

@@ -7,6 +7,7 @@ import { assertNever } from '../core/invariants.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
 import type { Events } from '../telemetry/events.ts';
 import type { ExternalEffect, Group } from './group.ts';
+import type { Hibernation } from './hibernation.ts';
 import type { LogCache } from './log-cache.ts';
 import type { Peers } from './peers.ts';
 import type { Persister } from './persister.ts';
@@ -19,6 +20,7 @@ export interface EffectRouterDeps {
   readonly persister: Persister;
   readonly applier: Applier;
   readonly snapshots: Snapshots;
+  readonly hibernation: Hibernation;
   /** True while a call to the peer is in flight. */
   readonly hasCallsTo: (peer: NodeId) => boolean;
   readonly onDivergedLog: (effect: Extract<Effect, { type: 'committed-contradicted' }>) => void;
@@ -80,6 +82,12 @@ export class EffectRouter {
       case 'claim-rejected':
         this.#deps.onRejectedClaim(effect);
         break;
+      case 'hibernating':
+        this.#deps.hibernation.onHibernating(effect.term);
+        break;
+      case 'hibernated':
+        this.#deps.hibernation.onHibernated();
+        break;
       case 'peer-recovering':
       case 'clock-wrong':
         events.emit(effect);
@@ -104,6 +112,12 @@ export class EffectRouter {
     peers.sync(group.status.membership.membership.nodes, (peer) => replicated.has(peer) || hasCallsTo(peer));
   }
 
+  /** Releases the cached entries that are applied, durable and sent. */
+  trimCache(): void {
+    const { group, cache } = this.#deps;
+    cache.releaseTo(Math.min(group.core.dispatchedIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
+  }
+
   /** A response returns on the connection of its request. Other messages use this node's connection to the peer. */
   #send({ to, message, replyId }: OutgoingMessage): void {
     const { group, peers } = this.#deps;
@@ -117,7 +131,7 @@ export class EffectRouter {
     if (effect.truncateFrom !== null) {
       cache.truncate(effect.truncateFrom);
     }
-    cache.releaseTo(Math.min(group.core.dispatchedIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
+    this.trimCache();
     cache.append(effect.entries);
     cache.evictTo(group.core.durableIndex);
     persister.enqueue(effect);

@@ -22,6 +22,7 @@ import { Changes } from './changes.ts';
 import { Proposals, type ProposalsDeps } from './proposals.ts';
 import { Reads } from './reads.ts';
 import type { LeaderHint } from './rejection-error.ts';
+import type { ReplicaHost } from './runtime-deps.ts';
 
 /** The synchronous callbacks of a group. All other output leaves the group as effects. */
 interface GroupHooks
@@ -38,6 +39,7 @@ export interface GroupDeps extends GroupHooks, Pick<ApplyQueueDeps, 'stateMachin
   readonly random: Random;
   readonly observer: Observer;
   readonly instanceId: string;
+  readonly host?: Pick<ReplicaHost, 'proposalBudget'> | undefined;
 }
 
 /** Effects that complete a pending call. The group handles these itself. */
@@ -89,14 +91,20 @@ export class Group {
   constructor(deps: GroupDeps, initial: InitialState) {
     const { nodeId, instanceId, config, clock, timers, random, observer, stateMachine } = deps;
     const { hint, notLeader, codec, check, maxEntryBytes, forward, responses, onInput } = deps;
-    const options = { ...config, nodeId, instanceId, random: () => random.next() };
+    const options = { ...config, nodeId, instanceId, isReplica: deps.host !== undefined, random: () => random.next() };
     this.#core = startCore(options, initial, { nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     this.core = this.#core;
     this.#onInput = onInput;
     const applyQueue = new ApplyQueue({ stateMachine, log: this.core }, initial.applied);
     const settledIndex = (): number => applyQueue.settledIndex;
     this.applyQueue = applyQueue;
-    this.admission = new AdmissionControl({ clock, config, settledIndex, log: this.core });
+    this.admission = new AdmissionControl({
+      clock,
+      config,
+      settledIndex,
+      log: this.core,
+      budget: deps.host?.proposalBudget,
+    });
     this.calls = new Calls({ clock, timers, config, observer, hint, admission: this.admission });
     const { calls } = this;
     this.#durableWaiters = new IndexWaiters(calls);
@@ -127,6 +135,13 @@ export class Group {
 
   get status(): Status {
     return this.core.status;
+  }
+
+  /** True if the next step begins or joins an election. */
+  get hasWakingInput(): boolean {
+    return this.#inputs.some(
+      (input) => input.type === 'wake' || (input.type === 'message' && input.message.type.endsWith('vote-request')),
+    );
   }
 
   post(input: Input): void {

@@ -10,6 +10,7 @@
  *
  * All other entries are left to the garbage collector, including all that this node has sent to a peer.
  */
+import type { ByteBudget } from '../base/byte-budget.ts';
 import { EntryList } from '../base/entry-list.ts';
 import { releaseEntry, shareEntry } from '../codec/record.ts';
 import { type Entry, entryBytes, lastIndexOf } from '../core/entry.ts';
@@ -25,15 +26,23 @@ const OBJECTS_BYTES = 208;
  */
 const TAIL_BYTES = 256 * 1024;
 
+/** The same for a replica of a host, of which there may be thousands. */
+const REPLICA_TAIL_BYTES = 4096;
+
 export class LogCache {
+  readonly #budget: ByteBudget | undefined;
   readonly #maxBytes: number;
   readonly #mayReuse: boolean;
   #entries = new EntryList();
   #lastIndex: LogIndex;
   #bytes = 0;
 
-  /** @param mayReuse `LogStore.copiesEntries` of the node's log store. */
-  constructor(lastIndex: LogIndex, maxBytes: number, mayReuse: boolean = false) {
+  /**
+   * @param mayReuse `LogStore.copiesEntries` of the node's log store.
+   * @param budget Shared by the caches of a host's replicas. The cache is then also limited to its share.
+   */
+  constructor(lastIndex: LogIndex, maxBytes: number, mayReuse: boolean = false, budget?: ByteBudget) {
+    this.#budget = budget;
     this.#mayReuse = mayReuse;
     this.#lastIndex = lastIndex;
     this.#maxBytes = maxBytes;
@@ -55,7 +64,7 @@ export class LogCache {
     for (const entry of entries) {
       this.#entries.push(entry);
       this.#lastIndex = lastIndexOf(entry);
-      this.#bytes += memoryBytes(entry);
+      this.#add(memoryBytes(entry));
     }
   }
 
@@ -66,7 +75,7 @@ export class LogCache {
       if (entry.logId.index < fromIndex) {
         throw new RangeError(`cannot truncate from ${fromIndex}, within the entry at ${entry.logId.index}`);
       }
-      this.#bytes -= memoryBytes(entry);
+      this.#add(-memoryBytes(entry));
     }
   }
 
@@ -74,7 +83,7 @@ export class LogCache {
   reset(lastIndex: LogIndex): void {
     this.#entries = new EntryList();
     this.#lastIndex = lastIndex;
-    this.#bytes = 0;
+    this.#add(-this.#bytes);
   }
 
   /**
@@ -100,7 +109,7 @@ export class LogCache {
    * such as a slow state machine, reads them from the log store.
    */
   evictTo(index: LogIndex): void {
-    this.#evict(index, this.#maxBytes);
+    this.#evict(index, Math.min(this.#maxBytes, this.#budget?.shareOf(this.#bytes) ?? this.#maxBytes));
   }
 
   /**
@@ -108,12 +117,18 @@ export class LogCache {
    * and should have been sent to the peers.
    */
   releaseTo(index: LogIndex): void {
-    this.#evict(index, Math.min(TAIL_BYTES, this.#maxBytes / 2), this.#mayReuse);
+    const tailBytes = this.#budget === undefined ? TAIL_BYTES : REPLICA_TAIL_BYTES;
+    this.#evict(index, Math.min(tailBytes, this.#maxBytes / 2), this.#mayReuse);
   }
 
   /** Evicts all entries that end at or before `index`, which were purged from the log. */
   purgeTo(index: LogIndex): void {
     this.#evict(index, 0);
+  }
+
+  #add(bytes: number): void {
+    this.#bytes += bytes;
+    this.#budget?.add(bytes);
   }
 
   #evict(index: LogIndex, maxBytes: number, isReleased: boolean = false): void {
@@ -122,7 +137,7 @@ export class LogCache {
       if (entry === undefined) {
         return;
       }
-      this.#bytes -= memoryBytes(entry);
+      this.#add(-memoryBytes(entry));
       if (isReleased) {
         releaseEntry(entry);
       }

@@ -317,6 +317,11 @@ export class Proposals {
     }
   }
 
+  /** See `RequestBuffer.release`. */
+  releaseBuffer(): void {
+    this.#buffer.release();
+  }
+
   /** Drops the proposals that have ended, and tries a paused leader again. Call once per heartbeat interval. */
   tick(): void {
     this.#queue = this.#queue.filter(({ isWaiting }) => isWaiting);

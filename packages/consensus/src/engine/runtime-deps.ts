@@ -2,6 +2,7 @@
 
 import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
+import type { ByteBudget } from '../base/byte-budget.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
@@ -11,8 +12,30 @@ import type { Network } from '../ports/network.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { Logger, Observer } from '../ports/telemetry.ts';
+import type { LineLimiter } from '../telemetry/line-limiter.ts';
 import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { StartProgress } from './start-progress.ts';
+
+/**
+ * What the replicas of one host share; see `createReplicaHost`. A replica leaves to its host everything that concerns the
+ * process: its event loop, disk space, log files, addresses, copies of its store, and the log lines about them.
+ */
+export interface ReplicaHost {
+  /** Receives the counters and durations of all replicas. */
+  readonly metrics: MetricsRegistry;
+  /** Replaces `RuntimeDeps.timers`. */
+  readonly timers: Timers;
+  /** Runs the steps. */
+  readonly turn: Pick<Timers, 'scheduleImmediate'>;
+  /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it once per heartbeat interval. */
+  readonly hasDiskSpace: () => boolean;
+  /** Limits the log lines that many replicas write at once. The host writes the delayed ones. */
+  readonly logLines: LineLimiter;
+  /** Limits the log caches. */
+  readonly cacheBudget: ByteBudget;
+  /** Limits the pending proposals. */
+  readonly proposalBudget: ByteBudget;
+}
 
 export interface RuntimeDeps {
   readonly nodeId: NodeId;
@@ -30,6 +53,8 @@ export interface RuntimeDeps {
   readonly logger: Logger;
   readonly observer: Observer;
   readonly onStartProgress: (progress: StartProgress) => void;
+  /** Makes the node a replica of this host. Only a replica can hibernate. */
+  readonly host?: ReplicaHost | undefined;
 }
 
 /** The same dependencies after `Runtime.start` has wrapped the codec, the observer and the state machine. */

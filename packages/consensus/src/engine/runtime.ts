@@ -8,15 +8,16 @@ import { ResultCodec } from '../apply/result-codec.ts';
 import { callAll } from '../base/call-all.ts';
 import { type ConsensusError, fatalError, StoppedError } from '../base/errors.ts';
 import type { Coordinator } from '../cluster/coordinator.ts';
+import type { DiskSpace } from '../cluster/disk-space.ts';
 import { Identity } from '../cluster/identity.ts';
 import type { LeaderWork } from '../cluster/leader-work.ts';
 import type { MovedMembers } from '../cluster/moved-members.ts';
 import type { Reporter } from '../cluster/reporter.ts';
 import { gracePeriodMs } from '../config.ts';
-import type { LogId } from '../core/ids.ts';
+import type { LogId, NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Status } from '../core/status.ts';
-import type { InboundHandler } from '../ports/network.ts';
+import type { InboundHandler, PeerConnection } from '../ports/network.ts';
 import type { Forwarder } from '../rpc/forwarder.ts';
 import type { RpcServer } from '../rpc/server.ts';
 import type { Snapshots } from '../snapshot/snapshots.ts';
@@ -50,10 +51,12 @@ export class Runtime {
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
+  readonly diskSpace: DiskSpace;
   readonly leaderWork: LeaderWork;
   readonly #components: Components;
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
+  #hasHibernated = false;
   /** Resolves when all resources are released; `null` while the node is running. */
   #closing: Promise<void> | null = null;
 
@@ -65,7 +68,9 @@ export class Runtime {
   static async start(given: RuntimeDeps): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new ReplicatedState(given.stateMachine, codec);
-    const ports = { ...withStoreTimeouts(given), observer: new MetricsRegistry(given.observer), codec, stateMachine };
+    const observer = given.host?.metrics ?? new MetricsRegistry(given.observer);
+    const timers = given.host?.timers ?? given.timers;
+    const ports = { ...withStoreTimeouts({ ...given, timers }), observer, codec, stateMachine };
     try {
       const stores = await openStores(ports);
       const runtime = new Runtime(ports, stores);
@@ -83,7 +88,10 @@ export class Runtime {
     const responses = new ResultCodec(ports.codec);
     this.group = this.#createGroup(ports, stores, responses);
     this.context = this.#createContext(ports, stores, responses);
-    const components = createComponents(this.context, stores.initial);
+    const components = createComponents(this.context, stores.initial, () => {
+      this.#hasHibernated = true;
+      this.#stop(new StoppedError(ports.nodeId));
+    });
     this.#components = components;
     this.inbound = components.inbound;
     this.forwarder = components.forwarder;
@@ -93,12 +101,24 @@ export class Runtime {
     this.reporter = components.reporter;
     this.coordinator = components.coordinator;
     this.activity = components.activity;
+    this.diskSpace = components.diskSpace;
     this.leaderWork = components.leaderWork;
   }
 
   /** The error that stopped this node, or `null` while it is running. */
   get stopped(): ConsensusError | null {
     return this.#stopped;
+  }
+
+  /** True if this replica has stopped because its group hibernates. Its next start can vote at once. */
+  get hasHibernated(): boolean {
+    return this.#hasHibernated;
+  }
+
+  /** True if no caller is waiting, all committed entries are applied, and no snapshot is in progress. */
+  get isIdle(): boolean {
+    const { core, applyQueue } = this.group;
+    return applyQueue.applied.index >= core.commitIndex && !this.#components.hibernation.isBusy;
   }
 
   get status(): Status {
@@ -113,8 +133,38 @@ export class Runtime {
     return this.movedMembers.locateLeader(this.group.status);
   }
 
+  /** Returns `null` unless the peer is a member. */
+  connection(peer: NodeId): PeerConnection | null {
+    return this.#components.peers.connection(peer);
+  }
+
   metrics(): RaftMetrics {
     return readMetrics(this.context, this.#components);
+  }
+
+  /**
+   * Starts the hibernation of the group, if this replica is its leader and has no work left. Returns true if it has
+   * stepped down. Each replica then stops by itself, unless a call or an election comes first.
+   */
+  hibernate(): boolean {
+    const { scheduler, hibernation } = this.#components;
+    const { core } = this.group;
+    if (this.#stopped !== null || !core.isLeader || scheduler.isStepping || !this.isIdle || !hibernation.isAllowed) {
+      return false;
+    }
+    this.group.post({ type: 'hibernate' });
+    scheduler.stepNow();
+    return core.isHibernating;
+  }
+
+  /**
+   * Abandons a hibernation in progress, and makes a replica that has just started or begun to hibernate campaign at
+   * once. Does nothing once it has seen a leader or an election, so it may be called for every request.
+   */
+  campaign(): void {
+    if (this.group.core.mayWake) {
+      this.group.post({ type: 'wake' });
+    }
   }
 
   /** @throws FatalError or StoppedError if the node has stopped */
@@ -151,6 +201,7 @@ export class Runtime {
         observer,
         stateMachine,
         instanceId: identity.instanceId,
+        host: ports.host,
         hint: () => this.leaderHint(),
         notLeader: () => notLeaderError(this),
         responses,
@@ -158,7 +209,11 @@ export class Runtime {
         codec,
         check: (bytes, start, end) => {
           const { coordinator, peers } = this.#components;
-          coordinator.checkDiskSpace();
+          const { checkProposal, ignoresDiskSpace } = this.context.hooks;
+          checkProposal?.();
+          if (ignoresDiskSpace !== true) {
+            coordinator.checkDiskSpace();
+          }
           stateMachine.checkVersionAccepted(bytes, start);
           peers.requireFitting(end - start);
           return codec.check(bytes, start, end);
@@ -178,7 +233,11 @@ export class Runtime {
     const fail = (error: unknown): void => this.fail(error);
     const metrics = (): RaftMetrics => this.metrics();
     const post = (input: Input): void => group.post(input);
-    observer.follow(events, { ...eventSource(group), clock });
+    if (ports.host === undefined) {
+      observer.follow(events, { ...eventSource(group), clock });
+    } else {
+      events.listen(({ type }) => observer.count(`event.${type}`, 1));
+    }
     return {
       ...ports,
       group,
@@ -188,7 +247,7 @@ export class Runtime {
       metrics,
       post,
       stopSignal: this.#stopping.signal,
-      cache: new LogCache(initial.last.index, config.logCacheBytes, logStore.copiesEntries),
+      cache: new LogCache(initial.last.index, config.logCacheBytes, logStore.copiesEntries, ports.host?.cacheBudget),
       responses,
       identity: new Identity({ logStore, random }, identity, fail),
       switches: new Switches(post, config),
@@ -212,15 +271,19 @@ export class Runtime {
   }
 
   #stop(error: ConsensusError): void {
-    const { events, waiters } = this.context;
-    const { peers, applier, snapshots, persister, scheduler, ticker, watchdog } = this.#components;
+    const { events, waiters, host, cache } = this.context;
+    const { peers, applier, snapshots, persister, scheduler, ticker, watchdog, hibernation } = this.#components;
     this.#stopped = error;
     for (const timed of [scheduler, ticker, watchdog]) {
       timed.stop();
     }
     this.#stopping.abort(error);
     this.group.stop(error);
-    this.#closing = closeAll(this.context, [snapshots, persister, applier]);
+    if (host !== undefined) {
+      // Returns the cache's memory to the host's budget.
+      cache.reset(cache.lastIndex);
+    }
+    this.#closing = closeAll(this.context, [snapshots, persister, applier, hibernation]);
     const event: NodeEvent = { type: 'stopped', error: error instanceof StoppedError ? null : error };
     try {
       callAll([() => peers.close(), () => events.emit(event), () => waiters.stop()]);

@@ -5,7 +5,7 @@ import type { ExternalEffect, Group } from './group.ts';
 export interface StepSchedulerDeps {
   readonly group: Group;
   readonly clock: Clock;
-  readonly timers: Timers;
+  readonly timers: Pick<Timers, 'scheduleImmediate'>;
   readonly execute: (effect: ExternalEffect) => void;
   /** Called after all effects of a step have been executed. */
   readonly onTurn: () => void;
@@ -19,8 +19,12 @@ export interface StepSchedulerDeps {
 export class StepScheduler {
   readonly #deps: StepSchedulerDeps;
   #isScheduled = false;
+  #isStepping = false;
   #isStopped = false;
-  readonly #callback = (): void => this.#take();
+  readonly #callback = (): void => {
+    this.#isScheduled = false;
+    this.stepNow();
+  };
 
   constructor(deps: StepSchedulerDeps) {
     this.#deps = deps;
@@ -38,11 +42,17 @@ export class StepScheduler {
     this.#isStopped = true;
   }
 
-  #take(): void {
-    this.#isScheduled = false;
+  /** True during a step, for example for a listener of its events. */
+  get isStepping(): boolean {
+    return this.#isStepping;
+  }
+
+  /** Runs a step without waiting for the event loop. Must not be called during a step. */
+  stepNow(): void {
     if (this.#isStopped) {
       return;
     }
+    this.#isStepping = true;
     const { group, clock, execute, onTurn, onFailure } = this.#deps;
     try {
       group.step({ nowMs: clock.nowMs(), wallMs: clock.wallMs() }, execute);
@@ -55,6 +65,8 @@ export class StepScheduler {
       }
     } catch (error) {
       onFailure(error);
+    } finally {
+      this.#isStepping = false;
     }
   }
 }

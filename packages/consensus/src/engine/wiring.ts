@@ -19,7 +19,7 @@ import { callAll } from '../base/call-all.ts';
 import { BackgroundTask } from '../cluster/background-task.ts';
 import { Coordinator } from '../cluster/coordinator.ts';
 import { CopiedStore } from '../cluster/copied-store.ts';
-import { DiskSpace } from '../cluster/disk-space.ts';
+import { DiskSpace, HostDiskSpace } from '../cluster/disk-space.ts';
 import { HealthChecks } from '../cluster/health-checks.ts';
 import { LeaderWork } from '../cluster/leader-work.ts';
 import { MovedMembers } from '../cluster/moved-members.ts';
@@ -27,6 +27,7 @@ import { Reporter } from '../cluster/reporter.ts';
 import { Watchdog } from '../cluster/watchdog.ts';
 import { gracePeriodMs } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
+import type { Timers } from '../ports/clock.ts';
 import type { InboundHandler, PeerConnection } from '../ports/network.ts';
 import { BatchSender } from '../rpc/forward-batch.ts';
 import { Forwarder } from '../rpc/forwarder.ts';
@@ -39,6 +40,7 @@ import { EventLog } from '../telemetry/event-log.ts';
 import { eventSource } from '../telemetry/event-messages.ts';
 import type { NodeContext } from './context.ts';
 import { EffectRouter } from './effect-router.ts';
+import { Hibernation } from './hibernation.ts';
 import { Peers } from './peers.ts';
 import { Persister } from './persister.ts';
 import { StepScheduler, Ticker } from './step-scheduler.ts';
@@ -67,11 +69,11 @@ export interface Components {
   readonly coordinator: Coordinator;
   readonly activity: Activity;
   readonly leaderWork: LeaderWork;
+  readonly hibernation: Hibernation;
 }
 
 /** Constructs all components without starting them. Callbacks may refer to components that are constructed later. */
-export function createComponents(context: NodeContext, found: FoundSnapshot): Components {
-  const { clock, timers, group } = context;
+export function createComponents(context: NodeContext, found: FoundSnapshot, onHibernated: () => void): Components {
   const movedMembers = createMovedMembers(context, () => router.syncPeers());
   const peers = createPeers(context, movedMembers, () => snapshots);
   const connection = (peer: NodeId): PeerConnection | null => peers.connection(peer);
@@ -84,30 +86,31 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
   const persister = createPersister(context, snapshots, () => router);
   const forwarder = createForwarder(context, movedMembers, connection, () => router.syncPeers());
   const healthChecks = createHealthChecks(context, { peers, persister });
-  const router: EffectRouter = createRouter(context, healthChecks, { peers, persister, applier, snapshots, forwarder });
+  const hibernation = createHibernation(context, snapshots, onHibernated);
+  const routed = { peers, persister, applier, snapshots, forwarder, hibernation };
+  const router: EffectRouter = createRouter(context, healthChecks, routed);
   const copiedStore = createCopiedStore(context);
   const { diskSpace, reporter, coordinator, activity, leaderWork } = createReporting(context, snapshots, connection);
   const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder, activity });
   const inbound = createInbound(context, { movedMembers, copiedStore, server });
   const ticked = [healthChecks, forwarder, movedMembers, copiedStore, diskSpace, reporter, coordinator, activity];
-  const checks = createChecks(context, [...ticked, leaderWork]);
+  const checks =
+    context.host === undefined
+      ? createChecks(context, [...ticked, leaderWork])
+      : createReplicaChecks(context, healthChecks, { forwarder, reporter, coordinator, leaderWork, router });
   const watchdog = createWatchdog(context, checks, { persister, snapshots });
-  const ticker = new Ticker(clock, timers, () => group.post({ type: 'tick' }));
+  const ticker = createTicker(context);
   const scheduler = createScheduler(context, { router, ticker, applier });
   return {
-    peers,
+    ...routed,
     inbound,
     movedMembers,
     copiedStore,
-    persister,
     diskSpace,
     scheduler,
     ticker,
     watchdog,
     router,
-    applier,
-    snapshots,
-    forwarder,
     batchSender: createBatchSender(context, forwarder),
     server,
     reporter,
@@ -119,14 +122,22 @@ export function createComponents(context: NodeContext, found: FoundSnapshot): Co
 
 type ConnectionLookup = (peer: NodeId) => PeerConnection | null;
 
+function createTicker({ clock, timers, host, post }: NodeContext): Ticker {
+  const tickerTimers: Timers = {
+    setTimer: (delayMs, callback) => timers.setTimer(delayMs, callback),
+    scheduleImmediate: (callback) => (host?.turn ?? timers).scheduleImmediate(callback),
+  };
+  return new Ticker(clock, tickerTimers, () => post({ type: 'tick' }));
+}
+
 function createScheduler(
-  { group, clock, timers, waiters, fail }: NodeContext,
+  { group, clock, timers, host, waiters, fail }: NodeContext,
   { router, ticker, applier }: Pick<Components, 'router' | 'ticker' | 'applier'>,
 ): StepScheduler {
   return new StepScheduler({
     group,
     clock,
-    timers,
+    timers: host?.turn ?? timers,
     execute: (effect) => router.execute(effect),
     onTurn: () => {
       ticker.arm(group.core.deadlineMs);
@@ -140,9 +151,9 @@ function createScheduler(
 function createRouter(
   { group, cache, events }: NodeContext,
   healthChecks: HealthChecks,
-  components: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots' | 'forwarder'>,
+  components: Pick<Components, 'peers' | 'persister' | 'applier' | 'snapshots' | 'forwarder' | 'hibernation'>,
 ): EffectRouter {
-  const { peers, persister, applier, snapshots, forwarder } = components;
+  const { peers, persister, applier, snapshots, forwarder, hibernation } = components;
   return new EffectRouter({
     group,
     cache,
@@ -151,10 +162,20 @@ function createRouter(
     persister,
     applier,
     snapshots,
+    hibernation,
     hasCallsTo: (peer) => forwarder.hasCallsTo(peer),
     onDivergedLog: (effect) => healthChecks.onDivergedLog(effect),
     onRejectedClaim: (effect) => healthChecks.onRejectedClaim(effect),
   });
+}
+
+function createHibernation(
+  { config, timers, group, stateMachine, hooks, waiters, fail }: NodeContext,
+  snapshots: Snapshots,
+  onHibernated: () => void,
+): Hibernation {
+  const isBusy = (): boolean => group.calls.size > 0 || waiters.hasWaits || snapshots.isBusy;
+  return new Hibernation({ config, timers, group, stateMachine, hooks, isBusy, onHibernated, fail });
 }
 
 function createPersister(
@@ -350,6 +371,7 @@ function createInbound(
     group,
     stateMachine,
     post,
+    hooks: context.hooks,
     movedMembers,
     copiedStore,
     server,
@@ -379,7 +401,7 @@ function createMovedMembers(context: NodeContext, onMoved: () => void): MovedMem
 
 function createCopiedStore(context: NodeContext): CopiedStore {
   const { nodeId, config, clock, timers, network, identity, group, events, health, switches, stopSignal } = context;
-  return new CopiedStore({
+  const copiedStore = new CopiedStore({
     logger: context.logger,
     nodeId,
     config,
@@ -393,10 +415,14 @@ function createCopiedStore(context: NodeContext): CopiedStore {
     switches,
     stopSignal,
   });
+  if (context.host === undefined) {
+    copiedStore.probeOnRoleChanges();
+  }
+  return copiedStore;
 }
 
 function createHealthChecks(
-  { nodeId, config, clock, observer, events, health, group, switches }: NodeContext,
+  { nodeId, config, clock, observer, events, health, group, switches, host }: NodeContext,
   { peers, persister }: Pick<Components, 'peers' | 'persister'>,
 ): HealthChecks {
   return new HealthChecks({
@@ -408,7 +434,7 @@ function createHealthChecks(
     health,
     group,
     switches,
-    oldestWriteMs: () => persister.oldestWriteMs,
+    oldestWriteMs: () => (host === undefined ? persister.oldestWriteMs : null),
     lastSendError: (peer) => peers.lastSendError(peer),
   });
 }
@@ -419,7 +445,8 @@ function createReporting(
   connection: ConnectionLookup,
 ): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator' | 'activity' | 'leaderWork'> {
   const { nodeId, config, clock, timers, logger, observer, logStore, events, health, stopSignal } = context;
-  const { group, stateMachine, snapshotStore, switches, waiters, hooks, stopped, fail } = context;
+  const { group, stateMachine, snapshotStore, switches, waiters, hooks, stopped, fail, host } = context;
+  const activeVersion = (): number => stateMachine.version;
   const leaderWork = new LeaderWork({ nodeId, config, clock, logger, events, group, waiters, stopped, fail });
   const diskSpace = new DiskSpace({ nodeId, config, clock, logger, logStore, snapshotStore });
   const latencyCounts = (): readonly number[] => [...(observer.durations.get('propose.ms')?.counts ?? [])];
@@ -432,11 +459,14 @@ function createReporting(
     group,
     health,
     switches,
-    diskSpace,
+    diskSpace: host === undefined ? diskSpace : new HostDiskSpace(host),
     stateCheck,
     hooks,
     maxVersion: stateMachine.versions.max,
-    applyTimeMs: () => observer.durations.get('apply.ms')?.sumMs ?? 0,
+    activeVersion,
+    isReplica: host !== undefined,
+    // The durations of a host are those of all its replicas.
+    applyTimeMs: () => (host === undefined ? (observer.durations.get('apply.ms')?.sumMs ?? 0) : 0),
     latencyCounts,
     connection,
   });
@@ -453,23 +483,61 @@ function createReporting(
     reporter,
     stateCheck,
     leaderWork,
-    activeVersion: () => stateMachine.version,
+    activeVersion,
   });
-  return {
-    diskSpace,
-    reporter,
-    coordinator,
-    leaderWork,
-    activity: new Activity({ nodeId, clock, group, latencyCounts }),
-  };
+  const activity = new Activity({ nodeId, clock, group, latencyCounts });
+  return { diskSpace, reporter, coordinator, leaderWork, activity };
 }
 
 /** Returns the checks that the watchdog runs once per heartbeat interval, in order. */
 function createChecks(context: NodeContext, ticked: readonly { tick(): void }[]): readonly (() => void)[] {
-  const { config, clock, logger, events, health, group } = context;
-  const electionMs = gracePeriodMs(config);
-  const eventLog = new EventLog({ ...eventSource(group), clock, logger, events, health, electionMs });
+  const eventLog = createEventLog(context);
   return [() => eventLog.look(), createFilesCheck(context), ...ticked.map((each) => () => each.tick())];
+}
+
+/**
+ * Returns the checks of a replica, which omit those of the process. Health and policies are evaluated only once per
+ * election timeout, unless the replica has something to report.
+ */
+function createReplicaChecks(
+  context: NodeContext,
+  healthChecks: HealthChecks,
+  components: Pick<Components, 'forwarder' | 'reporter' | 'coordinator' | 'leaderWork' | 'router'>,
+): readonly (() => void)[] {
+  const { config, clock, group, stateMachine, fail } = context;
+  const { forwarder, reporter, coordinator, leaderWork, router } = components;
+  const eventLog = createEventLog(context);
+  const filesCheck = new BackgroundTask(clock, fail);
+  let dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+  const check = (): void => {
+    forwarder.tick();
+    leaderWork.tick();
+    if (clock.nowMs() < dueMs && !reporter.hasNews) {
+      return;
+    }
+    dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+    eventLog.look();
+    filesCheck.run(() => stateMachine.checkFiles());
+    router.trimCache();
+    group.proposals.releaseBuffer();
+    healthChecks.tick();
+    reporter.tick();
+    coordinator.tick();
+  };
+  return [check];
+}
+
+function createEventLog({ config, clock, logger, events, health, group, host }: NodeContext): EventLog {
+  const electionMs = gracePeriodMs(config);
+  return new EventLog({
+    ...eventSource(group),
+    clock,
+    logger,
+    events,
+    health,
+    electionMs,
+    host,
+  });
 }
 
 /** Stops the node if its files were removed or replaced. */
@@ -482,7 +550,7 @@ function createFilesCheck({ clock, logStore, snapshotStore, stateMachine, fail }
 }
 
 function createWatchdog(
-  { config, clock, timers, observer, group, events, waiters, fail }: NodeContext,
+  { config, clock, timers, observer, group, events, waiters, fail, host }: NodeContext,
   checks: readonly (() => void)[],
   { persister, snapshots }: Pick<Components, 'persister' | 'snapshots'>,
 ): Watchdog {
@@ -490,6 +558,7 @@ function createWatchdog(
     clock,
     timers,
     observer,
+    isReplica: host !== undefined,
     intervalMs: config.heartbeatIntervalMs,
     diskHangMs: config.electionTimeoutMaxMs,
     diskLostMs: config.storageTimeoutMs,

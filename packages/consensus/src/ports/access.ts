@@ -32,6 +32,8 @@ export interface AccessCall {
    * It comes from the caller and may have any shape.
    */
   readonly argument?: unknown;
+  /** The group that the call is for. Only a host of `zlayer-groups` sets it. */
+  readonly group?: { readonly kind: string; readonly key: string };
 }
 
 /**

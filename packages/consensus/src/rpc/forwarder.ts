@@ -160,7 +160,7 @@ export class Forwarder {
    */
   #abortCallsToOthers(leaderId: NodeId): void {
     for (const call of this.#inFlight) {
-      if (call.leaderId !== leaderId) {
+      if (call.leaderId !== leaderId && !call.signal.aborted) {
         call.isSuperseded = true;
         call.abort(new IndeterminateError(`node ${call.leaderId} is no longer the leader and did not respond`));
       }

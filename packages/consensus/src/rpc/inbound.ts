@@ -39,6 +39,7 @@ export interface InboundDeps
     | 'group'
     | 'stateMachine'
     | 'post'
+    | 'hooks'
   > {
   readonly movedMembers: MovedMembers;
   readonly copiedStore: CopiedStore;
@@ -120,7 +121,8 @@ export class Inbound implements InboundHandler {
 
   async request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
     this.#assertRunning();
-    return await this.#deps.server.handle(from, request, options);
+    const { hooks, server } = this.#deps;
+    return await (hooks.intercept?.(from, request, options) ?? server.handle(from, request, options));
   }
 
   undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {

@@ -81,7 +81,6 @@ export async function retryOnLeader<T>(
 /**
  * Waits until `condition` holds, checking it whenever the node changes. Resolves with `false` on timeout.
  * @throws the signal's reason; FatalError or StoppedError if the node stops
- * @internal
  */
 export function waitUntil(
   runtime: Runtime,

@@ -447,7 +447,7 @@ export interface CallPeerOptions {
  * @throws the peer's error, or one of the errors of `PeerConnection.request`
  */
 export async function callPeer<Name extends MethodName>(
-  connection: PeerConnection,
+  connection: Pick<PeerConnection, 'request'>,
   method: Name,
   request: RequestOf<Name>,
   { signal, timeoutMs, peerAddr = 'the peer' }: CallPeerOptions,

@@ -49,6 +49,8 @@ export interface CallContext {
   readonly from: NodeId;
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
+  /** Absent for a call of this node itself. */
+  readonly caller?: Caller | undefined;
 }
 
 /** A handler for each of the methods `Names`. The caller receives what a handler returns or throws. */
@@ -129,7 +131,7 @@ export class RpcServer {
     if (decision !== null) {
       await decision;
     }
-    const context = { from, signal, timeoutMs: Math.max(1, timeoutMs) };
+    const context = { from, signal, timeoutMs: Math.max(1, timeoutMs), caller };
     const result = await (isAdminMethod(method)
       ? // Safe: the request was decoded for this method.
         this.#routeAdmin(method, request as RequestOf<AdminMethod>, context, caller.identity)

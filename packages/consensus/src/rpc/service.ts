@@ -19,7 +19,7 @@ import type { LogIndex } from '../core/ids.ts';
 import type { JsonValue } from '../core/membership/membership.ts';
 import type { Runtime } from '../engine/runtime.ts';
 import type { Raft } from '../node/raft.ts';
-import type { Identity, Role } from '../ports/access.ts';
+import type { Caller, Identity, Role } from '../ports/access.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import { clusterStatus } from '../telemetry/cluster-status.ts';
 import { leaderUpdate } from '../telemetry/status-stream.ts';
@@ -47,7 +47,12 @@ import type { CallContext, Handlers, Service } from './server.ts';
  */
 export type CallHandler<Argument> = (
   argument: Argument,
-  options: { readonly signal: AbortSignal; readonly timeoutMs: number },
+  options: {
+    readonly signal: AbortSignal;
+    readonly timeoutMs: number;
+    /** Absent for a call of this node itself. @internal */
+    readonly caller?: Caller | undefined;
+  },
 ) => unknown;
 
 /** The options of `ConsensusNode.onCall`. */
@@ -72,7 +77,7 @@ export interface NodeServiceDeps {
   readonly assertAvailable: () => void;
 }
 
-type Limits = Pick<CallContext, 'signal' | 'timeoutMs'>;
+type Limits = Pick<CallContext, 'signal' | 'timeoutMs' | 'caller'>;
 
 const ON_CALL_OPTIONS: OptionRules<OnCallOptions> = { needsLeader: BOOLEAN, roleOf: SYNC_FUNCTION };
 
@@ -117,8 +122,8 @@ export class NodeService implements Service {
   onCall(handler: CallHandler<unknown>, options: OnCallOptions = {}): void {
     checkFunction('the call handler', handler);
     checkOptions('onCall', options, ON_CALL_OPTIONS);
-    const guarded: CallHandler<unknown> = (argument, { signal, timeoutMs }) =>
-      this.#guard.run(signal, (signal) => handler(argument, { signal, timeoutMs }));
+    const guarded: CallHandler<unknown> = (argument, limits) =>
+      this.#guard.run(limits.signal, (signal) => handler(argument, { ...limits, signal }));
     this.#onCall = options.needsLeader === true ? guarded : handler;
     this.#roleOf = options.roleOf;
   }
@@ -198,8 +203,8 @@ export class NodeService implements Service {
     }
   }
 
-  #handleCall({ payload }: RequestOf<'call'>, { signal, timeoutMs }: Limits): Promise<ResponseOf<'call'>> {
-    return this.#callApplication(payload, signal, (argument) => this.#onCall(argument, { signal, timeoutMs }));
+  #handleCall({ payload }: RequestOf<'call'>, { signal, timeoutMs, caller }: Limits): Promise<ResponseOf<'call'>> {
+    return this.#callApplication(payload, signal, (argument) => this.#onCall(argument, { signal, timeoutMs, caller }));
   }
 
   async #callApplication(

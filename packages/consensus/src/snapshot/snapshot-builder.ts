@@ -111,6 +111,10 @@ export class SnapshotBuilder {
     return this.#building !== null;
   }
 
+  get isSyncing(): boolean {
+    return this.#syncing !== null;
+  }
+
   /** True if the last build failed and is still being retried, or may be retried shortly. */
   get isFailing(): boolean {
     const { clock, backoffMinMs } = this.#deps;

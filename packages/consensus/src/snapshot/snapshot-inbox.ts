@@ -58,6 +58,11 @@ export class SnapshotInbox {
     this.#deps = deps;
   }
 
+  /** True while a chunk is being processed. */
+  get isBusy(): boolean {
+    return this.#waiting > 0;
+  }
+
   async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
     const { byteLength } = chunk.bytes;
     const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;

@@ -66,6 +66,11 @@ export class SnapshotReceiver {
     this.#inbox = new SnapshotInbox({ timers: deps.timers, receive: (from, header) => this.receive(from, header) });
   }
 
+  /** True while a chunk is being written or a snapshot installed. */
+  get isBusy(): boolean {
+    return this.#inbox.isBusy || this.#received !== null;
+  }
+
   /** Handles the next chunk of a snapshot from a peer. */
   async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
     return await this.#inbox.take(from, chunk, timeoutMs);

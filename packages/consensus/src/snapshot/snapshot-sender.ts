@@ -50,6 +50,10 @@ export class SnapshotSender {
     this.#deps = deps;
   }
 
+  get isSending(): boolean {
+    return this.#transfers.size > 0;
+  }
+
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
   send(to: NodeId, term: Term, epoch: number): void {
     this.abort(to, 'a newer transfer replaces it');

@@ -81,6 +81,11 @@ export class Snapshots {
     });
   }
 
+  /** True while the state is being synced, or a snapshot is being built, sent or received. */
+  get isBusy(): boolean {
+    return this.builder.isBuilding || this.builder.isSyncing || this.sender.isSending || this.receiver.isBusy;
+  }
+
   /** Called at the end of an entry. See `SnapshotBuilder.onApplied`. */
   onApplied(index: LogIndex, firstIndex: LogIndex): void {
     this.builder.onApplied(index, firstIndex);

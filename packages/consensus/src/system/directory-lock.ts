@@ -18,11 +18,9 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../base/errors.ts';
 import { BOOLEAN, DURATION, type OptionRules } from '../base/validation.ts';
-import { storageFailure } from './file-io.ts';
+import { LOCK_PREFIX, storageFailure } from './file-io.ts';
 import { fileId, isTransient, retryTransient, systemFileSystem } from './system-file-system.ts';
 import { systemClock, systemRandom, systemTimers } from './system-ports.ts';
-
-const PREFIX = 'lock.';
 
 /** Concurrent contenders may all back off, so each makes this many attempts, after random delays of up to `RETRY_MS`. */
 const ATTEMPTS_MIN = 3;
@@ -112,7 +110,7 @@ export async function isDirectoryInUse(path: string): Promise<boolean> {
 
 /** Resolves with `null` if the directory has another owner or contender. */
 async function tryLock(directory: string, allowUnlocked: boolean): Promise<DirectoryLock | null> {
-  const name = `${PREFIX}${randomBytes(8).toString('hex')}`;
+  const name = `${LOCK_PREFIX}${randomBytes(8).toString('hex')}`;
   let release: () => Promise<void>;
   try {
     release = await listen(await addressOf(directory, name));
@@ -184,7 +182,9 @@ async function hasOwner(directory: string, wait?: Wait): Promise<boolean> {
 }
 
 async function socketNames(directory: string): Promise<readonly string[]> {
-  return process.platform === 'win32' ? [PREFIX] : (await readdir(directory)).filter((name) => name.startsWith(PREFIX));
+  return process.platform === 'win32'
+    ? [LOCK_PREFIX]
+    : (await readdir(directory)).filter((name) => name.startsWith(LOCK_PREFIX));
 }
 
 /** A path for `listen` and `connect`, valid until `close` is called. */

@@ -75,10 +75,14 @@ async function attempt<T>(action: string, path: string, call: () => Promise<T>):
   }
 }
 
-/** The total size of the files in a directory. Files that are removed during the scan are ignored. */
+/** Begins the name of the socket that locks a directory. */
+export const LOCK_PREFIX = 'lock.';
+
+/** The total size of the files in a directory. Its lock, and files that are removed during the scan, are ignored. */
 export async function directoryBytes(fileSystem: FileSystem, directory: string): Promise<number> {
   let bytes = 0;
-  for (const name of await fileSystem.list(directory)) {
+  const names = await fileSystem.list(directory);
+  for (const name of names.filter((each) => !each.startsWith(LOCK_PREFIX))) {
     try {
       const file = await fileSystem.openForReading(`${directory}/${name}`);
       bytes += await file.sizeBytes().finally(() => file.close());

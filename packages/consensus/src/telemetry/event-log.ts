@@ -2,18 +2,10 @@
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/telemetry.ts';
 import { type EventLine, type EventSource, lineOf } from './event-messages.ts';
-import type { Events } from './events.ts';
+import type { Events, NodeEvent } from './events.ts';
 import type { Health } from './health.ts';
-
-interface Subject {
-  writtenMs: number;
-  /** The newest line that was delayed by the rate limit. */
-  waiting: EventLine | null;
-  omitted: number;
-}
-
-/** The first line on a subject is logged at once. After that, the newest line is logged once per interval. */
-const INTERVAL_MS = 10_000;
+import type { HealthCode } from './health-reason.ts';
+import { LineLimiter } from './line-limiter.ts';
 
 export interface EventLogDeps extends EventSource {
   readonly clock: Clock;
@@ -22,22 +14,59 @@ export interface EventLogDeps extends EventSource {
   readonly health: Pick<Health, 'read'>;
   /** The time without a leader, in ms, that a normal election may take. A longer time is logged. */
   readonly electionMs: number;
+  /** Set for a replica, which logs only what concerns its own group, and nothing about elections. */
+  readonly host?: { readonly logLines: LineLimiter } | undefined;
+}
+
+const HOST_REASONS: ReadonlySet<HealthCode> = new Set(['NO_SPACE', 'CLOCK_SKEW', 'LEADER_UNREACHABLE']);
+
+/**
+ * One group can be the cause of these, but usually all awake replicas have them at once, because their host is overloaded
+ * or has lost writes. The replicas therefore share one rate limit for each.
+ */
+const SHARED_SUBJECTS: ReadonlySet<string | null> = new Set<HealthCode | 'slow apply'>([
+  'LOG_STALLED',
+  'LOG_INCOMPLETE',
+  'CATCHING_UP',
+  'slow apply',
+]);
+
+/** True if every wake causes the event, or if it has the same cause on all replicas of a host. */
+function isLeftToHost(event: NodeEvent): boolean {
+  switch (event.type) {
+    case 'role-changed':
+    case 'membership-changed':
+    case 'peer-unreachable':
+    case 'peer-reachable':
+    case 'peer-recovering':
+    case 'clock-wrong':
+      return true;
+    case 'stopped':
+      return event.error === null;
+    case 'reason-stated':
+      return HOST_REASONS.has(event.reason.code);
+    case 'reason-withdrawn':
+      return HOST_REASONS.has(event.code);
+    default:
+      return false;
+  }
 }
 
 export class EventLog {
   readonly #deps: EventLogDeps;
-  readonly #subjects = new Map<string, Subject>();
+  readonly #lines: LineLimiter;
   #leaderlessSinceMs: number | null = null;
 
   constructor(deps: EventLogDeps) {
     this.#deps = deps;
+    this.#lines = new LineLimiter(deps.clock);
     deps.events.listen((event) => {
-      const line = lineOf(event, deps);
+      const line = deps.host !== undefined && isLeftToHost(event) ? null : lineOf(event, deps);
       if (line !== null) {
         this.#add(line);
       }
       if (event.type === 'stopped') {
-        this.#writeWaiting(Number.POSITIVE_INFINITY);
+        this.#lines.writeWaiting(Number.POSITIVE_INFINITY);
       }
     });
   }
@@ -45,7 +74,10 @@ export class EventLog {
   /** Called periodically. Writes delayed lines, and reports a missing leader. */
   look(): void {
     const nowMs = this.#deps.clock.nowMs();
-    this.#writeWaiting(nowMs);
+    this.#lines.writeWaiting(nowMs);
+    if (this.#deps.host !== undefined) {
+      return;
+    }
     const reason = this.#deps.health.read().reasons.find(({ code }) => code === 'NO_LEADER');
     if (reason === undefined) {
       this.#leaderlessSinceMs = null;
@@ -61,39 +93,13 @@ export class EventLog {
   }
 
   #add(line: EventLine): void {
-    if (line.subject === null) {
-      this.#write(line, 0);
-      return;
+    const { host, logger, nodeId } = this.#deps;
+    const fields = { nodeId, ...line.fields };
+    if (host !== undefined && SHARED_SUBJECTS.has(line.subject)) {
+      // The recovery of one group must not replace the error of another.
+      host.logLines.add({ ...line, fields, subject: `${line.level} ${line.subject}` }, logger);
+    } else {
+      this.#lines.add({ ...line, fields }, logger);
     }
-    const nowMs = this.#deps.clock.nowMs();
-    const subject = this.#subjects.get(line.subject);
-    if (subject === undefined) {
-      this.#subjects.set(line.subject, { writtenMs: nowMs, waiting: null, omitted: 0 });
-      this.#write(line, 0);
-      return;
-    }
-    if (subject.waiting !== null && subject.waiting.message !== line.message) {
-      subject.omitted += 1;
-    }
-    subject.waiting = line;
-  }
-
-  #writeWaiting(nowMs: number): void {
-    for (const [name, subject] of this.#subjects) {
-      if (nowMs - subject.writtenMs < INTERVAL_MS) {
-        continue;
-      }
-      if (subject.waiting === null) {
-        this.#subjects.delete(name);
-        continue;
-      }
-      this.#write(subject.waiting, subject.omitted);
-      Object.assign(subject, { writtenMs: nowMs, waiting: null, omitted: 0 });
-    }
-  }
-
-  #write({ level, message, fields }: EventLine, omitted: number): void {
-    const { logger, nodeId } = this.#deps;
-    logger[level]({ nodeId, ...fields, ...(omitted > 0 && { omitted }) }, message);
   }
 }

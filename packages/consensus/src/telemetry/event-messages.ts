@@ -48,6 +48,7 @@ const REASON_LEVELS: Partial<Record<HealthCode, keyof Logger>> = {
   VERSION_BLOCKED: 'info',
   // This is expected during a long migration.
   LONG_WRITE_LEASE: 'warn',
+  BACKUP_FAILS: 'warn',
 };
 
 const SLOW = {

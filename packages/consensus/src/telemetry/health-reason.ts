@@ -24,6 +24,7 @@ export const HEALTH_CODES = [
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
   'LONG_WRITE_LEASE',
+  'BACKUP_FAILS',
 ] as const;
 
 /** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
@@ -41,6 +42,7 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
   'LONG_WRITE_LEASE',
+  'BACKUP_FAILS',
 ]);
 
 /** A reason why a node is not ready, or a warning. */

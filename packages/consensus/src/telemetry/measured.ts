@@ -13,6 +13,7 @@ export function sampleNode<Request, Response>(raft: Raft<Request, Response>): No
     config: raft.config(),
     registry: raft.runtime.context.observer,
     view: raft.runtime.coordinator.view(),
+    groups: raft.runtime.context.hooks.groups?.metrics() ?? null,
   };
 }
 

@@ -6,7 +6,7 @@ import type { ClusterView } from '../cluster/cluster-view.ts';
 import { faultTolerance } from '../cluster/policies.ts';
 import type { ConsensusConfig } from '../config.ts';
 import { HEALTH_CODES, type NodeHealth } from './health-reason.ts';
-import type { RaftMetrics } from './metrics.ts';
+import type { GroupMetrics, RaftMetrics } from './metrics.ts';
 import type { MetricsRegistry } from './metrics-registry.ts';
 
 /** The data from which all metrics of one scrape are computed. */
@@ -17,6 +17,8 @@ export interface NodeSample {
   readonly registry: MetricsRegistry;
   /** `null` on a node that is not the leader. */
   readonly view: ClusterView | null;
+  /** `null` unless the node belongs to a host of `zlayer-groups`. @internal */
+  readonly groups: GroupMetrics | null;
 }
 
 /** A label value, such as a peer id, and the metric's value for it. The label is `null` if the metric has none. */
@@ -102,6 +104,17 @@ const GAUGES: readonly GaugeSpec[] = [
     read: ({ registry: { writeLeaseHeldMs } }) => one(writeLeaseHeldMs && writeLeaseHeldMs() / 1000),
   },
   {
+    name: 'backup.lag',
+    type: 'gauge',
+    unit: 's',
+    description:
+      'On the leader, how long ago the continuous backup last had every transaction. Replicated SQLite only.',
+    read: ({ registry }) => {
+      const lagMs = registry.backupLagMs?.() ?? null;
+      return one(lagMs && lagMs / 1000);
+    },
+  },
+  {
     name: 'log.index',
     type: 'gauge',
     unit: '{entry}',
@@ -160,9 +173,15 @@ const GAUGES: readonly GaugeSpec[] = [
     unit: '1',
     description: 'The size of a queue as a fraction of its limit; at 1, calls fail with BUSY.',
     attribute: 'queue',
-    read: ({ metrics, config }) => [
+    read: ({ metrics, config, groups }) => [
       ['requests', metrics.uncommittedBytes / config.maxUncommittedBytes],
       ['reads', metrics.pendingReads / config.maxPendingReads],
+      ...(groups === null
+        ? []
+        : ([
+            ['group-requests', groups.uncommittedShare],
+            ['awake-groups', groups.awakeShare],
+          ] as const)),
     ],
   },
   {
@@ -210,6 +229,37 @@ const GAUGES: readonly GaugeSpec[] = [
     attribute: 'effect',
     read: ({ metrics }) => metrics.app?.effects.map(({ name, dead }) => [name, dead]) ?? [],
   },
+];
+
+function hostGauge(name: string, unit: GaugeSpec['unit'], field: keyof GroupMetrics, description: string): GaugeSpec {
+  const read: GaugeSpec['read'] = ({ groups }) => one(groups?.[field] ?? null);
+  return { name, type: 'gauge', unit, description: `${description} Hosts only.`, read };
+}
+
+const HOST_GAUGES: readonly GaugeSpec[] = [
+  hostGauge('groups', '{group}', 'groupCount', 'The number of groups in the cluster.'),
+  hostGauge(
+    'groups.under_replicated',
+    '{group}',
+    'underReplicatedCount',
+    'The groups in the cluster that lack a working, up-to-date replica, counted after the previous scrape.',
+  ),
+  hostGauge('groups.moving', '{group}', 'moveCount', 'The groups in the cluster of which a replica is being moved.'),
+  hostGauge('replicas', '{replica}', 'replicaCount', 'The replicas that are assigned to this host.'),
+  hostGauge('replicas.awake', '{replica}', 'awakeCount', 'The replicas on this host that are awake.'),
+  hostGauge('replicas.leading', '{replica}', 'leaderCount', 'The replicas on this host that lead their group.'),
+  hostGauge(
+    'replicas.failed',
+    '{replica}',
+    'failedCount',
+    'The replicas on this host that have stopped with an error, or could not start.',
+  ),
+  hostGauge(
+    'replicas.size',
+    'By',
+    'bytes',
+    'The size of the replicas on this host, measured after the previous scrape.',
+  ),
 ];
 
 const COUNTERS: readonly MeasuredSpec[] = [
@@ -290,6 +340,27 @@ const COUNTERS: readonly MeasuredSpec[] = [
     attribute: 'change',
     measured: 'http.stream.*',
   },
+  {
+    name: 'replica.wakes',
+    type: 'counter',
+    unit: '{wake}',
+    description: 'How often a replica on this host was started. Hosts only.',
+    measured: 'replica.woken',
+  },
+  {
+    name: 'scrub.successes',
+    type: 'counter',
+    unit: '{replica}',
+    description: 'The replicas on this host in which the scrub found no problem. Hosts only.',
+    measured: 'scrub.passed',
+  },
+  {
+    name: 'scrub.failures',
+    type: 'counter',
+    unit: '{replica}',
+    description: 'The replicas on this host that the scrub found corrupt, or failed to read. Hosts only.',
+    measured: 'scrub.failed',
+  },
 ];
 
 const HISTOGRAMS: readonly MeasuredSpec[] = [
@@ -331,6 +402,6 @@ const HISTOGRAMS: readonly MeasuredSpec[] = [
   },
 ];
 
-export const METRICS: readonly MetricSpec[] = Object.freeze([...GAUGES, ...COUNTERS, ...HISTOGRAMS]);
+export const METRICS: readonly MetricSpec[] = Object.freeze([...GAUGES, ...HOST_GAUGES, ...COUNTERS, ...HISTOGRAMS]);
 
 export const METRIC_PREFIX = 'zlayer.consensus.';

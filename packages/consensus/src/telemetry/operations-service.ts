@@ -66,6 +66,7 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  * | `/raft/ui` | the dashboard, for a browser |
  * | `/raft/metrics` | the metrics, for Prometheus |
  * | `/raft/status`, `/raft/watch` | the cluster's status, once or every second |
+ * | `/raft/groups` | on a host of `zlayer-groups`, the status of all hosts and groups |
  * | `/raft/actions/...` | changes the cluster, for the command line |
  *
  * The probes need no credential. Their response includes the reasons only for callers with the role `monitor`.

@@ -5,6 +5,7 @@ import { ConsensusError, ProtocolError } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 import { toRemoteFailure } from '../codec/remote-error.ts';
 import * as is from '../codec/schema.ts';
+import { HttpRejection } from '../network/http/rejection.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
 import { type Caller, includesRole, permissionDenied, type Role } from '../ports/access.ts';
 import { type AdminMethod, isAdminMethod, METHODS } from '../rpc/methods.ts';
@@ -56,6 +57,7 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
       ),
     ),
   ],
+  ['/groups', readRoute(serveGroups)],
   ...Object.keys(METHODS)
     .filter(isAdminMethod)
     .map((name): [string, Route] => [
@@ -66,6 +68,14 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
 
 function readRoute(run: Route['run']): Route {
   return { method: 'GET', role: 'monitor', run };
+}
+
+async function serveGroups({ node, caller, response }: OperationsCall): Promise<void> {
+  const { groups } = node.raft.runtime.context.hooks;
+  if (groups === undefined) {
+    throw new HttpRejection('no-such-endpoint', new ProtocolError('this node is not a host of groups'));
+  }
+  respond(response, 200, JSON_TYPE, JSON.stringify(await groups.status(caller)));
 }
 
 /** The response includes the error's details, such as the leader's address, because the caller is an administrator. */

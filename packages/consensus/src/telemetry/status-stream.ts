@@ -33,6 +33,8 @@ export interface StatusUpdate extends NodeUpdate {
   readonly leaderError: string | null;
   /** True if the caller may also change the cluster from the dashboard. */
   readonly mayAct: boolean;
+  /** True on a host of `zlayer-groups`, which also serves `/raft/groups`. */
+  readonly hasGroups?: boolean;
 }
 
 type Cursor = RequestOf<'watch'>;
@@ -50,13 +52,13 @@ export async function streamStatus(
   { mayAct, isWithdrawn }: { readonly mayAct: boolean; readonly isWithdrawn: () => boolean },
   response: ServerResponse,
 ): Promise<void> {
-  const { timers } = raft.runtime.context;
+  const { timers, hooks } = raft.runtime.context;
   const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
   response.once('close', onClosed);
   response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });
   const reader = new StatusReader(raft);
   while (!response.destroyed) {
-    const update: StatusUpdate = { ...(await reader.next()), mayAct };
+    const update: StatusUpdate = { ...(await reader.next()), mayAct, hasGroups: hooks.groups !== undefined };
     const isFlowing = response.write(`${JSON.stringify(update)}\n`);
     if (update.status.state === 'shutdown') {
       response.end();

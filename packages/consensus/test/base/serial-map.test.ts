@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
 import { SerialMap } from '../../src/base/serial-map.ts';
 
-test('behaves like a Map, also for keys that share a slot', () => {
-  const keys = fc.tuple(fc.nat(3), fc.constantFrom(0, 2048, 4096, 2 ** 40)).map(([low, high]) => low + high);
-  const property = fc.property(fc.array(fc.tuple(keys, fc.boolean()), { minLength: 40 }), (steps) => {
+test('behaves like a Map, also for keys that share a slot and while it grows', () => {
+  const keys = fc.tuple(fc.nat(20), fc.constantFrom(0, 2048, 4096, 2 ** 40)).map(([low, high]) => low + high);
+  const property = fc.property(fc.array(fc.tuple(keys, fc.boolean()), { minLength: 80 }), (steps) => {
     const [map, model] = [new SerialMap<object>(), new Map<number, object>()];
     for (const step of steps) {
       const [key, isSet] = step;

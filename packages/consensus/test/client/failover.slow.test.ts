@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, test } from 'node:test';
-import { TimeoutError } from '../../src/base/errors.ts';
+import { NoClusterError, TimeoutError } from '../../src/base/errors.ts';
 import { addressOf, type Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { startVirtualCluster } from './virtual-cluster.ts';
@@ -45,6 +45,22 @@ test('uses another node after a node responded with TIMEOUT', async (t) => {
   cluster.node(1).onCall(() => Promise.reject(new TimeoutError('waiting', 100)));
   await assert.rejects(run(client.call(null)), { code: 'TIMEOUT' });
   assert.equal(await run(client.query('who')), 2);
+});
+
+test('fails with NO_CLUSTER only if every node that it tried belongs to no cluster', async (t) => {
+  for (const [hungIds, code] of [
+    [[], 'NO_CLUSTER'],
+    [[2, 3, 4], 'TIMEOUT'],
+  ] as const) {
+    const { cluster, client, run } = await startVirtualCluster(t);
+    for (const id of cluster.ids) {
+      cluster.node(id).onCall(() => Promise.reject(new NoClusterError(id)));
+    }
+    for (const id of hungIds) {
+      cluster.hang(id);
+    }
+    await assert.rejects(run(client.call(null, { timeoutMs: 500 })), { code });
+  }
 });
 
 describe('a client fails over from a node that is not ready', () => {

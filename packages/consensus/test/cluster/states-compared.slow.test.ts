@@ -191,12 +191,13 @@ test('repairs one diverged node after the report of another has verified the lea
   await cluster.time.advance(2000);
   assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
   const report = cluster.node(3).runtime.reporter.report();
-  assert.equal(report.checksum?.at.index, 20);
+  const latest = report.checksums.at(-1);
+  assert.equal(latest?.at.index, 20);
   // Simulates a node that learned the majority's checksum from an earlier leader.
   await cluster.leader.runtime.coordinator.handleReport(3, {
     ...report,
-    checksum: null,
-    divergedFrom: report.checksum,
+    checksums: [],
+    divergedFrom: latest,
   });
   await cluster.time.until(() => codes(cluster.node(2)).length === 0);
   for (const gate of late) {
@@ -224,6 +225,38 @@ test('transfers leadership away from a diverged leader, and replaces its state',
   assert.notEqual(cluster.leader, wrong);
   await converged(cluster);
   assert.ok(!cluster.leader.stateMachine.state.includes('bit flip'));
+  await cluster.close();
+});
+
+test('repairs all states after a diverged leader has passed its state on (simulator seed 5014045)', async () => {
+  const cluster = await formed([1, 2, 3, 4, 5, 6, 7]);
+  const { time, leader: wrong } = cluster;
+  for (const { id, runtime } of cluster.followers) {
+    runtime.context.switches.set('elect', id === 2);
+  }
+  wrong.stateMachine.state[0] = 'bit flip';
+  // Nodes 2 and 3 receive the leader's snapshot before node 7 completes the majority against it.
+  const { gate } = cluster.node(7).snapshotStore;
+  gate.hold('create');
+  cluster.isolate(2);
+  cluster.isolate(3);
+  await writeMany(cluster, 'a');
+  await time.advance(2000);
+  cluster.heal();
+  await time.until(() => [2, 3].every((id) => cluster.node(id).stateMachine.state[0] === 'bit flip'));
+  gate.release();
+  await time.until(() => cluster.node(2).isLeader);
+  // Simulates a third such snapshot. The nodes other than node 1 are now split three to three.
+  cluster.node(4).stateMachine.state[0] = 'bit flip';
+  await writeMany(cluster, 'b');
+  await time.advance(2000);
+  assert.deepEqual(codes(wrong), ['STATE_DIVERGED']);
+
+  cluster.node(5).runtime.context.switches.set('elect', true);
+  await time.until(() => codes(wrong).length === 0);
+  await writeMany(cluster, 'c');
+  await converged(cluster);
+  assert.equal(cluster.leader.stateMachine.state[0], 'a');
   await cluster.close();
 });
 

@@ -139,6 +139,7 @@ export const messages: fc.Arbitrary<Message> = fc.oneof(
     recoveryId: counters,
   }),
   record({ type: type('timeout-now'), term: counters }),
+  record({ type: type('hibernate'), term: counters, last: logIds }),
   record({ type: type('snapshot-response'), term: counters, epoch: counters, matchIndex: counters }),
 );
 

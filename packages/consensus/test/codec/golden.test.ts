@@ -89,6 +89,7 @@ const messages: readonly Message[] = [
   },
   { type: 'heartbeat-response', ...stream, verifiedIndex: 11, promiseMs: 1500, clockMs: timeMs, recoveryId: 13 },
   { type: 'timeout-now', term: 5 },
+  { type: 'hibernate', term: 5, last: { term: 5, index: 11 } },
   { type: 'snapshot-response', term: 5, epoch: 6, matchIndex: 11 },
 ];
 

@@ -175,7 +175,7 @@ describe('message encoding', () => {
     new DataView(bytes.buffer).setUint32(0, crc32(bytes.subarray(4)), true);
     assert.throws(
       () => decodeMessage(bytes),
-      (error) => error instanceof ProtocolError && /unknown type 11/.test(error.message),
+      (error) => error instanceof ProtocolError && /unknown type 12/.test(error.message),
     );
   });
 

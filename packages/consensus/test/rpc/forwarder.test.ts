@@ -221,3 +221,16 @@ test('reports an invalid response as INDETERMINATE for a write and UNREACHABLE f
   await assert.rejects(forwarder.call('propose', { payload: PAYLOAD }, OPTIONS), IndeterminateError);
   await assert.rejects(forwarder.call('readIndex', {}, OPTIONS), UnreachableError);
 });
+
+test('a write that is aborted just before the tick that notices a new leader has an unknown outcome', async () => {
+  const kit = makeKit();
+  const controller = new AbortController();
+  kit.peer(2).onRequest = hang;
+  const call = kit.forwarder.call('propose', { payload: PAYLOAD }, { ...OPTIONS, signal: controller.signal });
+  kit.leaderId = 3;
+  kit.forwarder.tick();
+  // The timer wheel of a host runs several timers in one callback, without microtasks between them.
+  controller.abort(new Error('the caller has left'));
+  kit.forwarder.tick();
+  await assert.rejects(call, IndeterminateError);
+});

@@ -52,7 +52,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
       mayLead: true,
       autoPromote: true,
       drain: 'requested',
-      checksum,
+      checksums: [checksum],
       divergedFrom: null,
       details: {
         libraryVersion: '1.2.3',

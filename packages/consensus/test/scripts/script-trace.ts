@@ -44,6 +44,8 @@ function traceMessage(message: Message): string {
       return `${head} round=${message.round}`;
     case 'snapshot-response':
       return `${head} match=${message.matchIndex}`;
+    case 'hibernate':
+      return `${head} last=${idText(message.last)}`;
     case 'timeout-now':
       return head;
   }

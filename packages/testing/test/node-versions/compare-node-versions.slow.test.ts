@@ -7,7 +7,7 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { findCodeBlocks, readRepositoryFile } from '../../../../test/docs/markdown.ts';
-import { NPM_ELSEWHERE } from '../../../../test/support/npm-elsewhere.ts';
+import { NPM_ELSEWHERE } from '../../../../tools/shared/npm-elsewhere.ts';
 import { compareNodeVersions } from '../../src/index.ts';
 
 const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));

@@ -3,7 +3,7 @@
  * automatically once it is committed.
  */
 
-import { membershipEntry } from '../entry.ts';
+import { type Entry, membershipEntry } from '../entry.ts';
 import { logId, NO_LOG_ID, type NodeId } from '../ids.ts';
 import type { Input } from '../input.ts';
 import { startRound } from '../leader/heartbeat-round.ts';
@@ -141,11 +141,17 @@ export function handleInitialize(core: Core, { id, nodes }: Extract<Input, { typ
     core.out.add({ type: 'membership-rejected', id, rejection });
     return;
   }
-  const membership = firstMembership(nodes);
-  // The timestamp is 0, so that nodes initialized with the same members create identical entries at 0:1 (§5.3).
-  appendToLog(core, [membershipEntry(logId(0, 1), 0, membership)]);
+  appendToLog(core, [firstEntry(nodes)]);
   // The first election waits until this entry is durable, because a leader needs the configuration in its log.
   core.state.initializing = { id, seq: core.out.writeSeq() };
+}
+
+/**
+ * Returns the entry at 0:1 of a cluster whose first voters are `nodes`. Its timestamp is 0, so that nodes that are
+ * initialized with the same members create identical entries (§5.3).
+ */
+export function firstEntry(nodes: ReadonlyMap<NodeId, BasicNode>): Entry {
+  return membershipEntry(logId(0, 1), 0, firstMembership(nodes));
 }
 
 function checkInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): MembershipRejection | null {
@@ -161,7 +167,7 @@ function checkInitialize(core: Core, nodes: ReadonlyMap<NodeId, BasicNode>): Mem
   return checkMembership(membership);
 }
 
-function firstMembership(nodes: ReadonlyMap<NodeId, BasicNode>): Membership {
+export function firstMembership(nodes: ReadonlyMap<NodeId, BasicNode>): Membership {
   const ids = [...nodes.keys()].sort((a, b) => a - b);
   return { configs: [ids], nodes: new Map(nodes), retainRemoved: false };
 }

@@ -7,6 +7,7 @@ import { bumpTerm, isOnlyLeader } from '../role/follower.ts';
 import type { Core } from '../state.ts';
 import { handleAppendRequest, handleAppendResponse, rejectAppend } from './append-entries.ts';
 import { handleHeartbeatRequest, handleHeartbeatResponse, rejectHeartbeat } from './heartbeat.ts';
+import { handleHibernate } from './hibernate.ts';
 import { handleSnapshotResponse } from './install-snapshot.ts';
 import { handleTimeoutNow } from './transfer.ts';
 import { handlePreVoteRequest, handlePreVoteResponse, handleVoteRequest, handleVoteResponse } from './vote.ts';
@@ -77,6 +78,9 @@ function dispatch(core: Core, from: NodeId, message: TermMessage, replyId: numbe
       return;
     case 'timeout-now':
       handleTimeoutNow(core, from, message);
+      return;
+    case 'hibernate':
+      handleHibernate(core, from, message);
       return;
     case 'snapshot-response':
       if (leader !== null) {

@@ -31,15 +31,15 @@ export function nextDeadlineMs(core: Core): number {
 
 /**
  * Returns when this node starts an election (§5.2). Only a voter campaigns, and not while it installs a snapshot,
- * writes its bootstrap entry, or is bound by its promise to a leader. A promise from before a restart may be longer
- * than the current election timeout. A sole voter does not wait for the timeout.
+ * writes its bootstrap entry, hibernates, or is bound by its promise to a leader. A promise from before a restart may be
+ * longer than the current election timeout. A sole voter does not wait for the timeout.
  */
 function electionDeadlineMs(core: Core): number {
   const { state } = core;
   if (!state.electEnabled || state.role.name === 'learner' || isSoleVoterWithLoss(core)) {
     return Number.POSITIVE_INFINITY;
   }
-  if (state.installing !== null || state.initializing !== null) {
+  if (state.installing !== null || state.initializing !== null || state.hibernation !== null) {
     return Number.POSITIVE_INFINITY;
   }
   const { configs } = state.membership.effective.membership;

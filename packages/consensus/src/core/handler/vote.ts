@@ -1,13 +1,15 @@
 /** RequestVote (§5.2, §5.4.1) and pre-vote (thesis §9.6): handling of requests and responses. */
 
 import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
+import { startRoundWith } from '../leader/heartbeat-round.ts';
 import { quorumContactMs } from '../leader/lease.ts';
 import type { PreVoteRequest, PreVoteResponse, VoteRequest, VoteResponse } from '../message.ts';
 import { countVote } from '../role/candidate.ts';
-import { bumpTerm } from '../role/follower.ts';
+import { becomeFollower, bumpTerm } from '../role/follower.ts';
 import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
 import { isLeaderLive, resetElectionTimerAfterVote, saveHardState } from '../role/transition.ts';
 import type { Core } from '../state.ts';
+import { stayAwake, wake } from './hibernate.ts';
 
 /**
  * Grants at most one vote per term, and only to a candidate whose log is at least as up to date as this node's. While a
@@ -96,6 +98,30 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
   const term = granted ? request.term : hardState.term;
   const { lostUpTo } = hardState;
   core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId(), lostUpTo }, replyId);
+  if (core.options.isReplica) {
+    helpToWake(core, from, request, granted);
+  }
+}
+
+/** A pre-vote among replicas usually means that a caller is waiting, so no replica leaves the outcome to a timeout. */
+function helpToWake(core: Core, from: NodeId, request: PreVoteRequest, granted: boolean): void {
+  const { state } = core;
+  const { role, hardState, log, nodeId } = state;
+  if (role.name === 'leader') {
+    // The sender learns of this leader.
+    startRoundWith(core, role.leader, [from]);
+  } else if (!granted) {
+    // The sender is behind, and cannot win. A request from before the hibernation is no reason to wake.
+    if (state.hibernation === null || request.term > hardState.term) {
+      wake(core);
+    }
+  } else if (role.name !== 'pre-candidate') {
+    stayAwake(core);
+    state.mayWake = false;
+  } else if (from < nodeId || compareLogIds(request.lastLogId, log.lastLogId()) > 0) {
+    // Two replicas that woke together would split the vote, so one of them withdraws.
+    becomeFollower(core, hardState.term, null);
+  }
 }
 
 export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVoteResponse): void {

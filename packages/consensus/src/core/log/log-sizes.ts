@@ -5,7 +5,7 @@
 import { isCounter, type LogIndex } from '../ids.ts';
 
 const DEFAULT_CAPACITY = 65_536;
-const INITIAL_SLOTS = 256;
+const INITIAL_SLOTS = 8;
 
 /**
  * ```text

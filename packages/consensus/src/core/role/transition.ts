@@ -20,6 +20,8 @@ export function setRole(core: Core, role: Role, leaderId: NodeId | null): void {
   const term = state.hardState.term;
   state.role = role;
   state.leaderId = leaderId;
+  state.hibernation = null;
+  state.mayWake = false;
   if (leaderId !== null) {
     noteTermLeader(core, leaderId);
   }

@@ -27,6 +27,8 @@ export class LogReader {
   readonly #directory: string;
   /** Keyed by segment number, most recently used last. */
   readonly #files = new Map<number, Promise<OpenFile>>();
+  /** The segment of each read in progress. Its file stays open, even if that exceeds `OPEN_FILES_MAX`. */
+  readonly #reading: number[] = [];
 
   constructor(fileSystem: FileSystem, directory: string) {
     this.#fileSystem = fileSystem;
@@ -59,7 +61,13 @@ export class LogReader {
       }
       const toIndex = Math.min(range.toIndex, next?.index ?? range.toIndex);
       const chunkBytes = next?.segment === position.segment ? next.offset - position.offset : CHUNK_BYTES;
-      await this.#readFrom(position, { toIndex, chunkBytes: Math.min(chunkBytes, CHUNK_BYTES_MAX) }, found);
+      this.#reading.push(position.segment);
+      try {
+        await this.#readFrom(position, { toIndex, chunkBytes: Math.min(chunkBytes, CHUNK_BYTES_MAX) }, found);
+      } finally {
+        this.#reading.splice(this.#reading.indexOf(position.segment), 1);
+        this.#closeExcessFiles();
+      }
       slot += 1;
     }
     return found;
@@ -127,11 +135,15 @@ export class LogReader {
     this.#files.set(number, file);
     // The caller gets the error. A cached failure would make the segment unreadable until the next restart.
     file.catch(() => this.#files.get(number) === file && this.#files.delete(number));
-    const [oldest] = this.#files.keys();
-    if (this.#files.size > OPEN_FILES_MAX && oldest !== undefined) {
-      this.forget(oldest).catch(() => undefined);
-    }
     return file;
+  }
+
+  #closeExcessFiles(): void {
+    for (const number of this.#files.keys()) {
+      if (this.#files.size > OPEN_FILES_MAX && !this.#reading.includes(number)) {
+        this.forget(number).catch(() => undefined);
+      }
+    }
   }
 }
 

@@ -6,10 +6,29 @@ import { logId } from '../../../src/core/ids.ts';
 import { FileLogStore } from '../../../src/storage/index.ts';
 import { BATCH_HEADER_BYTES } from '../../../src/storage/wal/log-format.ts';
 import { PREALLOCATED_SEGMENTS_MAX } from '../../../src/storage/wal/segment-writer.ts';
-import { DIRECTORY } from './conformance-fixtures.ts';
+import { DIRECTORY, diskFixture } from './conformance-fixtures.ts';
 import { LogFixture } from './log-fixture.ts';
 
 describe('FileLogStore', () => {
+  test('serves concurrent reads from more segments than it keeps open', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const entries = sampleEntries(1, 1, 21, 3000);
+    for (const entry of entries) {
+      await fixture.store.append([entry]);
+    }
+    const found = await Promise.all(entries.map(({ logId: { index } }) => fixture.store.read(index, index + 1, 1)));
+    assert.deepEqual(found.flat(), entries);
+  });
+
+  test('reports its size in a directory that it has locked itself', async (t) => {
+    const fixture = diskFixture();
+    const store = await fixture.make();
+    await store.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'instance' });
+    t.after(() => store.close().then(fixture.remove));
+    assert.ok(((await store.usedBytes?.()) ?? 0) > 0);
+  });
+
   test('batches all calls of one tick into one device write', async () => {
     const fixture = new LogFixture();
     await fixture.open();

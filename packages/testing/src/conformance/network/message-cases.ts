@@ -105,6 +105,7 @@ const ALL_MESSAGES: readonly Message[] = [
     recoveryId: 0,
   },
   { type: 'timeout-now', term: MAX },
+  { type: 'hibernate', term: 4, last: { term: 4, index: MAX } },
   { type: 'snapshot-response', term: 4, epoch: 8, matchIndex: MAX },
 ];
 

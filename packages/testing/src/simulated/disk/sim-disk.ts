@@ -95,9 +95,8 @@ export class SimDisk<State = never> {
 
   /** Creates the stores for a new process. */
   openStores(process: SimProcess): NodeStorage {
-    this.conditions.attach(process);
     const inner = this.#fileSystem;
-    const fileSystem = processFileSystem(inner, process, this.conditions);
+    const fileSystem = this.fileSystemOf(process);
     return {
       logStore: new FileLogStore({
         directory: LOG_DIRECTORY,
@@ -107,6 +106,12 @@ export class SimDisk<State = never> {
       }),
       snapshotStore: new FileSnapshotStore({ directory: SNAPSHOT_DIRECTORY, fileSystem: inner, blockBytes: 512 }),
     };
+  }
+
+  /** Returns the disk's file system as a process sees it: its calls take time, and end with the process. */
+  fileSystemOf(process: SimProcess): FileSystem {
+    this.conditions.attach(process);
+    return processFileSystem(this.#fileSystem, process, this.conditions);
   }
 
   /** Flips a bit in the log or in a snapshot. Returns false if there is no data to corrupt. */
@@ -134,8 +139,8 @@ export class SimDisk<State = never> {
    * Corrupts or removes the last writes to the log, in a way that the log can detect: a dropped write must be below the
    * high-water mark. Returns false if there are no such writes.
    */
-  corruptTail(fault: TailFault): boolean {
-    const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith('.log'));
+  corruptTail(fault: TailFault, directory: string = LOG_DIRECTORY): boolean {
+    const path = this.#fileSystem.filePaths().findLast((each) => each.startsWith(directory) && each.endsWith('.log'));
     if (path === undefined) {
       return false;
     }
@@ -145,7 +150,7 @@ export class SimDisk<State = never> {
     const batches = [...batchesFrom(bytes, { offset: SEGMENT_HEADER_BYTES, batchNumber: firstBatch }, crc)].slice(1);
     const count = fault === 'flip' ? 1 : 1 + this.#random.below(LOST_BATCHES_MAX);
     const [first, last] = [batches.slice(-count)[0], batches.at(-1)];
-    const mark = decodeHighWaterMark(this.#fileSystem.fileBytes(`${LOG_DIRECTORY}/${HIGH_WATER_NAME}`), storeCrc);
+    const mark = decodeHighWaterMark(this.#fileSystem.fileBytes(`${directory}/${HIGH_WATER_NAME}`), storeCrc);
     if (first === undefined || last === undefined || mark === null) {
       return false;
     }
@@ -192,11 +197,12 @@ export class SimDisk<State = never> {
   }
 
   /** Simulates a process kill, which preserves unsynced data, or a power failure, which loses some or all of it. */
-  crash(): void {
+  crash(mayCutPower = true): void {
     const random = this.#random;
     this.stateDisk.crash(random.chance(0.5));
     const before = this.#fileSystem;
-    this.#fileSystem = random.chance(0.5) ? before.kill() : before.crash(random.chance(0.5) ? random : null);
+    this.#fileSystem =
+      !mayCutPower || random.chance(0.5) ? before.kill() : before.crash(random.chance(0.5) ? random : null);
   }
 }
 

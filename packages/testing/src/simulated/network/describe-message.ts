@@ -31,6 +31,8 @@ export function describeMessage(message: Message): string {
       return `${start} ${message.granted ? 'granted' : 'rejected'}${message.lostUpTo === null ? '' : `, lost up to ${at(message.lostUpTo)}`}`;
     case 'snapshot-response':
       return `${start} match ${message.matchIndex} epoch ${message.epoch}`;
+    case 'hibernate':
+      return `${start} last ${at(message.last)}`;
     case 'timeout-now':
       return start;
   }

@@ -1,0 +1,31 @@
+/**
+ * A number of bytes that many users share. Each may hold as much as is still free, like the "dynamic threshold" of a
+ * network switch (Choudhury and Hahne, 1998). One user alone gets half of the budget, and each of n busy users gets
+ * 1/(n + 1), so a part always remains for the others. An idle user reserves nothing.
+ */
+export class ByteBudget {
+  readonly #totalBytes: number;
+  #usedBytes = 0;
+
+  constructor(totalBytes: number) {
+    this.#totalBytes = totalBytes;
+  }
+
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  get isExhausted(): boolean {
+    return this.#usedBytes >= this.#totalBytes;
+  }
+
+  /** Records that a user has taken `bytes`, or returned them if negative. */
+  add(bytes: number): void {
+    this.#usedBytes += bytes;
+  }
+
+  /** Returns how many bytes a user that now holds `ownBytes` may hold in total. */
+  shareOf(ownBytes: number): number {
+    return Math.max(0, Math.floor((this.#totalBytes - this.#usedBytes + ownBytes) / 2));
+  }
+}

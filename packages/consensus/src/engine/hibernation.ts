@@ -1,0 +1,94 @@
+/**
+ * The runtime's part of hibernation: makes everything durable, and then stops the replica. The core decides whether
+ * that is safe (`core/handler/hibernate.ts`), and abandons the hibernation when an election begins.
+ *
+ * ```text
+ *   effect `hibernating`         apply the log, sync the state, call `beforeHibernate`
+ *   input `finish-hibernation`   the core drops the promise from the hard state
+ *   effect `hibernated`          that write is durable: stop
+ * ```
+ */
+
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+import type { Term } from '../core/ids.ts';
+import type { Group } from './group.ts';
+import type { NodeHooks } from './node-hooks.ts';
+import { BULK_TIMEOUT_FACTOR, type StorageTimeoutDeps, withStorageTimeout } from './storage-timeout.ts';
+
+export interface HibernationDeps extends StorageTimeoutDeps {
+  readonly group: Group;
+  readonly stateMachine: Pick<ReplicatedState, 'syncInPlace'>;
+  readonly hooks: Pick<NodeHooks, 'beforeHibernate' | 'canHibernate'>;
+  /** True while a caller waits, or a snapshot is being built, sent or received. */
+  readonly isBusy: () => boolean;
+  readonly onHibernated: () => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export class Hibernation {
+  readonly #deps: HibernationDeps;
+  /** The preparations run one after the other: that of an abandoned hibernation may still be in progress. */
+  #prepared: Promise<void> | null = null;
+  #isStopped = false;
+
+  constructor(deps: HibernationDeps) {
+    this.#deps = deps;
+  }
+
+  get isBusy(): boolean {
+    return this.#deps.isBusy();
+  }
+
+  get isAllowed(): boolean {
+    const { group, hooks } = this.#deps;
+    // A restart would forget that the state has diverged.
+    return !this.isBusy && !group.applyQueue.isStateWrong && hooks.canHibernate?.() !== false;
+  }
+
+  /** The group has no leader any longer, so a replica that must stay awake starts an election at once. */
+  onHibernating(term: Term): void {
+    const { group, fail } = this.#deps;
+    if (this.isAllowed) {
+      this.#prepared = this.#prepare(term, this.#prepared).catch(fail);
+    } else {
+      group.post({ type: 'wake' });
+    }
+  }
+
+  onHibernated(): void {
+    const { group, onHibernated } = this.#deps;
+    // A later input of the same step may have abandoned the hibernation.
+    if (!group.core.isHibernating) {
+      return;
+    }
+    if (this.isAllowed && !group.hasWakingInput) {
+      onHibernated();
+    } else {
+      group.post({ type: 'wake' });
+    }
+  }
+
+  /** Resolves when the state machine and the hooks are no longer in use. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#prepared;
+  }
+
+  async #prepare(term: Term, previous: Promise<void> | null): Promise<void> {
+    const { group, stateMachine, hooks } = this.#deps;
+    const isCurrent = (): boolean => !this.#isStopped && group.core.isHibernating && group.core.term === term;
+    await previous;
+    if (isCurrent()) {
+      await group.whenDurable(group.core.commitIndex);
+    }
+    if (isCurrent() && stateMachine.syncInPlace !== undefined) {
+      await withStorageTimeout(this.#deps, 'sync the state', stateMachine.syncInPlace(), BULK_TIMEOUT_FACTOR);
+    }
+    if (isCurrent()) {
+      await hooks.beforeHibernate?.();
+    }
+    if (isCurrent()) {
+      group.post({ type: 'finish-hibernation', term });
+    }
+  }
+}
