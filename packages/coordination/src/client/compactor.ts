@@ -3,6 +3,7 @@
  * deferred deletions.
  */
 import type { Logger } from 'zlayer-consensus';
+import { KEYS_PER_STEP } from '../core/check-request.ts';
 import type { LeaseNode } from '../lease/lease-clock.ts';
 import { FailureLog } from '../retry-policy.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
@@ -18,6 +19,8 @@ export interface CompactorDeps extends Pick<Ports, 'timers'> {
 const CHECK_INTERVAL_MS = 500;
 /** Compact in small steps: each compacted revision slows a later request, and each retained one enlarges snapshots. */
 const STEP = 0.1;
+/** Deleting a key costs several times as much as reading it, and watches read it in the same turn of the event loop. */
+const DELETIONS_PER_STEP = KEYS_PER_STEP / 4;
 
 /** Retains at least `retainedRevisions` revisions and at most about 10% more. Runs until the node stops. */
 export function startCompactor({ node, state, timers, retainedRevisions, logger }: CompactorDeps): void {
@@ -28,7 +31,7 @@ export function startCompactor({ node, state, timers, retainedRevisions, logger 
     isSweeping = true;
     try {
       while (state.hasUnfinishedDeletion) {
-        await node.propose({ type: 'sweep' }, { forward: false });
+        await node.propose({ type: 'sweep', keysPerStep: DELETIONS_PER_STEP }, { forward: false });
       }
       sweepFailures.succeeded();
     } catch (error) {

@@ -82,7 +82,7 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
     case 'import':
       return runImport(state, request);
     case 'sweep':
-      state.sweepMore(request.keysPerStep ?? KEYS_PER_STEP);
+      state.sweepMore(request.keysPerStep ?? KEYS_PER_STEP, request.includesPrevious === true);
       return { type: 'done', revision: state.revision };
     case 'grant':
       return runGrant(state, request);

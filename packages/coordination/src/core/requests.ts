@@ -131,6 +131,11 @@ export interface SweepRequest {
   readonly type: 'sweep';
   /** The maximum number of keys or changes to process. Default `KEYS_PER_STEP`. */
   readonly keysPerStep?: number;
+  /**
+   * Also deletes the values that the compaction revision itself has replaced or deleted, as etcd does. Watchers of that
+   * revision then get no `previous`. By default, these values stay until the next compaction.
+   */
+  readonly includesPrevious?: boolean;
 }
 
 /** A key from another store. No two keys may have the same `modRevision` and `subRevision`. */

@@ -164,15 +164,17 @@ export class StateWriter extends StateReader {
   }
 
   compact(revision: number): void {
-    const [newest, , ...rest] = this.counters;
-    this.counters = [newest, revision, ...rest];
+    const [newest, old, sweptRevision, period, sweptChanges, ...rest] = this.counters;
+    // A sweep with `includesPrevious` has left the deletions of the old compaction revision, so that one is swept again.
+    const [swept, first] = sweptRevision >= old ? [old, 0] : [sweptRevision, sweptChanges];
+    this.counters = [newest, revision, swept, period, first, ...rest];
   }
 
   /** See `SweepRequest`. */
-  sweepMore(keysMax: number): void {
+  sweepMore(keysMax: number, includesPrevious: boolean): void {
     const [oldest] = this.deletions;
     if (oldest === undefined) {
-      this.#sweep({ revisions: keysMax, changes: keysMax });
+      this.#sweep({ revisions: keysMax, changes: keysMax }, this.compactRevision + Number(includesPrevious));
     } else {
       this.#continueDeletion(oldest, keysMax);
     }
@@ -180,9 +182,9 @@ export class StateWriter extends StateReader {
 
   /** Advances to at least `revision` and compacts all earlier revisions. */
   bumpRevision(revision: number): void {
-    const [newest, , ...rest] = this.counters;
-    const bumped = Math.max(revision, newest + 1);
-    this.counters = [bumped, bumped, ...rest];
+    const [newest, ...rest] = this.counters;
+    this.counters = [Math.max(revision, newest + 1), ...rest];
+    this.compact(this.revision);
   }
 
   /** Ends the current request. The next change starts a new revision. */
@@ -191,7 +193,7 @@ export class StateWriter extends StateReader {
       this.#setChangeCount(this.revision, this.#changeCount);
     }
     const { revisions, changes } = SWEPT_PER_REQUEST;
-    this.#sweep({ revisions, changes: changes + 2 * this.#changeCount });
+    this.#sweep({ revisions, changes: changes + 2 * this.#changeCount }, this.compactRevision);
     this.#changeCount = 0;
   }
 
@@ -301,10 +303,10 @@ export class StateWriter extends StateReader {
     }
   }
 
-  /** Deletes compacted history within both limits. It stops before the revision of an unfinished deletion. */
-  #sweep(limits: { readonly revisions: number; readonly changes: number }): void {
+  /** Deletes history within both limits. It stops before `endRevision`, or that of an unfinished deletion. */
+  #sweep(limits: { readonly revisions: number; readonly changes: number }, endRevision: number): void {
     const [revision, compactRevision, sweptRevision, period, sweptChanges, deletions] = this.counters;
-    const end = Math.min(compactRevision, deletions[0]?.revision ?? compactRevision);
+    const end = Math.min(endRevision, deletions[0]?.revision ?? endRevision);
     if (sweptRevision >= end) {
       return;
     }
@@ -338,6 +340,10 @@ export class StateWriter extends StateReader {
     const before = headBefore(change);
     if (before !== undefined) {
       this.#changes.remove([before[2], before[0]]);
+    }
+    if (at[0] === this.compactRevision) {
+      // Watchers can still start at this revision.
+      return;
     }
     if (value === null) {
       this.#changes.remove(at);

@@ -114,8 +114,15 @@ export class StateReader {
     return this.#tables.returnsCopies === true;
   }
 
+  /** True until a sweep with `includesPrevious` has passed the compaction revision. */
   get hasUnsweptHistory(): boolean {
-    return this.counters[2] < this.compactRevision;
+    return this.compactRevision > 0 && this.counters[2] <= this.compactRevision;
+  }
+
+  /** True if all values that a revision has replaced or deleted are still stored. */
+  hasPreviousOf(revision: number): boolean {
+    const [, , sweptRevision, , sweptChanges] = this.counters;
+    return revision > sweptRevision || (revision === sweptRevision && sweptChanges === 0);
   }
 
   /** @throws CoordinationError `FUTURE_REVISION` or `COMPACTED` */

@@ -28,6 +28,11 @@ export class Cursor {
     this.#rowsPerStep = rowsPerStep;
   }
 
+  /** The work that was done in this step. */
+  get rowCount(): number {
+    return this.#rowCount;
+  }
+
   /** Records work that costs as much as reading this many rows. Returns true if the step is over. */
   spend(rows: number): boolean {
     this.#rowCount += rows;

@@ -12,6 +12,7 @@ import type { LeaseState } from '../core/state.ts';
 import { FailureLog } from '../retry-policy.ts';
 import type { CoordinationStateMachine, LeaseTracker } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
+import { SegmentedMap } from './segmented-map.ts';
 
 /** The part of a `ConsensusNode` that leases need. */
 export interface LeaseNode {
@@ -62,7 +63,7 @@ export class LeaseClock implements LeaseTracker {
   /** When this node noticed that it leads. Every TTL restarts then, without a pass over all leases. */
   #leaderSinceMs = Number.NEGATIVE_INFINITY;
   /** All leases. Every node tracks them, but only the leader's expiry times are used. */
-  readonly #leases = new Map<bigint, TrackedLease>();
+  readonly #leases = new SegmentedMap<bigint, TrackedLease>();
   #unloaded: Unloaded | null = null;
   /** The position of an expiry check that has not reached the last lease yet. */
   #unchecked: Iterator<readonly [bigint, TrackedLease], undefined> | null = null;

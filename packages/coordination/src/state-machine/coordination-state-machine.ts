@@ -165,7 +165,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     return this.#read((state) => state.deletions.length > 0);
   }
 
-  /** True if compacted history is still stored on this node. See `SweepRequest`. */
+  /** True if a `SweepRequest` with `includesPrevious` has compacted history left to delete on this node. */
   get hasUnsweptHistory(): boolean {
     return this.#read((state) => state.hasUnsweptHistory);
   }

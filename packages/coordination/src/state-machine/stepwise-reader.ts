@@ -28,12 +28,20 @@ type Read<T> = (cursor: Cursor, revision: number) => Steps<T>;
  */
 const ATTEMPTS_MAX = 3;
 
+/** A new read may take this many rows even if others have used up the turn, so that small reads never wait. */
+const ROWS_PER_READ_MIN = 16;
+
 /**
  * Reads the local state without blocking the event loop, for a server whose clients choose the size of a read. Each
- * result shows one revision, which was current at some time during the call.
+ * result shows one revision, which was current at some time during the call. Concurrent reads share the work of a
+ * step, and then take turns.
  */
 export class StepwiseReader {
   readonly #deps: StepwiseDeps;
+  readonly #paused: (() => void)[] = [];
+  /** The work that reads have done in this turn of the event loop. */
+  #turnRowCount = 0;
+  #isTurnScheduled = false;
 
   /** @internal Use `CoordinationStateMachine.stepwise`. */
   constructor(deps: StepwiseDeps) {
@@ -90,16 +98,44 @@ export class StepwiseReader {
   }
 
   async #run<T>(read: Read<T>, rowsPerStep: number): Promise<T> {
-    let steps: Steps<T> | undefined;
+    let running: { readonly cursor: Cursor; readonly steps: Steps<T> } | undefined;
     for (;;) {
       const step = this.#deps.readState((state) => {
-        steps ??= read(new Cursor(state, rowsPerStep), state.revision);
-        return steps.next(state);
+        if (running === undefined) {
+          const cursor = new Cursor(state, rowsPerStep);
+          cursor.spend(Math.min(this.#turnRowCount, KEYS_PER_STEP - ROWS_PER_READ_MIN));
+          running = { cursor, steps: read(cursor, state.revision) };
+        }
+        const next = running.steps.next(state);
+        if (running.cursor.rowCount > ROWS_PER_READ_MIN) {
+          this.#turnRowCount = running.cursor.rowCount;
+          this.#scheduleTurn();
+        }
+        return next;
       });
       if (step.done === true) {
         return step.value;
       }
-      await new Promise<void>((resolve) => this.#deps.timers.scheduleImmediate(resolve));
+      await new Promise<void>((resume) => {
+        this.#paused.push(resume);
+        this.#scheduleTurn();
+      });
     }
+  }
+
+  /** Resumes one paused read in each turn of the event loop. */
+  #scheduleTurn(): void {
+    if (this.#isTurnScheduled) {
+      return;
+    }
+    this.#isTurnScheduled = true;
+    this.#deps.timers.scheduleImmediate(() => {
+      this.#isTurnScheduled = false;
+      this.#turnRowCount = 0;
+      this.#paused.shift()?.();
+      if (this.#paused.length > 0) {
+        this.#scheduleTurn();
+      }
+    });
   }
 }

@@ -141,7 +141,7 @@ export class CatchUpReader {
       this.#behind.add(watcher);
     }
     const changes = state.changesBy(revision, nextChange, KEYS_PER_TICK);
-    index.offerPart(state, changes);
+    index.offerPart(state, revision, changes);
     for (const watcher of index.clear()) {
       if (changes.length === KEYS_PER_TICK) {
         this.#behind.add(watcher);

@@ -1,7 +1,7 @@
 /** Indexes watchers by key and by prefix, so that a change costs time only for the watchers that it affects. */
-import type { Change, Head, KeyText, Row } from '../core/rows.ts';
+import type { Change, KeyText, Row } from '../core/rows.ts';
 import type { StateReader } from '../core/state.ts';
-import type { Watcher, WatchScope } from './watcher.ts';
+import type { PreviousRows, Watcher, WatchScope } from './watcher.ts';
 
 type Groups = Map<KeyText, Set<Watcher>>;
 
@@ -54,8 +54,8 @@ export class WatcherIndex {
   }
 
   /** Offers a revision to the affected watchers and removes those whose queue is full. Returns the number affected. */
-  offer(state: Pick<StateReader, 'rowOf'>, revision: number, changes: readonly Change[]): number {
-    const rowOf = memoizeRows(state);
+  offer(state: StateReader, revision: number, changes: readonly Change[]): number {
+    const rowOf = previousRowsOf(state, revision);
     const affected = this.affectedBy(changes);
     for (const [watcher, own] of affected) {
       if (!watcher.offer(revision, own, rowOf)) {
@@ -66,8 +66,8 @@ export class WatcherIndex {
   }
 
   /** Offers a part of their next revision to all watchers. */
-  offerPart(state: Pick<StateReader, 'rowOf'>, changes: readonly Change[]): void {
-    const rowOf = memoizeRows(state);
+  offerPart(state: StateReader, revision: number, changes: readonly Change[]): void {
+    const rowOf = previousRowsOf(state, revision);
     const affected = this.affectedBy(changes);
     for (const watcher of this.#all) {
       watcher.offerPart(changes.length, affected.get(watcher) ?? [], rowOf);
@@ -114,7 +114,10 @@ export class WatcherIndex {
 }
 
 /** Memoizes `rowOf`, because many watchers may need the previous value of the same key. */
-function memoizeRows(state: Pick<StateReader, 'rowOf'>): (head: Head) => Row {
+function previousRowsOf(state: StateReader, revision: number): PreviousRows {
+  if (!state.hasPreviousOf(revision)) {
+    return () => undefined;
+  }
   const known = new Map<string, Row>();
   return (head) => {
     const change = `${head[2]} ${head[0]}`;

@@ -24,7 +24,7 @@ export interface WatchRequest extends KeyRange {
   readonly fromRevision?: number;
   /** Delivers only puts or only deletes. */
   readonly only?: KeyEvent['type'];
-  /** Includes the previous key-value pair in each event. */
+  /** Includes the previous key-value pair in each event, unless `SweepRequest.includesPrevious` has deleted it. */
   readonly withPrevious?: boolean;
   /**
    * Also delivers every 1,000th revision, even without matching events. A reader that stores this revision can resume
@@ -51,7 +51,10 @@ const QUEUED_REVISIONS_MAX = 100;
 const QUEUED_BYTES_MAX = 1024 * 1024;
 const PROGRESS_REVISIONS = 1000;
 
-/** `after` is `undefined` for a deletion. `before` is `undefined` for a creation, or without `withPrevious`. */
+/** Loads the row that a change has replaced. Returns `undefined` if it is no longer stored. */
+export type PreviousRows = (head: Head) => Row | undefined;
+
+/** `after` is `undefined` for a deletion. `before` is `undefined` if the event has no `previous`. */
 interface KeyChange {
   readonly key: KeyText;
   readonly before: Row | undefined;
@@ -137,7 +140,7 @@ export class Watcher {
    * Queues the matching changes of a revision. Revisions must be offered in order. Returns `false` if the queue is
    * full.
    */
-  offer(revision: number, all: readonly Change[], rowOf: (head: Head) => Row): boolean {
+  offer(revision: number, all: readonly Change[], rowOf: PreviousRows): boolean {
     if (revision < this.#nextRevision) {
       return true;
     }
@@ -154,7 +157,7 @@ export class Watcher {
   }
 
   /** Offers the next `changeCount` changes of the next revision, of which only `own` may match. */
-  offerPart(changeCount: number, own: readonly Change[], rowOf: (head: Head) => Row): void {
+  offerPart(changeCount: number, own: readonly Change[], rowOf: PreviousRows): void {
     const changes = this.#matching(own, rowOf);
     this.#partial ??= { changeCount: 0, bytes: 0, events: [] };
     this.#partial.changeCount += changeCount;
@@ -209,7 +212,7 @@ export class Watcher {
   }
 
   /** Selects from the changes of the next revision. */
-  #matching(all: readonly Change[], rowOf: (head: Head) => Row): readonly KeyChange[] {
+  #matching(all: readonly Change[], rowOf: PreviousRows): readonly KeyChange[] {
     const { only, withPrevious = false } = this.#request;
     return all
       .filter(([key, value]) => isWithin(key, this.#span) && only !== (value === null ? 'put' : 'delete'))

@@ -313,11 +313,29 @@ test('deletes compacted history in bounded steps on request', () => {
   }
   applyRequest(tables, { type: 'compact', revision: 1501 });
   const sweep = () => {
-    applyRequest(tables, { type: 'sweep' });
+    applyRequest(tables, { type: 'sweep', includesPrevious: true });
     return new StateReader(tables).hasUnsweptHistory;
   };
   assert.deepEqual([sweep(), sweep()], [true, false]);
-  assert.equal([...tables.table('changes').range()].length, 2);
+  assert.equal([...tables.table('changes').range()].length, 1);
+});
+
+test('deletes the values that the compaction revision has deleted on request, and its deletions later', () => {
+  for (const keysPerStep of [1, 1000]) {
+    const tables = new MemoryTables();
+    const after = (...requests: readonly SingleRequest[]) => {
+      for (const request of requests) {
+        assert.notEqual(applyRequest(tables, request).type, 'rejected');
+      }
+      const changeCount = [...tables.table('changes').range()].length;
+      return [changeCount, new StateReader(tables).hasPreviousOf(4)];
+    };
+    after(put('a', '1'), put('b', '2'), { type: 'delete', key: bytes('a'), end: bytes('c') });
+    assert.deepEqual(after({ type: 'compact', revision: 4 }, { type: 'sweep' }), [4, true]);
+    assert.deepEqual(after({ type: 'sweep', includesPrevious: true, keysPerStep }), [keysPerStep === 1 ? 3 : 2, false]);
+    assert.deepEqual(after(put('c', '3'), { type: 'compact', revision: 5 }), [1, false]);
+    assert.deepEqual([...tables.table('past').range()], []);
+  }
 });
 
 test('imports keys only into a new store, where they behave like any others', () => {

@@ -118,7 +118,7 @@ for (const seed of [1, 2]) {
         seen.add(`${lease === null ? 'range' : 'lease'} ${index === 0 ? 'first' : 'later'}`);
       }
       if (random.once(2)) {
-        applyRequest(lazy, { type: 'sweep', keysPerStep: 2 });
+        applyRequest(lazy, { type: 'sweep', keysPerStep: 2, includesPrevious: true });
       }
     }
     assert.equal(seen.size, 7);
@@ -126,7 +126,7 @@ for (const seed of [1, 2]) {
       applyRequest(tables, put('last', ''));
       applyRequest(tables, { type: 'compact', revision: new StateReader(tables).revision });
       while (new StateReader(tables).hasUnsweptHistory) {
-        applyRequest(tables, { type: 'sweep' });
+        applyRequest(tables, { type: 'sweep', includesPrevious: true });
       }
       return ['keys', 'changes', 'past', 'leased'].map((name) => [...tables.table(name).range()].length);
     };
@@ -205,7 +205,7 @@ test('the leader finishes a large revocation, and a watcher receives it as one r
     logger: { warn: () => assert.fail('unexpected warning') },
   });
   const { value } = await next;
-  assert.deepEqual([value.revision, value.events.length, propose.mock.callCount()], [3502, 3500, 3]);
+  assert.deepEqual([value.revision, value.events.length, propose.mock.callCount()], [3502, 3500, 10]);
 });
 
 test('sweeps a large revision over several requests', () => {

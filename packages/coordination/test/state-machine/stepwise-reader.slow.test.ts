@@ -1,6 +1,7 @@
 /** No step of a large read or write may touch much more than `KEYS_PER_STEP` rows. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { applyRequests } from '../../src/core/apply-request.ts';
 import { KEYS_PER_STEP } from '../../src/core/check-request.ts';
@@ -127,4 +128,20 @@ test('starts a read again after a compaction, unless it names its revision', asy
   store.apply({ type: 'delete', key: bytes('k0') }, { type: 'compact', revision: KEYS + 2 });
   await assert.rejects(async () => await named, { code: 'COMPACTED' });
   assert.equal((await newest)?.keyValues.length, KEYS - 1);
+});
+
+test('shares each turn of the event loop among concurrent reads, and answers a small read at once', async () => {
+  const { reader } = new Store();
+  const sizes: number[] = [];
+  const read = async (limit: number) =>
+    sizes.push((await reader.range({ type: 'range', ...RANGE, limit })).keyValues.length);
+  const all = Promise.all([...Array.from({ length: 20 }, () => read(400)), read(5)]);
+  const turns: number[][] = [];
+  while (turns.flat().length < 21) {
+    await setImmediate();
+    turns.push(sizes.splice(0));
+  }
+  await all;
+  assert.ok(turns[0]?.includes(5));
+  assert.ok(turns.every((turn) => turn.filter((size) => size === 400).length <= 2));
 });
