@@ -113,6 +113,7 @@ await runCommand(async (argv) => {
       await call(etcd, 'Lease.LeaseLeases', {});
       return etcd;
     });
+    await measure('Snapshot of the leases', () => call(second, 'Maintenance.Snapshot', {}));
     await measure('expiry checks', () => setTimeout(IDLE_MS));
     await second.shutdown();
   } finally {

@@ -26,8 +26,6 @@ export async function common(options: SuiteOptions): Promise<void> {
   await runGoTests(await module.tests('go.etcd.io/etcd/tests/v3/common'), options, {
     server,
     flags: [`-bin-dir=${dirname(server)}`],
-    // It tests the client, by reading the debug log of Go's HTTP/2 server.
-    excluded: ['TestAuthority'],
     // It sorts a RangeStream, which etcd answers wrongly above 10 keys and zlayer-etcd rejects.
     knownFailures: ['TestKVGetStream'],
   });
@@ -69,7 +67,6 @@ interface GoRun {
   readonly server: string;
   readonly flags?: readonly string[];
   readonly knownFailures?: readonly string[];
-  readonly excluded?: readonly string[];
 }
 
 /**
@@ -79,7 +76,7 @@ interface GoRun {
 async function runGoTests(
   { command, cwd }: Awaited<ReturnType<GoModule['tests']>>,
   { tests }: SuiteOptions,
-  { server, flags = [], knownFailures = [], excluded = [] }: GoRun,
+  { server, flags = [], knownFailures = [] }: GoRun,
 ): Promise<void> {
   const options = {
     cwd,
@@ -91,7 +88,7 @@ async function runGoTests(
   const outcomes: Record<string, string[]> = { PASS: [], FAIL: [], SKIP: [] };
   const log = `${command}.log`;
   const descriptor = openSync(log, 'w');
-  for (const name of listed.filter((each) => !excluded.includes(each))) {
+  for (const name of listed) {
     const selection = `-test.run=${[`^${name}$`, ...subtests].join('/')}`;
     const args = ['-test.v', '-test.timeout=30m', selection, ...flags];
     const { status } = spawnSync(command, args, { ...options, stdio: ['ignore', descriptor, descriptor] });

@@ -73,8 +73,11 @@ export class GoModule {
 
 /** Writes a script that runs zlayer-etcd with these flags, and returns its path, which ends in `/etcd`. */
 export function ownProgram(flags: readonly string[] = []): string {
-  const folder = resolve('.bench', 'own');
-  const words = [...OWN_PROGRAM, ...flags].map((word) => `'${word.replaceAll("'", "'\\''")}'`);
+  // Suites that run at the same time must not replace each other's flags.
+  const folder = resolve('.bench', ['own', ...flags].join(''));
+  const [node, ...args] = OWN_PROGRAM;
+  const preload = `--import=${new URL('log-authority.ts', import.meta.url)}`;
+  const words = [node, preload, ...args, ...flags].map((word) => `'${word.replaceAll("'", "'\\''")}'`);
   mkdirSync(folder, { recursive: true });
   // The suites start hundreds of members within tight time limits, and ask for the version several times before each.
   const script = [

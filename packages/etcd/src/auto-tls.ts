@@ -108,9 +108,9 @@ function keyPairOf(token: string): { readonly privateKey: string; readonly publi
   };
 }
 
-/** Skips invalid URLs, which `resolveOptions` reports. */
+/** Skips the paths of Unix sockets, and invalid URLs, which `resolveOptions` reports. */
 function hostsOf(urls: readonly string[]): readonly string[] {
-  return urls.filter((url) => URL.canParse(url)).map((url) => new URL(url).hostname);
+  return urls.flatMap((url) => URL.parse(url)?.hostname || []);
 }
 
 async function folderFor(name: string, options: EtcdOptions): Promise<string> {

@@ -26,7 +26,10 @@ export interface EtcdOptions extends LockOptions {
    * default, and it logs only errors. Default `false`.
    */
   readonly inMemory?: boolean;
-  /** The URLs on which to serve clients. Default `http://localhost:2379`. Port 0 picks a free port. */
+  /**
+   * The URLs on which to serve clients. Default `http://localhost:2379`. Port 0 picks a free port. `unix://PATH` is a
+   * Unix domain socket, and `unixs://PATH` one with TLS.
+   */
   readonly listenClientUrls?: readonly string[];
   /** The client URLs to publish in the member list. Default: `listenClientUrls`. */
   readonly advertiseClientUrls?: readonly string[];

@@ -12,6 +12,7 @@ import { memberIdOf } from './member/member-id.ts';
 import { type MemberMetadata, metadataOf } from './member/member-list.ts';
 import type { EtcdOptions } from './options.ts';
 import type { ClientPortOptions } from './rpc/client-port.ts';
+import type { TcpEndpoint } from './rpc/endpoint.ts';
 
 const LISTEN_CLIENT_URLS = ['http://localhost:2379'];
 const PROGRESS_INTERVAL_MS = 600_000;
@@ -29,7 +30,8 @@ const REQUEST_MS = 5000;
 /** As in etcd. The state is durable on its own, so snapshots only serve to truncate the log. */
 const SNAPSHOT_ENTRIES = 100_000;
 
-type Endpoint = Pick<ClientPortOptions, 'host' | 'port'>;
+/** As in etcd, `unix://localhost:2379` names a file in the working directory. */
+const SOCKET_URL = /^(unixs?):\/\/(.+)$/;
 
 export interface ResolvedOptions {
   readonly node: CommonNodeOptions;
@@ -37,7 +39,7 @@ export interface ResolvedOptions {
   /** True at the first start of a member that joins an existing cluster. */
   readonly isJoining: boolean;
   /** If empty, the node opens its own listener. */
-  readonly peerPorts: readonly Endpoint[];
+  readonly peerPorts: readonly TcpEndpoint[];
   readonly clientPorts: readonly ClientPortOptions[];
   readonly metricsPorts: readonly ClientPortOptions[];
   readonly times: MemberTimeouts;
@@ -157,7 +159,7 @@ function peerUrlsOf(name: string, options: EtcdOptions): { readonly own: URL; re
   return { own, all };
 }
 
-function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly Endpoint[] {
+function peerPortsOf(own: URL, { listenPeerUrls = [] }: EtcdOptions): readonly TcpEndpoint[] {
   const urls = listenPeerUrls.map((url) => urlOf('listenPeerUrls', url));
   if (own.port === '0') {
     return [endpointOf(own)];
@@ -221,14 +223,18 @@ function peerCredentials(
 /** Any client can read and write all keys, so a port that other machines can reach must require client certificates. */
 function clientPort(url: string, options: EtcdOptions): ClientPortOptions {
   const { trustedCaFile, allowUnauthenticated = false } = options;
+  if (options.clientCertAuth === true && trustedCaFile === undefined) {
+    throw invalidOption('clientCertAuth', true, 'requires trustedCaFile to verify client certificates');
+  }
+  const [, scheme, path] = SOCKET_URL.exec(url) ?? [];
+  if (path !== undefined) {
+    return { endpoint: { path }, tls: scheme === 'unixs' ? clientTlsOf('listenClientUrls', url, options) : undefined };
+  }
   const { protocol, hostname } = urlOf('listenClientUrls', url);
   const isAuthenticated = protocol === 'https:' && trustedCaFile !== undefined;
   if (!isAuthenticated && !allowUnauthenticated && !isLoopback(hostname)) {
     const rule = 'is reachable from other machines; use https with trustedCaFile, or set allowUnauthenticated';
     throw invalidOption('listenClientUrls', url, rule);
-  }
-  if (options.clientCertAuth === true && trustedCaFile === undefined) {
-    throw invalidOption('clientCertAuth', true, 'requires trustedCaFile to verify client certificates');
   }
   return portOf('listenClientUrls', url, options);
 }
@@ -239,17 +245,21 @@ function portOf(field: string, url: string, options: EtcdOptions): ClientPortOpt
   if (parsed.protocol === 'http:') {
     // A port that is meant for other machines is reached under any name.
     const advertised = (options.advertiseClientUrls ?? []).flatMap((own) => URL.parse(own)?.hostname ?? []);
-    return isLoopback(parsed.hostname) ? { ...endpoint, allowedHosts: advertised } : endpoint;
+    return isLoopback(parsed.hostname) ? { endpoint, allowedHosts: advertised } : { endpoint };
   }
+  return { endpoint, tls: clientTlsOf(field, url, options) };
+}
+
+function clientTlsOf(field: string, url: string, options: EtcdOptions): ClientPortOptions['tls'] {
   const files = filesOf(options, { cert: 'certFile', key: 'keyFile', ca: 'trustedCaFile' });
   if (files === null) {
     throw invalidOption(field, url, 'requires certFile and keyFile');
   }
   const { trustedCaFile: caFile, certFile, keyFile } = options;
-  return { ...endpoint, tls: { caFile, certFile, keyFile } };
+  return { caFile, certFile, keyFile };
 }
 
-function endpointOf({ protocol, hostname, port }: URL): Endpoint {
+function endpointOf({ protocol, hostname, port }: URL): TcpEndpoint {
   return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'http:' ? 80 : 443)) };
 }
 

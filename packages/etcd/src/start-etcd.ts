@@ -29,6 +29,7 @@ import { resolveOptions } from './resolve-options.ts';
 import { authService } from './rpc/auth-service.ts';
 import { type ClientPort, type ClientPortDeps, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
+import { addressOf } from './rpc/endpoint.ts';
 import { GrpcServer, type Service } from './rpc/grpc-server.ts';
 import { healthService } from './rpc/health-service.ts';
 import { kvService } from './rpc/kv-service.ts';
@@ -41,7 +42,7 @@ const REQUEST_BYTES_MAX = 1.5 * 1024 * 1024;
 
 /** A running member. Returned by `startEtcd`. */
 export interface Etcd extends AsyncDisposable {
-  /** The client addresses as `host:port`, with the ports that were actually bound. */
+  /** The client addresses as `host:port` or `unix:path`, with the ports that were actually bound. */
   readonly clientAddresses: readonly string[];
   /** Direct access to the keys from this process, without gRPC. */
   readonly keys: Coordination;
@@ -107,7 +108,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
       } catch (error) {
         await shutdown();
         const rule = `must be a local address that is not in use (${String(error)})`;
-        throw new ConfigError([{ field, value: `${port.host}:${port.port}`, rule }]);
+        throw new ConfigError([{ field, value: addressOf(port.endpoint), rule }]);
       }
     }
   };

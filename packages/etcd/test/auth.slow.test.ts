@@ -242,6 +242,27 @@ test('ends a streaming read when its permission is revoked', async (t) => {
   assert.equal((await failed)[0].code, status.PERMISSION_DENIED);
 });
 
+test('keeps the watches of a client that cancels one or requests progress after its token has ended', async (t) => {
+  const { client } = await startEnabled(t);
+  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
+  const watch = client.openStream('Watch.Watch', alice).on('error', () => undefined);
+  t.after(() => watch.cancel());
+  const ask = async (request: object) => {
+    watch.write(request);
+    const [{ watchId, canceled }] = await once(watch, 'data');
+    return [watchId, canceled];
+  };
+  await ask({ createRequest: keys('a') });
+  await ask({ createRequest: keys('b') });
+  await client.call('Auth.UserChangePassword', { name: 'alice', password: 'new' }, root);
+  assert.deepEqual(await ask({ cancelRequest: { watchId: 1 } }), [1n, true]);
+  assert.deepEqual(await ask({ progressRequest: {} }), [-1n, false]);
+  assert.deepEqual(await ask({ createRequest: keys('b') }), [-1n, true]);
+  const delivered = once(watch, 'data');
+  await client.call('KV.Put', keys('a'), root);
+  assert.equal((await delivered)[0].events.length, 1);
+});
+
 test('identifies a user by certificate only with clientCertAuth', async (t) => {
   const folder = quickDirectory();
   t.after(() => rmSync(folder, { recursive: true }));
@@ -348,20 +369,65 @@ test('does not apply a write that was admitted before a revocation', async (t) =
   assert.equal(header?.revision, 2n);
 });
 
-test('catches up before it checks the keys of a lease that is to be revoked', async (t) => {
-  const { client } = await startEnabled(t);
-  const [alice, root] = [await login(client, 'alice'), await login(client, 'root')];
-  await client.call('Lease.LeaseGrant', { ID: 7, TTL: 600 }, alice);
-  // The member applies this put only while it catches up, as it would if it lagged.
+test('denies a linearizable read during which the member learns that authentication is enabled', async (t) => {
+  const { client } = await startMember(t, { listenPeerUrls: ['http://127.0.0.1:0'] });
+  await run(client, SETUP);
+  const { read } = Member.prototype;
+  const reads = t.mock.method(Member.prototype, 'read');
+  for (const [method, request] of Object.entries({
+    'KV.Range': keys('a'),
+    'Auth.UserList': {},
+    'Auth.RoleList': {},
+    'Cluster.MemberList': { linearizable: true },
+    'Maintenance.Alarm': {},
+  })) {
+    reads.mock.mockImplementationOnce(async function (this: Member, ...args) {
+      await run(client, [ENABLE]);
+      return (await read.apply(this, args)) as never;
+    });
+    const { details }: { details?: string } = await client.call(method, request);
+    assert.equal(details, 'etcdserver: user name is empty', method);
+    await run(client, [['root', 'Auth.AuthDisable', {}]]);
+  }
+});
+
+test('catches up before it checks the keys of a lease that a call changes', async (t) => {
+  const { client, keys: store } = await startEnabled(t);
+  const alice = await login(client, 'alice');
+  const { read } = Member.prototype;
+  const reads = t.mock.method(Member.prototype, 'read');
+  const [key, lease] = [Buffer.from('z'), 7n];
+  await store.node.propose({ type: 'grant', lease, ttlMs: 600_000 });
+  for (const [method, request] of Object.entries({
+    'KV.Put': { ...keys('a'), lease },
+    'KV.Txn': { success: [{ requestTxn: { success: [{ requestPut: { ...keys('a'), lease } }] } }] },
+    'Election.Proclaim': { leader: { ...keys('a'), lease } },
+    'Lock.Lock': { name: Buffer.from('a'), lease },
+    'Lease.LeaseRevoke': { ID: lease },
+  })) {
+    // The member applies this put only while it catches up, as it would if it lagged.
+    reads.mock.mockImplementationOnce(async function (this: Member, ...args) {
+      await store.node.propose({ type: 'put', key, value: key, lease });
+      return (await read.apply(this, args)) as never;
+    });
+    const { code }: { code?: number } = await client.call(method, request, alice);
+    assert.equal(code, status.PERMISSION_DENIED, method);
+    await store.node.propose({ type: 'delete', key });
+  }
+});
+
+test('does not list forbidden keys of a lease that is revoked during the call', async (t) => {
+  const { client, keys: store } = await startEnabled(t);
+  const alice = await login(client, 'alice');
+  const [key, lease] = [Buffer.from('z'), 7n];
   const { read } = Member.prototype;
   t.mock.method(Member.prototype, 'read').mock.mockImplementationOnce(async function (this: Member, ...args) {
-    await client.call('KV.Put', { ...keys('z'), lease: 7 }, root);
+    await store.node.propose({ type: 'grant', lease, ttlMs: 600_000, put: { key, value: key } });
     return (await read.apply(this, args)) as never;
   });
-  const { code }: { code?: number } = await client.call('Lease.LeaseRevoke', { ID: 7 }, alice);
+  t.mock.method(store, 'leaseLeftMs', () => store.node.propose({ type: 'revoke', lease }).then(() => null));
+  const { code }: { code?: number } = await client.call('Lease.LeaseTimeToLive', { ID: lease, keys: true }, alice);
   assert.equal(code, status.PERMISSION_DENIED);
-  const { count }: { count?: bigint } = await client.call('KV.Range', keys('z'), root);
-  assert.equal(count, 1n);
 });
 
 test('restores no password for a user whom the snapshot marks as having none', () => {

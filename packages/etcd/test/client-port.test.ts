@@ -14,7 +14,7 @@ import type { Accept } from '../src/rpc/http2-stream.ts';
 
 const GRPC = { ':method': 'POST', ':path': '/', 'content-type': 'application/grpc' };
 
-const LOOPBACK = { host: '127.0.0.1', port: 0 };
+const LOOPBACK = { endpoint: { host: '127.0.0.1', port: 0 } };
 const PAGES: ClientPortDeps = {
   accept: () => assert.fail(),
   listener: (_request, response) => response.end('a page'),

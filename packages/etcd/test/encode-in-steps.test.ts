@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Outbox } from '../src/rpc/outbox.ts';
-import { BINARY, encodeInSteps, type Format, JSON_TEXT } from '../src/wire/encode-in-steps.ts';
+import { BINARY, type Chunks, encodeInSteps, type Format, JSON_TEXT } from '../src/wire/encode-in-steps.ts';
 import { toJson } from '../src/wire/json.ts';
 import { methodsOf } from '../src/wire/schema.ts';
 
 const { response: codec } = methodsOf('etcdserverpb.KV').get('Txn') ?? assert.fail();
 const kvs = Array.from({ length: 2500 }, (_, index) => ({ key: Buffer.from(`${index}`), version: index }));
+const parse = (json: Chunks) => JSON.parse(Buffer.concat(json).toString());
 const LARGE = {
   header: { revision: 3 },
   responses: [
@@ -19,22 +20,42 @@ const LARGE = {
 
 test('encodes a large message in slices, with the same result in both formats', async (t) => {
   const elements = t.mock.fn(BINARY.elements);
-  const format: Format<Buffer> = { ...BINARY, elements };
-  assert.deepEqual(codec.decode(await encodeInSteps(format, codec.type, LARGE)), codec.decode(codec.encode(LARGE)));
+  const format: Format = { ...BINARY, elements };
+  const chunks = await encodeInSteps(format, codec.type, LARGE);
+  assert.deepEqual(codec.decode(Buffer.concat(chunks)), codec.decode(codec.encode(LARGE)));
+  assert.ok(elements.mock.calls.every(({ result }) => result?.every((slice) => chunks.includes(slice))));
   assert.deepEqual(
     elements.mock.calls.map((call) => call.arguments[2].length),
     [1000, 1000, 500, 1000, 1000, 500],
   );
-  assert.deepEqual(JSON.parse(await encodeInSteps(JSON_TEXT, codec.type, LARGE)), toJson(codec, LARGE));
+  assert.deepEqual(parse(await encodeInSteps(JSON_TEXT, codec.type, LARGE)), toJson(codec, LARGE));
 });
 
 test('lets neither a small message nor the end of a call overtake a large message', async () => {
   const written: unknown[] = [];
-  const write = (json: string): void => void written.push(JSON.parse(json).header.revision);
+  const write = (json: Chunks): void => void written.push(parse(json).header.revision);
   const outbox = new Outbox({ format: JSON_TEXT, type: codec.type, write, fail: assert.ifError });
   outbox.send(LARGE);
   outbox.send({ header: { revision: 4 } });
   outbox.enqueue(() => void written.push('end'));
   await outbox.whenEmpty;
   assert.deepEqual([written, outbox.whenEmpty], [['3', '4', 'end'], null]);
+});
+
+test('encodes few keys or events in slices if their values are large', async (t) => {
+  const kv = { key: Buffer.from('a'), value: Buffer.alloc(300 * 1024) };
+  const cases = [
+    ['KV', 'Range', { kvs: Array(6).fill(kv) }, [4, 2]],
+    ['Watch', 'Watch', { events: Array(3).fill({ kv, prevKv: kv }) }, [2, 1]],
+  ] as const;
+  for (const [service, method, message, lengths] of cases) {
+    const { response } = methodsOf(`etcdserverpb.${service}`).get(method) ?? assert.fail();
+    const elements = t.mock.fn(JSON_TEXT.elements);
+    const json = await encodeInSteps({ ...JSON_TEXT, elements }, response.type, message);
+    assert.deepEqual(parse(json), toJson(response, message));
+    assert.deepEqual(
+      elements.mock.calls.map((call) => call.arguments[2].length),
+      lengths,
+    );
+  }
 });

@@ -16,6 +16,16 @@ test('reads all 64 bits of a number, with or without quotes', () => {
   assert.equal(parsePut('{"key": "12345678901234567890"}').key?.toString('base64'), '12345678901234567890');
 });
 
+test('does not round a number with a fraction or an exponent', () => {
+  for (const text of ['7587869487163421701.0', '7.587869487163421701e18', '0.07587869487163421701E+20']) {
+    assert.equal(parsePut(`{"lease": ${text}}`).lease, 7587869487163421701n, text);
+  }
+  assert.equal(parsePut('{"lease": -90071992547409930e-1}').lease, -9007199254740993n);
+  assert.equal(parsePut('{"lease": 9.1e18}').lease, 9_100_000_000_000_000_000n);
+  assert.throws(() => parsePut('{"lease": 7587869487163421701.5}'), /not an integer/);
+  assert.throws(() => parsePut('{"lease": 1e30}'), Error);
+});
+
 test('accepts both spellings of a field, and ignores unknown fields', () => {
   assert.deepEqual([parsePut('{"prev_kv": true}').prevKv, parsePut('{"prevKv": true, "x": 1}').prevKv], [true, true]);
 });

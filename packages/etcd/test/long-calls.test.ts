@@ -55,6 +55,30 @@ test('reports no progress beyond the undelivered events of a lagging watch', asy
   );
 });
 
+test('sends no events to a watch of the first key that filters out puts and deletes', async (t) => {
+  const { client } = await startMember(t, { listenPeerUrls: ['http://127.0.0.1:0'] });
+  const watch = new WatchCall(client);
+  watch.send({ createRequest: { key: Buffer.of(0), filters: [0, 1] } }, { createRequest: { key } });
+  await watch.whenSeen({ watchId: 1n, created: true });
+  await client.call('KV.Put', { key });
+  await client.call('KV.DeleteRange', { key });
+  await client.call('KV.Put', { key });
+  await watch.whenSeen({ watchId: 1n, modRevision: 4n });
+  watch.end();
+  assert.equal(watch.seen.get(0n)?.length, 1);
+});
+
+test('delivers a deletion at the compaction revision after its previous value is deleted', async (t) => {
+  const client = await clientOfOne(t);
+  await client.call('KV.Put', { key });
+  await client.call('KV.DeleteRange', { key });
+  await client.call('KV.Compact', { revision: 3n, physical: true });
+  const watch = new WatchCall(client);
+  watch.send({ createRequest: { key, startRevision: 3n, prevKv: true } });
+  await watch.whenSeen({ watchId: 0n, type: 1, modRevision: 3n, prevKv: null });
+  watch.end();
+});
+
 test('renews a lease without a log entry', async (t) => {
   const client = await clientOfOne(t);
   await client.call('Lease.LeaseGrant', { ID: 7n, TTL: 600n });

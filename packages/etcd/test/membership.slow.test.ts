@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import type { Member } from '../src/member/member.ts';
+import { Member } from '../src/member/member.ts';
 import { checkHealthy } from '../src/member/member-changes.ts';
 import { status } from '../src/rpc/status.ts';
 import type { MemberMessage } from '../src/wire/messages.ts';
@@ -97,6 +97,15 @@ test('counts several voters as healthy only after 5 s with a leader', () => {
   checkHealthy(memberOf([1]), 0);
   assert.throws(() => checkHealthy(memberOf([1, 2]), 4999), /unhealthy cluster/);
   checkHealthy(memberOf([1, 2]), 5000);
+});
+
+test('with the strict check, removes a member whose addition it has not applied yet', async (t) => {
+  const [own = '', other = ''] = await peerUrls(2);
+  const member = await startMember(t, { advertisePeerUrl: own, strictReconfigCheck: true });
+  const ID = (await call(member, 'Add', { peerURLs: [other] })).member?.ID;
+  t.mock.method(Member.prototype, 'members').mock.mockImplementationOnce(() => []);
+  assert.equal((await call(member, 'Remove', { ID })).members?.length, 1);
+  assert.equal((await call(member, 'Remove', { ID })).code, status.NOT_FOUND);
 });
 
 test('does not remove the last voter', async (t) => {

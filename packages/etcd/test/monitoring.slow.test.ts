@@ -40,7 +40,7 @@ test('rejects new data on all members above the quota, until space is freed and 
   const other = await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
   const call = (method: string, request: object = {}): Promise<Reply> => client.call(method, request);
   for (let i = 0; i < 15; i += 1) {
-    await call('KV.Put', { key, value: Buffer.alloc(100_000) });
+    await call('KV.Put', { key: Buffer.of(1, i), value: Buffer.alloc(100_000) });
   }
   // This measures the size at once.
   await call('Maintenance.Defragment');
@@ -53,7 +53,7 @@ test('rejects new data on all members above the quota, until space is freed and 
   assert.deepEqual(await (await page(other, 'health')).json(), { health: 'false', reason: 'ALARM NOSPACE' });
   assert.equal((await page(other, 'health?exclude=NOSPACE&serializable=true')).status, 200);
 
-  const { header } = await call('KV.DeleteRange', { key });
+  const { header } = await call('KV.DeleteRange', { key: Buffer.of(1), rangeEnd: Buffer.of(2) });
   assert.ok((await call('KV.Compact', { revision: header?.revision, physical: true })).header);
   const { dbSize = 0n, dbSizeInUse = 0n } = await call('Maintenance.Status');
   assert.ok(dbSizeInUse > 0n && dbSizeInUse < 200_000n && dbSize > 1_000_000n, `${dbSizeInUse} of ${dbSize}`);

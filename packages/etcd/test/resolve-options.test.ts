@@ -12,7 +12,7 @@ test("uses etcd's defaults", () => {
   const { node, clientPorts, times } = resolveOptions({});
   assert.equal(times.requestMs, 7000);
   assert.deepEqual([node.address, node.peers, node.directory], ['localhost:2380', ['localhost:2380'], 'default.etcd']);
-  assert.deepEqual(clientPorts, [{ host: 'localhost', port: 2379, allowedHosts: [] }]);
+  assert.deepEqual(clientPorts, [{ endpoint: { host: 'localhost', port: 2379 }, allowedHosts: [] }]);
 });
 
 test('rejects insecure and inconsistent options', () => {
@@ -38,7 +38,7 @@ test('rejects insecure and inconsistent options', () => {
     assert.throws(() => resolveOptions(options), message);
   }
   const { clientPorts } = resolveOptions({ listenClientUrls: ['http://0.0.0.0:1'], allowUnauthenticated: true });
-  assert.deepEqual(clientPorts, [{ host: '0.0.0.0', port: 1 }]);
+  assert.deepEqual(clientPorts, [{ endpoint: { host: '0.0.0.0', port: 1 } }]);
 });
 
 test('accepts remote peers without certificates only with allowUnauthenticated', () => {
@@ -74,7 +74,7 @@ test('names missing and invalid files', (t) => {
 
 test('allows the default port of a scheme for clients if the URL states it', () => {
   const { clientPorts } = resolveOptions({ listenClientUrls: ['http://127.0.0.1:80'] });
-  assert.deepEqual(clientPorts, [{ host: '127.0.0.1', port: 80, allowedHosts: [] }]);
+  assert.deepEqual(clientPorts, [{ endpoint: { host: '127.0.0.1', port: 80 }, allowedHosts: [] }]);
   assert.throws(() => resolveOptions({ listenClientUrls: ['http://127.0.0.1'] }), /with a port/);
 });
 

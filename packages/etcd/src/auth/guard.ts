@@ -4,7 +4,8 @@
  * The check uses this member's state, which may lag. A denial is therefore confirmed after a linearizable read, so that
  * a new user or permission works at once on every member, and a read is checked again before it responds, so that it
  * never returns keys after a revocation has completed. A write is checked again if the permissions have changed by the
- * time that it is applied; see `Member.change`.
+ * time that it is applied; see `Member.change`. The keys of a lease are not checked then, so a write that changes a
+ * lease is checked after a linearizable read.
  */
 import type { IncomingHttpHeaders } from 'node:http2';
 import { ConsensusError } from 'zlayer-consensus';
@@ -18,7 +19,7 @@ import { type AuthState, type AuthUser, authError, firstDenied, isPermitted, ROO
 import { type Access, RULES, type Rule } from './rules.ts';
 import type { Tokens } from './tokens.ts';
 
-/** The number of messages of one call that may wait for a denial to be confirmed. Beyond it, the call fails. */
+/** The number of messages of one call that may wait for the member to catch up. Beyond it, the call fails. */
 const WAITING_MAX = 1000;
 
 export interface GuardDeps {
@@ -37,7 +38,8 @@ export function guardService(deps: GuardDeps, name: string, service: Service): S
     if (rule === undefined) {
       throw new TypeError(`${name}.${method} has no access rule`);
     }
-    return [method, (call) => new GuardedCall({ ...deps, method, rule }, call, handler).listener];
+    const methodDeps = { ...deps, method, rule };
+    return [method, (call) => new GuardedCall(methodDeps, call, handler).listener];
   });
   return Object.fromEntries(guarded);
 }
@@ -70,7 +72,7 @@ class GuardedCall implements Call {
   readonly #inner: CallListener;
   /** A token has to be valid only at the start of a call, so that streams outlive it. */
   readonly #startedAtMs = systemClock.wallMs();
-  /** The messages that arrived since a denial, or `null` for the end of the request. */
+  /** The messages that wait for the member to catch up, or `null` for the end of the request. */
   readonly #waiting: (object | null)[] = [];
   #isCancelled = false;
   /** The first message, which is the only one that the handler of a unary call uses. */
@@ -163,7 +165,12 @@ class GuardedCall implements Call {
   }
 
   #isAllowedAtOnce(message: object): boolean {
-    return this.#deps.rule.needsCurrentState?.(message) !== true && this.#denialOf(message) === null;
+    const { member, rule } = this.#deps;
+    if (rule.needsCurrentState?.(message) === true || this.#denialOf(message) !== null) {
+      return false;
+    }
+    const auth = member.setting('auth');
+    return auth.tokenKey === null || rule.changesLease?.(message) !== true || this.#userOf(auth).roles.includes(ROOT);
   }
 
   async #checkOnceCurrent(): Promise<void> {
@@ -235,7 +242,7 @@ class GuardedCall implements Call {
     const { member, method, rule } = this.#deps;
     try {
       const auth = member.setting('auth');
-      if (auth.tokenKey === null || rule.role === null) {
+      if (auth.tokenKey === null || rule.role === null || rule.isOpen?.(message) === true) {
         return null;
       }
       const user = this.#userOf(auth);

@@ -6,7 +6,7 @@ import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';
 import { Outbox } from '../rpc/outbox.ts';
 import { StatusError, status, statusOf } from '../rpc/status.ts';
-import { JSON_TEXT } from '../wire/encode-in-steps.ts';
+import { type Chunks, JSON_TEXT } from '../wire/encode-in-steps.ts';
 import { jsonToBinary, splitObjects } from '../wire/json.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 import { bodyStreamOf, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
@@ -133,6 +133,8 @@ const HTTP_CODES = new Map<number, number>([
   [status.DEADLINE_EXCEEDED, 504],
 ]);
 
+const [RESULT_START, RESULT_END, NEWLINE] = [Buffer.from('{"result":'), Buffer.from('}'), Buffer.from('\n')];
+
 /** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
 class JsonCall implements Call {
   readonly headers: Call['headers'];
@@ -143,7 +145,9 @@ class JsonCall implements Call {
   readonly #response: HttpResponse;
   readonly #body: Writable;
   readonly #method: MethodDescription;
-  readonly #outbox: Outbox<string>;
+  readonly #outbox: Outbox;
+  /** Shared by all waiters, because one call may have thousands of watches. */
+  #drained: Promise<void> | null = null;
 
   constructor({ headers, socket }: HttpRequest, response: HttpResponse, method: MethodDescription) {
     const { authorization } = headers;
@@ -155,7 +159,7 @@ class JsonCall implements Call {
     this.#outbox = new Outbox({
       format: JSON_TEXT,
       type: method.response.type,
-      write: (json) => this.#write(200, method.isResponseStream ? `{"result":${json}}` : json),
+      write: (json) => this.#write(200, method.isResponseStream ? [RESULT_START, ...json, RESULT_END] : json),
       fail: (error) => this.fail(error),
     });
   }
@@ -180,7 +184,10 @@ class JsonCall implements Call {
   async whenWritable(): Promise<void> {
     await this.#outbox.whenEmpty;
     if (this.#body.writableNeedDrain && !this.hasEnded) {
-      await whenDrained(this.#body);
+      this.#drained ??= whenDrained(this.#body).then(() => {
+        this.#drained = null;
+      });
+      await this.#drained;
     }
   }
 
@@ -194,11 +201,11 @@ class JsonCall implements Call {
   fail(error: unknown): void {
     const { code, details } = statusOf(error);
     this.code = this.hasEnded ? this.code : code;
-    this.#write(HTTP_CODES.get(code) ?? 500, JSON.stringify({ error: details, message: details, code }));
+    this.#write(HTTP_CODES.get(code) ?? 500, [Buffer.from(JSON.stringify({ error: details, message: details, code }))]);
     this.#response.end();
   }
 
-  #write(httpCode: number, json: string): void {
+  #write(httpCode: number, json: Chunks): void {
     if (this.hasEnded) {
       return;
     }
@@ -207,6 +214,9 @@ class JsonCall implements Call {
     }
     // The two kinds of response have incompatible overloads of `write`, but both are writable streams.
     const response: Writable = this.#response;
-    response.write(`${json}${this.#method.isResponseStream ? '\n' : ''}`);
+    // Clients of a stream expect each message in one HTTP chunk.
+    for (const chunk of this.#method.isResponseStream ? [Buffer.concat([...json, NEWLINE])] : json) {
+      response.write(chunk);
+    }
   }
 }

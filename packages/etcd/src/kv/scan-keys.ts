@@ -33,7 +33,7 @@ export function scanKeys(state: CoordinationStateMachine, revision: number): Asy
 }
 
 /** Yields the leases. One that is granted or revoked during the scan may be missing. */
-export function scanLeases(state: CoordinationStateMachine): AsyncIterable<readonly LeaseState[]> {
+export function scanLeases(state: Pick<CoordinationStateMachine, 'leases'>): AsyncIterable<readonly LeaseState[]> {
   return pagesOf((last: LeaseState | undefined) => state.leases(last?.lease, KEYS_PER_STEP));
 }
 

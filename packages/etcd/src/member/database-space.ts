@@ -17,7 +17,7 @@ interface SpaceMember {
   setting(name: 'alarms'): readonly bigint[];
   changeSetting(name: 'alarms', compute: () => readonly bigint[]): Promise<void>;
   read<T>(consistency: 'linearizable', query: () => T): Promise<T>;
-  change(request: { readonly type: 'sweep' }): Promise<unknown>;
+  change(request: Extract<SingleRequest, { readonly type: 'sweep' }>): Promise<unknown>;
 }
 
 /** The state machine's files. */
@@ -113,7 +113,8 @@ export class DatabaseSpace {
   }
 
   async #sweep(): Promise<void> {
-    await this.#member.change({ type: 'sweep' }).finally(() => {
+    // Above the quota, the last revision is the deletion that frees the space, and no put can follow it.
+    await this.#member.change({ type: 'sweep', includesPrevious: true }).finally(() => {
       this.#sweeping = null;
     });
   }

@@ -36,6 +36,17 @@ export function checkHealthy(member: Member, nowMs: number = systemClock.nowMs()
   }
 }
 
+/** Like `checkHealthy`, except that a learner can always be removed. @throws StatusError if there is no such member */
+export async function checkRemovable(member: Member, id: bigint): Promise<void> {
+  // Catch up only for an unknown member. Without a leader, the answer is "unhealthy cluster" and not a timeout.
+  const { isLearner } =
+    member.members().find(({ ID }) => ID === id) ??
+    (await member.read('linearizable', () => findMember(member.members(), id)));
+  if (!isLearner) {
+    checkHealthy(member);
+  }
+}
+
 /** @throws StatusError if a URL is invalid or already belongs to a member */
 export async function addMember(
   member: Member,

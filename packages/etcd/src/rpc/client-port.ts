@@ -1,21 +1,19 @@
 /** A client listener that serves gRPC and HTTP on the same port, as etcd does. */
 
-import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import { createServer as createHttp2Server, type IncomingHttpHeaders, type ServerHttp2Session } from 'node:http2';
-import { createServer, isIPv6, type Server as NetServer, type Socket } from 'node:net';
+import { createServer, type Server as NetServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, TLSSocket } from 'node:tls';
 import type { Logger } from 'zlayer-consensus';
 import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/internal';
 import type { TlsFiles } from 'zlayer-consensus/network/http';
 import type { Timers } from 'zlayer-consensus/ports';
 import { type HttpListener, serveHttp2, setHead } from '../http/exchange.ts';
+import { type Endpoint, listenOn } from './endpoint.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';
 
 export interface ClientPortOptions {
-  readonly host: string;
-  /** 0 picks a free port. */
-  readonly port: number;
+  readonly endpoint: Endpoint;
   /** With `caFile`, clients must present a certificate. */
   readonly tls?: TlsFiles | undefined;
   /** The host names, besides `localhost` and IP addresses, under which HTTP requests are served. Default: any. */
@@ -37,7 +35,7 @@ export interface ClientPortDeps {
 }
 
 export interface ClientPort {
-  /** `host:port`. */
+  /** `host:port` or `unix:path`. */
   readonly address: string;
   /** Stops accepting connections and sends GOAWAY. Calls in flight continue. */
   drain(): void;
@@ -86,19 +84,15 @@ function rejectForeignSites(listener: HttpListener, allowedHosts: readonly strin
   };
 }
 
-/** Creates a server that limits connections until they are authenticated, and reloads its certificates. */
-function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, deps: ClientPortDeps): NetServer {
-  const { logger } = deps;
+/** Creates a server that reloads its certificates. */
+function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, logger: Logger): NetServer {
   if (tls === undefined) {
-    const server = createServer(SOCKET_OPTIONS, serve);
-    limitConnections(server, deps);
-    return server;
+    return createServer(SOCKET_OPTIONS, serve);
   }
   const needsCa = tls.caFile !== undefined;
   const rotation = new TlsRotation({ source: tls, needsCa, logger });
   const options = { ...rotation.current, ...SOCKET_OPTIONS, requestCert: needsCa, rejectUnauthorized: needsCa };
   const server = createSecureServer({ ...options, ALPNCallback: chooseProtocol }, serve);
-  limitConnections(server, deps);
   rotation.serve(server);
   const closed = new AbortController();
   server.once('listening', () => rotation.start(closed.signal)).once('close', () => closed.abort());
@@ -126,7 +120,7 @@ function detectProtocol(socket: Socket, serve: (isHttp2: boolean) => void): void
 
 /** Resolves when the port is listening. */
 export async function openClientPort(
-  { host, port, tls, allowedHosts }: ClientPortOptions,
+  { endpoint, tls, allowedHosts }: ClientPortOptions,
   deps: ClientPortDeps,
 ): Promise<ClientPort> {
   const onRequest = rejectForeignSites(deps.listener, allowedHosts ?? null);
@@ -175,12 +169,13 @@ export async function openClientPort(
       server.emit('connection', socket);
     });
   };
-  const server = createListener(tls, serve, deps);
-  await once(server.listen({ host, port, exclusive: true }), 'listening');
-  const bound = server.address();
-  const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port;
+  const server = createListener(tls, serve, deps.logger);
+  // The limits tell connections apart by their ports. A Unix socket is protected by its file permissions instead.
+  if ('port' in endpoint) {
+    limitConnections(server, deps);
+  }
   return {
-    address: `${isIPv6(host) ? `[${host}]` : host}:${boundPort}`,
+    address: await listenOn(server, endpoint),
     drain: () => {
       server.close();
       for (const session of sessions) {

@@ -1,8 +1,14 @@
 /** `etcdserverpb.Cluster`: lists and changes the members. */
 
 import type { Member } from '../member/member.ts';
-import { addMember, checkHealthy, promoteMember, removeMember, updateMember } from '../member/member-changes.ts';
-import { findMember } from '../member/member-list.ts';
+import {
+  addMember,
+  checkHealthy,
+  checkRemovable,
+  promoteMember,
+  removeMember,
+  updateMember,
+} from '../member/member-changes.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 import type { Service } from './grpc-server.ts';
 import { unary } from './methods.ts';
@@ -18,8 +24,8 @@ export function clusterService(member: Member, isStrict: boolean): Service {
       return { ...list(), member: added };
     }),
     MemberRemove: unary(async ({ ID }: Pick<MemberMessage, 'ID'>) => {
-      if (isStrict && !findMember(member.members(), ID).isLearner) {
-        checkHealthy(member);
+      if (isStrict) {
+        await checkRemovable(member, ID);
       }
       await removeMember(member, ID);
       // A member that has removed itself may never receive that entry.

@@ -2,7 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 import { gunzipSync } from 'node:zlib';
 import { isError } from 'zlayer-consensus/internal';
-import { BINARY } from '../wire/encode-in-steps.ts';
+import { BINARY, byteLengthOf, type Chunks } from '../wire/encode-in-steps.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { CallMetrics } from './call-metrics.ts';
 import type { ServerStream, StreamListener } from './http2-stream.ts';
@@ -53,7 +53,7 @@ export class GrpcCall implements Call {
   /** The status with which the call has ended, unless the client cancelled it. */
   code: number = status.CANCELED;
   readonly #stream: ServerStream;
-  readonly #outbox: Outbox<Buffer>;
+  readonly #outbox: Outbox;
   #hasBegun = false;
 
   constructor(stream: ServerStream, headers: IncomingHttpHeaders, method: MethodDescription, metrics: CallMetrics) {
@@ -85,17 +85,22 @@ export class GrpcCall implements Call {
     this.#outbox.send(message);
   }
 
-  #write(encoded: Buffer): void {
+  #write(encoded: Chunks): void {
     if (!this.#hasBegun) {
       this.#hasBegun = true;
       this.#stream.sendHeaders(RESPONSE);
     }
-    const bytes = Buffer.allocUnsafe(PREFIX_BYTES + encoded.byteLength);
+    const [first = EMPTY, ...rest] = encoded;
+    const messageBytes = byteLengthOf(encoded);
+    // Most messages are one small chunk, and copying that is cheaper than a second write.
+    const bytes = Buffer.allocUnsafe(PREFIX_BYTES + first.byteLength);
     bytes[0] = 0;
-    bytes.writeUInt32BE(encoded.byteLength, 1);
-    bytes.set(encoded, PREFIX_BYTES);
-    this.metrics.sentBytes += encoded.byteLength;
-    this.#stream.sendData(bytes);
+    bytes.writeUInt32BE(messageBytes, 1);
+    bytes.set(first, PREFIX_BYTES);
+    this.metrics.sentBytes += messageBytes;
+    for (const chunk of [bytes, ...rest]) {
+      this.#stream.sendData(chunk);
+    }
   }
 
   async whenWritable(): Promise<void> {

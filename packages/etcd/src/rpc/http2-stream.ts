@@ -77,7 +77,7 @@ export class ServerStream {
     }
   }
 
-  sendData(bytes: Buffer): void {
+  sendData(bytes: Uint8Array): void {
     if (!this.hasEnded) {
       this.#stream.write(bytes);
     }

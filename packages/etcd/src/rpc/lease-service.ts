@@ -12,7 +12,7 @@ export function leaseService(member: Member): Service {
   return {
     LeaseGrant: unary(async ({ TTL, ID }: LeaseGrantMessage, caller) => {
       const lease = ID === 0n ? randomId() : ID;
-      const ttlMs = Math.max(Number(TTL) * 1000, member.times.leaseMsMin);
+      const ttlMs = Math.min(Math.max(Number(TTL) * 1000, member.times.leaseMsMin), Number.MAX_SAFE_INTEGER);
       const { revision } = await member.change({ type: 'grant', lease, ttlMs }, caller);
       return { header: member.header(revision), ID: lease, TTL: ttlMs / 1000 };
     }),
@@ -20,19 +20,16 @@ export function leaseService(member: Member): Service {
       if (ID === 0n) {
         throw rejection('LEASE_NOT_FOUND', 'lease ID 0 is invalid');
       }
-      if (member.setting('auth').tokenKey !== null) {
-        // The permission depends on the keys of the lease, and this member may not have applied all of them yet.
-        await member.read('linearizable', () => null);
-        caller.authorize?.({ ID });
-      }
       const { revision } = await member.change({ type: 'revoke', lease: ID }, caller);
       return { header: member.header(revision) };
     }),
     LeaseKeepAlive: bidiStream(member, (call) => keepAlive(member, call)),
-    LeaseTimeToLive: unary(async ({ ID, keys }: LeaseTimeToLiveMessage) => {
+    LeaseTimeToLive: unary(async ({ ID, keys }: LeaseTimeToLiveMessage, caller) => {
       const lease = await member.read('linearizable', (state) => state.lease(ID));
       const leased: Uint8Array[] = [];
       for await (const page of keys ? scanLeasedKeys(member.state, ID) : []) {
+        // The check before the response would miss these keys if the lease were revoked by then.
+        caller.authorize?.({ ID, keys, found: page });
         leased.push(...page);
       }
       const leftMs = await member.keys.leaseLeftMs(ID, { timeoutMs: member.times.requestMs });

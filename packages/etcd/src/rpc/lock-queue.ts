@@ -5,6 +5,7 @@
 import {
   type KeyValue,
   type Operation,
+  type RangeRequest,
   type RangeResponse,
   RevisionCompactedError,
   type TransactionResponse,
@@ -95,8 +96,13 @@ export class LockQueue {
   }
 
   #readFirst(): Promise<RangeResponse> {
-    const request = { type: 'range', ...this.#range, sortBy: 'createRevision', limit: 1 } as const;
-    return this.#member.read('linearizable', (state) => state.range(request));
+    return this.#read({ type: 'range', ...this.#range, sortBy: 'createRevision', limit: 1 });
+  }
+
+  /** Reads in steps, because any number of keys may have the prefix. */
+  async #read(request: RangeRequest): Promise<RangeResponse> {
+    await this.#member.read('linearizable', () => null);
+    return await this.#member.state.stepwise.range(request);
   }
 
   /** Also resolves when the signal aborts or the history has been compacted. */
@@ -129,8 +135,7 @@ export class LockQueue {
       maxCreateRevision: createRevision - 1,
     } as const;
     for (;;) {
-      const request = { type: 'range', ...this.#range, ...older } as const;
-      const { keyValues, revision } = await this.#member.read('linearizable', (state) => state.range(request));
+      const { keyValues, revision } = await this.#read({ type: 'range', ...this.#range, ...older });
       const [before] = keyValues;
       if (before === undefined) {
         return;

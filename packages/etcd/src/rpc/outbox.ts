@@ -1,22 +1,22 @@
 /** Encodes the responses of one call and writes them in order, although a large one takes several steps. */
 import { isPromise } from 'node:util/types';
 import type { Type } from 'protobufjs';
-import { encodeInSteps, type Format } from '../wire/encode-in-steps.ts';
+import { type Chunks, encodeInSteps, type Format } from '../wire/encode-in-steps.ts';
 
-export interface OutboxDeps<Encoded> {
-  readonly format: Format<Encoded>;
+export interface OutboxDeps {
+  readonly format: Format;
   readonly type: Type;
-  write(encoded: Encoded): void;
+  write(encoded: Chunks): void;
   /** Ends the call, after a message could not be encoded. */
   fail(error: unknown): void;
 }
 
 /** The queue has no limit of its own: a sender waits for `whenEmpty` as it waits for a full socket. */
-export class Outbox<Encoded> {
-  readonly #deps: OutboxDeps<Encoded>;
+export class Outbox {
+  readonly #deps: OutboxDeps;
   #last: Promise<void> | null = null;
 
-  constructor(deps: OutboxDeps<Encoded>) {
+  constructor(deps: OutboxDeps) {
     this.#deps = deps;
   }
 

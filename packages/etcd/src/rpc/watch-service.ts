@@ -180,6 +180,8 @@ function progressOf({ watched: { idleRevision }, startRevision }: OpenWatch): nu
 }
 
 const FIRST_KEY = Uint8Array.of(0);
+/** An empty range. It cannot use `FIRST_KEY`, which as the end of a range means no upper bound. */
+const NO_KEYS = { key: Uint8Array.of(1), end: Uint8Array.of(1) };
 const NO_PUTS = 0;
 const NO_DELETES = 1;
 
@@ -197,8 +199,7 @@ function watchRequest(
   const [isWithoutPuts, isWithoutDeletes] = [filters.includes(NO_PUTS), filters.includes(NO_DELETES)];
   const only = isWithoutPuts ? 'delete' : isWithoutDeletes ? 'put' : null;
   return {
-    // If both event types are filtered out, watch an empty range.
-    ...(isWithoutPuts && isWithoutDeletes ? { key, end: key } : range),
+    ...(isWithoutPuts && isWithoutDeletes ? NO_KEYS : range),
     fromRevision: revisionOf(startRevision) || newestRevision + 1,
     withPrevious: prevKv,
     ...(only && { only }),

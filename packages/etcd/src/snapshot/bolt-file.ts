@@ -2,6 +2,8 @@
  * Writes a bbolt database sequentially, with little of it in memory. The meta pages come first and point to the root,
  * so the layout is planned from the value sizes before any value is read.
  */
+import { KEYS_PER_STEP } from 'zlayer-coordination';
+import { nextTurn } from '../system/timers.ts';
 import {
   branchPage,
   bucketHeader,
@@ -13,16 +15,16 @@ import {
   pageCountFor,
 } from './bolt-pages.ts';
 
-export interface BucketEntry {
-  readonly key: Uint8Array;
-  readonly valueBytes: number;
+/** Rows that are sorted by key. They are created on demand, because there may be millions. */
+interface Rows {
+  readonly rowCount: number;
+  key(index: number): Uint8Array;
+  valueBytes(index: number): number;
 }
 
-export interface Bucket {
+export interface Bucket extends Rows {
   readonly name: string;
-  /** Sorted by key. */
-  readonly entries: readonly BucketEntry[];
-  /** Returns the value of `entries[index]`. Called once per entry, in order. */
+  /** Called once per row, in order. */
   value(index: number): Uint8Array;
 }
 
@@ -49,13 +51,16 @@ export interface BoltFile {
 }
 
 /** The buckets must be sorted by name and must fit into one root page. */
-export function boltFile(buckets: readonly Bucket[]): BoltFile {
+export async function boltFile(buckets: readonly Bucket[]): Promise<BoltFile> {
   let nextId = FREE_LIST + 1;
   const allocate = (pageCount: number): number => {
     nextId += pageCount;
     return nextId - pageCount;
   };
-  const planned = buckets.map((bucket) => ({ bucket, levels: planBucket(bucket, allocate) }));
+  const planned: PlannedBucket[] = [];
+  for (const bucket of buckets) {
+    planned.push({ bucket, levels: await planBucket(bucket, allocate) });
+  }
   const root = allocate(1);
   return { bytes: nextId * PAGE_BYTES, chunks: writePages(planned, root, nextId) };
 }
@@ -67,14 +72,16 @@ function* writePages(planned: readonly PlannedBucket[], root: number, end: numbe
   for (const { bucket, levels } of planned) {
     const [leaves = [], ...branches] = levels;
     for (const { id, from, to } of leaves) {
-      const entries = bucket.entries.slice(from, to);
+      const entryAt = (index: number) => ({ key: bucket.key(index), value: bucket.value(index) });
       yield leafPage(
         id,
-        entries.map(({ key }, index) => ({ key, value: bucket.value(from + index) })),
+        Array.from({ length: to - from }, (_, offset) => entryAt(from + offset)),
       );
     }
     for (const [below, pages] of branches.entries()) {
-      yield* pages.map(({ id, from, to }) => branchPage(id, levels[below]?.slice(from, to) ?? []));
+      for (const { id, from, to } of pages) {
+        yield branchPage(id, levels[below]?.slice(from, to) ?? []);
+      }
     }
   }
   const headers = planned.map(({ bucket, levels }) => ({
@@ -87,42 +94,38 @@ function* writePages(planned: readonly PlannedBucket[], root: number, end: numbe
 
 type Allocate = (pageCount: number) => number;
 
-function planBucket({ entries }: Bucket, allocate: Allocate): PlannedBucket['levels'] {
-  const leaves = planLevel(
-    entries.map(({ key, valueBytes }) => ({ key, bytes: elementBytes(key.byteLength, valueBytes) })),
-    allocate,
-  );
+const EMPTY = new Uint8Array(0);
+
+async function planBucket(bucket: Bucket, allocate: Allocate): Promise<PlannedBucket['levels']> {
+  const leaves = await planLevel(bucket, allocate);
   const levels = [leaves];
   for (let below = leaves; below.length > 1; below = levels.at(-1) ?? []) {
-    levels.push(
-      planLevel(
-        below.map(({ firstKey }) => ({ key: firstKey, bytes: elementBytes(firstKey.byteLength) })),
-        allocate,
-      ),
-    );
+    const key = (index: number): Uint8Array => below[index]?.firstKey ?? EMPTY;
+    levels.push(await planLevel({ rowCount: below.length, key, valueBytes: () => 0 }, allocate));
   }
   return levels;
 }
 
-/** Packs elements into pages. An oversized element gets overflow pages. An empty level still has one page. */
-function planLevel(
-  elements: readonly { readonly key: Uint8Array; readonly bytes: number }[],
-  allocate: Allocate,
-): PlannedPage[] {
+/** Packs rows into pages, in steps. An oversized row gets overflow pages. An empty level still has one page. */
+async function planLevel(rows: Rows, allocate: Allocate): Promise<PlannedPage[]> {
   const pages: PlannedPage[] = [];
   let from = 0;
   let bytes = 0;
   const finish = (to: number): void => {
-    pages.push({ id: allocate(pageCountFor(bytes)), firstKey: elements[from]?.key ?? new Uint8Array(0), from, to });
+    pages.push({ id: allocate(pageCountFor(bytes)), firstKey: from < to ? rows.key(from) : EMPTY, from, to });
     from = to;
     bytes = 0;
   };
-  for (const [index, element] of elements.entries()) {
-    if (index > from && pageCountFor(bytes + element.bytes) > 1) {
+  for (let index = 0; index < rows.rowCount; index += 1) {
+    const rowBytes = elementBytes(rows.key(index).byteLength, rows.valueBytes(index));
+    if (index > from && pageCountFor(bytes + rowBytes) > 1) {
       finish(index);
     }
-    bytes += element.bytes;
+    bytes += rowBytes;
+    if ((index + 1) % KEYS_PER_STEP === 0) {
+      await nextTurn();
+    }
   }
-  finish(elements.length);
+  finish(rows.rowCount);
   return pages;
 }

@@ -1,12 +1,12 @@
 /** Exports the current keys, leases, users and roles as an etcd database that is compacted to the current revision. */
 import { type CoordinationStateMachine, KEYS_PER_STEP } from 'zlayer-coordination';
 import type { AuthState } from '../auth/auth-state.ts';
-import { scanKeys, scanLeases } from '../kv/scan-keys.ts';
+import { scanKeys } from '../kv/scan-keys.ts';
 import { nextTurn } from '../system/timers.ts';
 import { encodeMessage } from '../wire/schema.ts';
 import { authBuckets } from './auth-buckets.ts';
-import { type BoltFile, type Bucket, type BucketEntry, boltFile } from './bolt-file.ts';
-import type { BoltRow } from './bolt-reader.ts';
+import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
+import { LeaseRows } from './lease-rows.ts';
 
 /** etcd stores a key-value pair under its last revision and a sub-revision. */
 interface StoredKey {
@@ -15,25 +15,24 @@ interface StoredKey {
   readonly valueBytes: number;
 }
 
+interface OrderedKey {
+  readonly stored: StoredKey;
+  readonly sub: number;
+}
+
+const EMPTY = new Uint8Array(0);
+
 /**
  * @throws RevisionCompactedError if the revision is compacted during the export, including while the chunks are read
  */
 export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthState): Promise<BoltFile> {
   const revision = state.revisions.newest;
-  const leaseRows = new Map<bigint, BoltRow>();
-  for await (const leases of scanLeases(state)) {
-    for (const { lease, ttlMs } of leases) {
-      leaseRows.set(lease, leaseRow(lease, ttlMs));
-    }
-  }
+  const leases = await LeaseRows.scan(state);
   const groups = new Map<number, StoredKey[]>();
   for await (const keyValues of scanKeys(state, revision)) {
     for (const keyValue of keyValues) {
       const { key, modRevision, lease } = keyValue;
-      if (lease !== 0n && !leaseRows.has(lease)) {
-        // The lease was revoked during its scan. Without it, the key would never expire.
-        leaseRows.set(lease, leaseRow(lease, 1));
-      }
+      leases.require(lease);
       const number = Math.floor(modRevision / KEYS_PER_STEP);
       const group = groups.get(number) ?? [];
       groups.set(number, group);
@@ -42,21 +41,23 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
   }
   const entries = await inRevisionOrder(groups);
   const valueAt = (index: number): Uint8Array => {
-    const key = entries[index]?.stored.key ?? new Uint8Array(0);
+    const key = entries[index]?.stored.key ?? EMPTY;
     const [keyValue = {}] = state.range({ type: 'range', key, revision }).keyValues;
     return encodeMessage('KeyValue', keyValue);
   };
   const compacted = revisionBytes(revision, 0);
-  return boltFile([
+  return await boltFile([
     emptyBucket('alarm'),
     ...Object.entries(authBuckets(auth)).map(([name, rows]) => bucketOf(name, rows)),
     emptyBucket('cluster'),
-    { name: 'key', entries, value: valueAt },
-    // The scan has sorted all but a few of them.
-    bucketOf(
-      'lease',
-      [...leaseRows.values()].sort(([left], [right]) => Buffer.compare(left, right)),
-    ),
+    {
+      name: 'key',
+      rowCount: entries.length,
+      key: (index) => revisionBytes(entries[index]?.stored.modRevision ?? 0, entries[index]?.sub ?? 0),
+      valueBytes: (index) => entries[index]?.stored.valueBytes ?? 0,
+      value: valueAt,
+    },
+    await leases.bucket(),
     ...['members', 'members_removed'].map(emptyBucket),
     bucketOf('meta', [
       [Buffer.from('finishedCompactRev'), compacted],
@@ -66,17 +67,15 @@ export async function etcdDatabase(state: CoordinationStateMachine, auth: AuthSt
 }
 
 /** Sorts in steps. Each group holds the keys of consecutive revisions, in key order. */
-async function inRevisionOrder(
-  groups: ReadonlyMap<number, readonly StoredKey[]>,
-): Promise<readonly (BucketEntry & { readonly stored: StoredKey })[]> {
-  const entries: (BucketEntry & { readonly stored: StoredKey })[] = [];
+async function inRevisionOrder(groups: ReadonlyMap<number, readonly StoredKey[]>): Promise<readonly OrderedKey[]> {
+  const entries: OrderedKey[] = [];
   let sub = 0;
   for (const [, group] of [...groups].sort(([left], [right]) => left - right)) {
     // The sort is stable, so the keys of one revision stay in key order.
     for (const stored of group.toSorted((left, right) => left.modRevision - right.modRevision)) {
-      const { modRevision, valueBytes } = stored;
+      const { modRevision } = stored;
       sub = entries.at(-1)?.stored.modRevision === modRevision ? sub + 1 : 0;
-      if (entries.push({ key: revisionBytes(modRevision, sub), valueBytes, stored }) % KEYS_PER_STEP === 0) {
+      if (entries.push({ stored, sub }) % KEYS_PER_STEP === 0) {
         await nextTurn();
       }
     }
@@ -89,8 +88,10 @@ const emptyBucket = (name: string): Bucket => bucketOf(name, []);
 function bucketOf(name: string, rows: readonly (readonly [Uint8Array, Uint8Array])[]): Bucket {
   return {
     name,
-    entries: rows.map(([key, value]) => ({ key, valueBytes: value.byteLength })),
-    value: (index) => rows[index]?.[1] ?? new Uint8Array(0),
+    rowCount: rows.length,
+    key: (index) => rows[index]?.[0] ?? EMPTY,
+    valueBytes: (index) => rows[index]?.[1].byteLength ?? 0,
+    value: (index) => rows[index]?.[1] ?? EMPTY,
   };
 }
 
@@ -99,10 +100,4 @@ function revisionBytes(main: number, sub: number): Buffer {
   bytes.writeBigUInt64BE(BigInt(main), 0);
   bytes.writeBigUInt64BE(BigInt(sub), 9);
   return bytes;
-}
-
-function leaseRow(lease: bigint, ttlMs: number): BoltRow {
-  const key = Buffer.alloc(8);
-  key.writeBigInt64BE(lease);
-  return [key, encodeMessage('StoredLease', { ID: lease, TTL: Math.ceil(ttlMs / 1000) })];
 }

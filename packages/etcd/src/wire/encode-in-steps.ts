@@ -1,4 +1,7 @@
-/** Encodes a message with very many keys, events or leases in slices, and yields to the event loop between them. */
+/**
+ * Encodes a message with very many keys, events, leases or bytes in slices, and yields to the event loop
+ * between them.
+ */
 import protobuf, { type Field, type Type } from 'protobufjs';
 import { KEYS_PER_STEP } from 'zlayer-coordination';
 import { nextTurn } from '../system/timers.ts';
@@ -6,65 +9,82 @@ import { toJson } from './json.ts';
 import { encodeAs } from './schema.ts';
 
 /** How to assemble an encoded message from parts. */
-export interface Format<Part> {
-  message(type: Type, message: object): Part;
+export interface Format {
+  message(type: Type, message: object): Chunks;
   /** Encodes some elements of a repeated field. */
-  elements(type: Type, field: Field, elements: readonly unknown[]): Part;
+  elements(type: Type, field: Field, elements: readonly unknown[]): Chunks;
   /** Turns an encoded message into an element of a field. */
-  element(field: Field, message: Part): Part;
+  element(field: Field, message: Chunks): Chunks;
   /** Adds fields, each with at least one part, to an encoded message. */
-  join(message: Part, fields: ReadonlyMap<Field, readonly Part[]>): Part;
+  join(message: Chunks, fields: ReadonlyMap<Field, readonly Chunks[]>): Chunks;
 }
 
 /** The wire type of a field that starts with its length. */
 const LENGTH_DELIMITED = 2;
 
-/** A decoder merges concatenated messages, and appends the elements of their repeated fields. */
-export const BINARY: Format<Buffer> = {
-  message: encodeAs,
-  elements: (type, { name }, elements) => encodeAs(type, { [name]: elements }),
+/** Encoding this many bytes of a value costs about as much as encoding a key. */
+const BYTES_PER_KEY = 1024;
+
+/** The bytes of a message. They are never concatenated, because copying 100,000 keys takes too long for one step. */
+export type Chunks = readonly Uint8Array[];
+
+export function byteLengthOf(chunks: Chunks): number {
+  return chunks.reduce((sum, { byteLength }) => sum + byteLength, 0);
+}
+
+/** A decoder merges consecutive messages, and appends the elements of their repeated fields. */
+export const BINARY: Format = {
+  message: (type, message) => [encodeAs(type, message)],
+  elements: (type, { name }, elements) => [encodeAs(type, { [name]: elements })],
   element: ({ id }, message) => {
     const head = protobuf.Writer.create()
       .uint32((id << 3) | LENGTH_DELIMITED)
-      .uint32(message.byteLength);
-    return Buffer.concat([head.finish(), message]);
+      .uint32(byteLengthOf(message));
+    return [head.finish(), ...message];
   },
-  join: (message, fields) => Buffer.concat([message, ...[...fields.values()].flat()]),
+  join: (message, fields) => [message, ...[...fields.values()].flat()].flat(),
 };
 
-export const JSON_TEXT: Format<string> = {
-  message: (type, message) => JSON.stringify(toJson({ type }, message)),
+const text = (value: string): Buffer => Buffer.from(value);
+
+export const JSON_TEXT: Format = {
+  message: (type, message) => [text(JSON.stringify(toJson({ type }, message)))],
   elements: (type, { name }, elements) => {
     const [list] = Object.values(toJson({ type }, { [name]: elements }));
-    return JSON.stringify(list).slice(1, -1);
+    return [text(JSON.stringify(list)).subarray(1, -1)];
   },
   element: (_field, message) => message,
   join: (message, fields) => {
-    const added = [...fields].map(
-      ([{ protoName, repeated }, parts]) => `"${protoName}":${repeated ? `[${parts.join()}]` : parts.join()}`,
-    );
-    return `{${(message === '{}' ? added : [message.slice(1, -1), ...added]).join()}}`;
+    const others = Buffer.concat(message).subarray(1, -1);
+    const added = [...fields].map(([{ protoName, repeated }, parts]) => [
+      text(`"${protoName}":`),
+      ...(repeated ? [text('['), ...withCommas(parts), text(']')] : parts.flat()),
+    ]);
+    return [text('{'), ...withCommas(others.byteLength === 0 ? added : [[others], ...added]), text('}')];
   },
 };
 
-/** Returns a promise only if the message takes more than one step. */
-export function encodeInSteps<Part>(format: Format<Part>, type: Type, message: object): Part | Promise<Part> {
-  return countElements(type, message) <= KEYS_PER_STEP
-    ? format.message(type, message)
-    : encodeLarge(format, type, message);
+function withCommas(parts: readonly Chunks[]): Chunks {
+  return parts.flatMap((part, index) => (index === 0 ? part : [text(','), ...part]));
 }
 
-async function encodeLarge<Part>(format: Format<Part>, type: Type, message: object): Promise<Part> {
+/** Returns a promise only if the message takes more than one step. */
+export function encodeInSteps(format: Format, type: Type, message: object): Chunks | Promise<Chunks> {
+  return costOf(type, message) <= KEYS_PER_STEP ? format.message(type, message) : encodeLarge(format, type, message);
+}
+
+async function encodeLarge(format: Format, type: Type, message: object): Promise<Chunks> {
   const rest: Record<string, unknown> = { ...message };
-  const fields = new Map<Field, readonly Part[]>();
+  const fields = new Map<Field, readonly Chunks[]>();
   for (const field of growingFieldsOf(type)) {
     const elements = elementsOf(field, message);
     const inner = growingTypeOf(field);
-    const parts: Part[] = [];
-    for (let first = 0; first < elements.length; first += inner === null ? KEYS_PER_STEP : 1) {
+    const parts: Chunks[] = [];
+    for (let first = 0, end = 0; first < elements.length; first = end) {
+      end = inner === null ? endOfSlice(elements, first) : first + 1;
       parts.push(
         inner === null
-          ? format.elements(type, field, elements.slice(first, first + KEYS_PER_STEP))
+          ? format.elements(type, field, elements.slice(first, end))
           : format.element(field, await encodeInSteps(format, inner, Object(elements[first]))),
       );
       await nextTurn();
@@ -77,17 +97,35 @@ async function encodeLarge<Part>(format: Format<Part>, type: Type, message: obje
   return format.join(format.message(type, rest), fields);
 }
 
-function countElements(type: Type, message: object): number {
-  let count = 0;
-  for (const field of growingFieldsOf(type)) {
-    const elements = elementsOf(field, message);
-    const inner = growingTypeOf(field);
-    count +=
-      inner === null
-        ? elements.length
-        : elements.reduce<number>((sum, each) => sum + countElements(inner, Object(each)), 0);
+/** Returns the end of the elements from `first` that one step encodes. */
+function endOfSlice(elements: readonly unknown[], first: number): number {
+  let end = first;
+  for (let cost = 0; cost < KEYS_PER_STEP && end < elements.length; end += 1) {
+    cost += costOfElement(elements[end]);
   }
-  return count;
+  return end;
+}
+
+/** Returns the cost of encoding a message, in keys with small values. It stops counting above one step. */
+function costOf(type: Type, message: object): number {
+  let cost = 0;
+  for (const field of growingFieldsOf(type)) {
+    const inner = growingTypeOf(field);
+    for (const element of elementsOf(field, message)) {
+      cost += inner === null ? costOfElement(element) : costOf(inner, Object(element));
+      if (cost > KEYS_PER_STEP) {
+        return cost;
+      }
+    }
+  }
+  return cost;
+}
+
+/** Only key-value pairs, and the events that contain them, can be large. */
+function costOfElement(element: unknown): number {
+  const { value, kv, prevKv } = Object(element);
+  const bytes = (value?.byteLength ?? 0) + (kv?.value?.byteLength ?? 0) + (prevKv?.value?.byteLength ?? 0);
+  return 1 + Math.floor(bytes / BYTES_PER_KEY);
 }
 
 function elementsOf({ name, repeated }: Field, message: object): readonly unknown[] {

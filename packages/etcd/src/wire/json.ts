@@ -9,13 +9,30 @@ const OPTIONS = { ignoreUnknownFields: true };
 
 /** A string, a number or a brace. The closing quote is optional, so that matching takes linear time on any input. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*|[{}]/g;
-/** An integer so long that `JSON.parse` may round it. */
-const LONG_INTEGER = /^-?[1-9]\d{15,}$/;
+const NUMBER = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
+
+/** Returns the digits of an integer so large that `JSON.parse` may round it, or `null` for any other token. */
+function longDigitsOf(token: string): string | null {
+  const [, sign, whole = '', fraction = '', exponent = '0'] = NUMBER.exec(token) ?? [];
+  const size = sign === undefined ? 0 : Math.abs(Number(token));
+  if (size <= Number.MAX_SAFE_INTEGER || size > 2 ** 64) {
+    return null;
+  }
+  const point = whole.length + Number(exponent);
+  const digits = (whole + fraction).padEnd(point, '0');
+  if (/[1-9]/.test(digits.slice(point))) {
+    throw new RangeError(`${token} is not an integer`);
+  }
+  return sign + digits.slice(0, point).replace(/^0+/, '');
+}
 
 /** Converts a JSON object to the binary format. @throws Error if `text` is not a valid message */
 export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
   const replacing = (replace: (digits: string) => string): string =>
-    text.replaceAll(TOKEN, (token) => (LONG_INTEGER.test(token) ? replace(token) : token));
+    text.replaceAll(TOKEN, (token) => {
+      const digits = longDigitsOf(token);
+      return digits === null ? token : replace(digits);
+    });
   // Protobuf also accepts an integer as a string, which keeps all 64 bits.
   const exact = replacing((digits) => `"${digits}"`);
   if (exact !== text) {

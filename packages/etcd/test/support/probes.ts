@@ -75,8 +75,10 @@ async function probeKeys(client: ApiClient): Promise<Outcomes> {
     ]),
     RangeStream: await stream({}),
     'RangeStream with a sort': await stream({ sortOrder: 2 }),
+    'RangeStream with a sort target but no sort order': await stream({ sortTarget: 4 }),
     'RangeStream with a revision filter': await stream({ minModRevision: 1 }),
     'TTL granted for a lease of 1 s': `${TTL} s`,
+    'LeaseGrant with the largest TTL': codeOf(await client.call('Lease.LeaseGrant', { TTL: 2n ** 63n - 1n })),
   };
 }
 

@@ -39,6 +39,8 @@ func killLeader(t *testing.T, c *cluster) {
 }
 
 func TestRobustness(t *testing.T) {
+	// On a busy machine, most calls exceed the default of 200 ms, and a call without a result proves little.
+	traffic.RequestTimeout = time.Second
 	loads := map[string]traffic.Traffic{"etcd": traffic.EtcdPutDeleteLease, "kubernetes": traffic.Kubernetes}
 	faults := map[string]fault{"KillLeader": killLeader, "IsolateLeader": isolate(true), "IsolateFollower": isolate(false)}
 	for _, load := range slices.Sorted(maps.Keys(loads)) {

@@ -1,0 +1,47 @@
+/** Where a client port listens: on a TCP port or a Unix domain socket. */
+import { once } from 'node:events';
+import { lstat, unlink } from 'node:fs/promises';
+import { connect, isIPv6, type Server } from 'node:net';
+
+export interface TcpEndpoint {
+  readonly host: string;
+  /** 0 picks a free port. */
+  readonly port: number;
+}
+
+export type Endpoint = TcpEndpoint | { readonly path: string };
+
+/** Returns `host:port` or `unix:path`, as gRPC clients name them. */
+export function addressOf(endpoint: Endpoint): string {
+  if ('path' in endpoint) {
+    return `unix:${endpoint.path}`;
+  }
+  return `${isIPv6(endpoint.host) ? `[${endpoint.host}]` : endpoint.host}:${endpoint.port}`;
+}
+
+/** Resolves with the address, including the port that was actually bound. */
+export async function listenOn(server: Server, endpoint: Endpoint): Promise<string> {
+  if ('path' in endpoint && (await isAbandoned(endpoint.path))) {
+    await unlink(endpoint.path);
+  }
+  await once(server.listen({ ...endpoint, exclusive: true }), 'listening');
+  const bound = server.address();
+  return addressOf(typeof bound === 'object' && bound !== null ? { ...endpoint, port: bound.port } : endpoint);
+}
+
+/** True for the socket of a killed process. Anything else at the path is kept, and makes `listen` fail. */
+async function isAbandoned(path: string): Promise<boolean> {
+  const stats = await lstat(path).catch(() => null);
+  if (stats?.isSocket() !== true) {
+    return false;
+  }
+  const socket = connect({ path });
+  try {
+    await once(socket, 'connect');
+    return false;
+  } catch (error) {
+    return Object(error).code === 'ECONNREFUSED';
+  } finally {
+    socket.destroy();
+  }
+}

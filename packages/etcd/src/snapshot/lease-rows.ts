@@ -1,0 +1,76 @@
+/** Collects the leases of a snapshot in steps, in the order of their unsigned IDs, in which etcd stores them. */
+import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination';
+import { scanLeases } from '../kv/scan-keys.ts';
+import { nextTurn } from '../system/timers.ts';
+import { encodeMessage } from '../wire/schema.ts';
+import type { Bucket } from './bolt-file.ts';
+
+type Lease = Pick<LeaseState, 'lease' | 'ttlMs'>;
+
+const unsigned = (lease: bigint): bigint => BigInt.asUintN(64, lease);
+
+export class LeaseRows {
+  readonly #scanned: Lease[] = [];
+  /** The leases that were revoked before the scan reached them. */
+  readonly #revoked = new Set<bigint>();
+
+  static async scan(state: Pick<CoordinationStateMachine, 'leases'>): Promise<LeaseRows> {
+    const rows = new LeaseRows();
+    for await (const page of scanLeases(state)) {
+      rows.#scanned.push(...page);
+    }
+    return rows;
+  }
+
+  /** Adds the lease of an exported key if the scan has missed it. Without it, the key would never expire. */
+  require(lease: bigint): void {
+    if (lease !== 0n && this.#scanned[this.#indexOf(lease)]?.lease !== lease) {
+      this.#revoked.add(lease);
+    }
+  }
+
+  async bucket(): Promise<Bucket> {
+    const leases = await this.#merged();
+    const value = (index: number): Uint8Array => {
+      const { lease, ttlMs = 0 } = leases[index] ?? {};
+      return encodeMessage('StoredLease', { ID: lease, TTL: Math.ceil(ttlMs / 1000) });
+    };
+    const key = (index: number): Uint8Array => {
+      const bytes = Buffer.alloc(8);
+      bytes.writeBigInt64BE(leases[index]?.lease ?? 0n);
+      return bytes;
+    };
+    return { name: 'lease', rowCount: leases.length, key, value, valueBytes: (index) => value(index).byteLength };
+  }
+
+  async #merged(): Promise<readonly Lease[]> {
+    const merged: Lease[] = [];
+    const revoked = BigUint64Array.from(this.#revoked).sort();
+    for (let [scannedCount, revokedCount] = [0, 0]; ; ) {
+      const [scanned, id] = [this.#scanned[scannedCount], revoked[revokedCount]];
+      if (id !== undefined && (scanned === undefined || id < unsigned(scanned.lease))) {
+        merged.push({ lease: BigInt.asIntN(64, id), ttlMs: 1 });
+        revokedCount += 1;
+      } else if (scanned === undefined) {
+        return merged;
+      } else {
+        merged.push(scanned);
+        scannedCount += 1;
+      }
+      if (merged.length % KEYS_PER_STEP === 0) {
+        await nextTurn();
+      }
+    }
+  }
+
+  /** Returns the index of the first scanned lease that is not before this one. */
+  #indexOf(lease: bigint): number {
+    let [low, high] = [0, this.#scanned.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      const isBefore = unsigned(this.#scanned[middle]?.lease ?? 0n) < unsigned(lease);
+      [low, high] = isBefore ? [middle + 1, high] : [low, middle];
+    }
+    return low;
+  }
+}
