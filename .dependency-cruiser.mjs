@@ -7,7 +7,7 @@ const folder = (name) => `${source}${name}/`;
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
   '^packages/[^/]+/src/(index|(app|client|core|node|offline|ports|storage(/memory)?|network/[^/]+|telemetry)/index)\\.ts$';
-const internal = `${source}internal\\.ts$`;
+const internal = `${source}(internal|host/index)\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
 const shared = '^packages/testing/src/(seeded-random|linearizability/render/text)\\.ts$';
@@ -18,7 +18,7 @@ const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effec
 const config = `${source}config\\.ts$`;
 const [core, base, ports, codec, system] = ['core', 'base', 'ports', 'codec', 'system'].map(folder);
 const [storage, network, offline] = ['storage', 'network', 'offline'].map(folder);
-const middle = folder('(app|apply|snapshot|engine|rpc|cluster|client|node|telemetry)');
+const middle = folder('(app|apply|snapshot|engine|rpc|cluster|client|node|host|telemetry)');
 
 const layers = [
   { name: 'core', from: core, mayImport: [core] },
@@ -41,12 +41,12 @@ const layers = [
   { name: 'testing', from: '^packages/testing/src/', mayImport: [entryPoints, internal, '^packages/testing/src/'] },
   {
     name: 'consumers',
-    from: '^packages/(sqlite|coordination|etcd)/src/',
+    from: '^packages/(sqlite|coordination|etcd|groups)/src/',
     mayImport: [entryPoints, internal, '^packages/$1/'],
   },
   {
     name: 'packages',
-    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd)/src/)([^/]+)/(src|bench|examples)/',
+    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd|groups)/src/)([^/]+)/(src|bench|examples)/',
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },

@@ -17,7 +17,7 @@ const parts: ReadonlyMap<string, string> = new Map([
   ['test', 'test'],
 ]);
 
-/** These run one at a time: packing temporarily adds files to the source tree, and the tests use all cores. */
+/** These run one at a time: building replaces the `dist` folders, and the tests use all cores. */
 const ALONE = new Set(['exports', 'test']);
 
 const names = [...parts.keys()];

@@ -1,0 +1,89 @@
+/** The operations by which a client backs up and restores a group. All can be repeated. */
+
+import { types } from 'node:util';
+import type { LogId } from 'zlayer-consensus';
+import { schema as is, type Schema } from 'zlayer-consensus/internal/host';
+import type { GroupName } from '../names.ts';
+
+/** The size of every part of a snapshot but the last, which is shorter and may be empty. */
+export const PART_BYTES: number = 256 * 1024;
+
+/** A host gives up a transfer that has been idle for this long, because its client has probably failed. */
+export const TRANSFER_IDLE_MS = 120_000;
+
+/** Describes the copy of a group's state in a backup. */
+export interface SnapshotInfo {
+  /** Unique to one transfer. */
+  readonly id: string;
+  readonly codecId: string;
+  readonly lastLogId: LogId;
+  readonly lastTimeMs: number;
+  /** The size and the CRC-32 of the bytes; in a `ReadPart`, of those up to its end. */
+  readonly sizeBytes: number;
+  readonly checksum: number;
+}
+
+export interface ReadPart {
+  readonly snapshot: SnapshotInfo;
+  readonly bytes: Uint8Array;
+}
+
+export interface SnapshotCursor {
+  /** `null` asks for a new snapshot, with every write that was acknowledged before the call. */
+  readonly snapshotId: string | null;
+  readonly offset: number;
+}
+
+/** A restore in progress. `id` is the ID that the group will have. */
+export interface RestoreName extends GroupName {
+  readonly id: number;
+}
+
+export interface WritePart extends ReadPart {
+  readonly offset: number;
+}
+
+/** See `Operations`. A result of `null` means that the transfer was interrupted, and must begin again. */
+export interface BackupOperations {
+  /** A page of names. It hides none from the caller, so a backup is never incomplete without an error. */
+  'read-names': [{ readonly after: number }, { readonly names: readonly GroupName[]; readonly next: number | null }];
+  'read-snapshot': [GroupName & SnapshotCursor, ReadPart | null];
+  /** Returns the ID; or `restored` if the group exists, and was restored from this snapshot. */
+  'begin-restore': [GroupName & { readonly snapshotId: string; readonly replace: boolean }, number | 'restored'];
+  /** For the last part, it returns once the replica has loaded the snapshot. */
+  'write-restore': [RestoreName & WritePart, 'written' | null];
+  'finish-restore': [RestoreName & { readonly replace: boolean; readonly force: boolean }, 'restored' | null];
+}
+
+export type ArgumentsOf<Name extends keyof BackupOperations> = BackupOperations[Name][0];
+export type ResultOf<Name extends keyof BackupOperations> = Promise<BackupOperations[Name][1]>;
+
+export const snapshotInfo: Schema<SnapshotInfo> = is.object({
+  id: is.string,
+  codecId: is.string,
+  lastLogId: is.logId,
+  lastTimeMs: is.number,
+  sizeBytes: is.counter,
+  checksum: is.counter,
+});
+
+/** The arguments of an operation are not JSON, so they contain bytes as they are. */
+const bytes = is.matching<Uint8Array>('bytes', types.isUint8Array);
+const name = { kind: is.string, key: is.string };
+
+const SCHEMAS: { readonly [Name in keyof BackupOperations]: Schema<ArgumentsOf<Name>> } = {
+  'read-names': is.object({ after: is.counter }),
+  'read-snapshot': is.object({ ...name, snapshotId: is.nullable(is.string), offset: is.counter }),
+  'begin-restore': is.object({ ...name, snapshotId: is.string, replace: is.boolean }),
+  'write-restore': is.object({ ...name, id: is.counter, snapshot: snapshotInfo, offset: is.counter, bytes }),
+  'finish-restore': is.object({ ...name, id: is.counter, replace: is.boolean, force: is.boolean }),
+};
+
+/** @throws ProtocolError */
+export function checkArguments<Name extends keyof BackupOperations>(
+  operation: Name,
+  given: unknown,
+): ArgumentsOf<Name> {
+  const { operation: _operation, ...args } = Object(given);
+  return is.validate(SCHEMAS[operation], args, operation);
+}

@@ -1,0 +1,176 @@
+/**
+ * Restores a group from a snapshot that a client sends, in steps that any host can serve:
+ *
+ * 1. The catalogue assigns an ID and hosts, but does not list the group, so no call or message can start a replica.
+ * 2. The first of these hosts, the seed, stores the snapshot and checks that its state machine can load it.
+ * 3. The catalogue lists the group. If it replaces another one, that is deleted first, and the request that removes it
+ *    also lists the new one, so a write cannot create an empty group in between.
+ * 4. The seed is elected, and sends its snapshot to the other replicas as to any that are behind.
+ *
+ * A restored group has no founders. The other replicas therefore have no membership, and cannot campaign or serve a
+ * call, until they have the data.
+ */
+
+import { ConsensusError, type NodeId } from 'zlayer-consensus';
+import { abortable, type Deadline, isTransient, withTimeout } from 'zlayer-consensus/internal';
+import {
+  decodeReply,
+  encodeRequest,
+  fromRemoteFailure,
+  type Replicas,
+  type Runtime,
+  type SharedLog,
+} from 'zlayer-consensus/internal/host';
+import type { Catalogue } from '../catalogue.ts';
+import { type GroupRecord, isLost, type RestoreRecord } from '../catalogue-state.ts';
+import type { Deletion } from '../deletion.ts';
+import { WAKE } from '../maintenance.ts';
+import { type GroupName, labelOf, nameText } from '../names.ts';
+import type { Router } from '../router.ts';
+import { type ArgumentsOf, type RestoreName, type ResultOf, TRANSFER_IDLE_MS } from './protocol.ts';
+import { Upload } from './upload.ts';
+
+export interface RestoresDeps {
+  readonly node: Runtime;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+  readonly deletion: Deletion;
+}
+
+export class Restores {
+  readonly #deps: RestoresDeps;
+  /** By group. One that has ended stays as long as its restore, so that a repeated call gets the same result. */
+  readonly #uploads = new Map<number, Upload>();
+
+  constructor(deps: RestoresDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws ConsensusError (`ALREADY_INITIALIZED`), and the errors of `Catalogue.create` */
+  async begin(
+    { snapshotId, replace, ...name }: ArgumentsOf<'begin-restore'>,
+    deadline: Deadline,
+  ): ResultOf<'begin-restore'> {
+    const { catalogue } = this.#deps;
+    await catalogue.sync(deadline);
+    const existing = catalogue.find(name);
+    if (existing === undefined || replace) {
+      return await catalogue.beginRestore(name, snapshotId, deadline);
+    }
+    if (existing.restored?.snapshotId !== snapshotId) {
+      throw existsError(name);
+    }
+    await this.#whenReplicated(existing, deadline);
+    return 'restored';
+  }
+
+  /** @throws NoSpaceError, CorruptionError, and the error of a state machine that cannot load the snapshot */
+  async write(args: ArgumentsOf<'write-restore'>, deadline: Deadline): ResultOf<'write-restore'> {
+    const { node, log, catalogue, replicas } = this.#deps;
+    await catalogue.sync(deadline);
+    await catalogue.whenKnown(args.id, false);
+    const restore = this.#find(args);
+    if (restore === undefined) {
+      return null;
+    }
+    if (restore.seed !== node.context.nodeId) {
+      return await this.#forward(restore.seed, args, deadline);
+    }
+    // This host has restarted since an earlier part.
+    if (!this.#uploads.has(args.id) && (args.offset > 0 || log.summary(args.id) !== null)) {
+      return null;
+    }
+    const upload = this.#uploads.get(args.id) ?? new Upload(node, replicas, restore.group, args);
+    this.#uploads.set(args.id, upload);
+    await abortable(upload.write(args), deadline.signal);
+    return 'written';
+  }
+
+  /** @throws IndeterminateError if the deletion of the replaced group has begun; the restore then completes with it */
+  async finish(
+    { replace, force, ...name }: ArgumentsOf<'finish-restore'>,
+    deadline: Deadline,
+  ): ResultOf<'finish-restore'> {
+    const { catalogue, deletion } = this.#deps;
+    const { id } = name;
+    await catalogue.sync(deadline);
+    if (this.#find(name) !== undefined) {
+      await catalogue.write({ type: 'finish-restore', id, replace }, deadline);
+    }
+    const replaced = catalogue.find(name);
+    if (replaced !== undefined && this.#find(name)?.replaces === replaced.id) {
+      await deletion.delete(replaced, deadline, force);
+    }
+    const record = catalogue.find(name);
+    if (record?.id === id) {
+      await this.#whenReplicated(record, deadline);
+      return 'restored';
+    }
+    if (record !== undefined && !replace) {
+      throw existsError(name);
+    }
+    return null;
+  }
+
+  /** Cancels the restores on this host, or on a lost one, whose client has failed. Their data is then erased. */
+  async cancelAbandoned(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { nodeId, clock } = node.context;
+    for (const [id, upload] of this.#uploads) {
+      if (!catalogue.state.restores.has(id)) {
+        this.#uploads.delete(id);
+        upload.abort();
+      }
+    }
+    for (const { group, seed, beganMs, replaces } of [...catalogue.state.restores.values()]) {
+      const isResponsible = seed === nodeId || isLost(catalogue.state, { host: seed, generation: group.id });
+      const idleMs = this.#uploads.get(group.id)?.idleMs ?? clock.wallMs() - beganMs;
+      if (isResponsible && replaces === null && idleMs >= TRANSFER_IDLE_MS) {
+        await catalogue.write({ type: 'cancel-restore', id: group.id });
+      }
+    }
+  }
+
+  /** `Replicas.close` waits for the uploads in progress. Call this directly before it. */
+  abortUploads(): void {
+    for (const upload of this.#uploads.values()) {
+      upload.abort();
+    }
+  }
+
+  /** Checks the name, because the `authorize` hook has seen only that. */
+  #find({ id, ...name }: RestoreName): RestoreRecord | undefined {
+    const restore = this.#deps.catalogue.state.restores.get(id);
+    return restore !== undefined && nameText(restore.group) === nameText(name) ? restore : undefined;
+  }
+
+  /** A leader can serve a read once it has committed an entry, which needs a majority that has the snapshot. */
+  async #whenReplicated(record: GroupRecord, deadline: Deadline): Promise<void> {
+    await this.#deps.router.maintain(record, WAKE, new Uint8Array(0), deadline);
+  }
+
+  async #forward(seed: NodeId, args: ArgumentsOf<'write-restore'>, deadline: Deadline): ResultOf<'write-restore'> {
+    const { network, shared, codec } = this.#deps.replicas;
+    const payload = codec.encodeRequest({ ...args, operation: 'write-restore' });
+    const request = encodeRequest('call', { payload }, deadline.rest.timeoutMs);
+    try {
+      const response = await withTimeout(shared.timers, deadline.rest, (signal) => network.call(seed, request, signal));
+      if (response.type === 'failed') {
+        throw fromRemoteFailure(response.error, { peerAddr: `host ${seed}`, mayHaveAppended: false });
+      }
+      return codec.decodeResponse(decodeReply('call', response.body).result.payload) === null ? null : 'written';
+    } catch (error) {
+      // The next attempt avoids a host that is down.
+      if (isTransient(error) && !network.seemsReachable(seed)) {
+        return null;
+      }
+      throw error;
+    }
+  }
+}
+
+function existsError(name: GroupName): ConsensusError {
+  return new ConsensusError('ALREADY_INITIALIZED', `${labelOf(name)} exists: replace it, or restore it to another key`);
+}

@@ -1,0 +1,73 @@
+/** Receives the snapshot from which this host creates the first replica of a restored group. */
+
+import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
+import { memberOf, type ReplicaSource, type Replicas, type Runtime } from 'zlayer-consensus/internal/host';
+import type { GroupRecord } from '../catalogue-state.ts';
+import { PART_BYTES, type WritePart } from './protocol.ts';
+
+type Writer = Parameters<ReplicaSource['fill']>[0];
+
+/** Passes parts, which arrive in separate calls, to one call of `Replicas.restore`. */
+export class Upload {
+  readonly #node: Runtime;
+  readonly #replicas: Replicas;
+  readonly #filled = Promise.withResolvers<void>();
+  readonly #restored: Promise<void>;
+  /** Resolves when the parts so far are written. After a failure, it rejects for good. */
+  #written: Promise<Writer>;
+  #callCount = 0;
+  #usedMs = 0;
+
+  constructor(node: Runtime, replicas: Replicas, { id, replicas: assigned }: GroupRecord, { snapshot }: WritePart) {
+    const opened = Promise.withResolvers<Writer>();
+    const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
+    const fill = (writer: Writer): Promise<void> => {
+      opened.resolve(writer);
+      return this.#filled.promise;
+    };
+    this.#node = node;
+    this.#replicas = replicas;
+    this.#written = opened.promise;
+    this.#restored = replicas.restore({ group: id, generation: id }, { ...snapshot, voters, fill });
+    // A failure goes to the caller of `write`. After `abort`, there is none.
+    this.#restored.catch(opened.reject);
+    this.#filled.promise.catch(() => undefined);
+  }
+
+  get idleMs(): number {
+    return this.#callCount > 0 ? 0 : this.#node.context.clock.nowMs() - this.#usedMs;
+  }
+
+  /** Ignores a part that has already been written. For the last one, it waits until the replica is complete. */
+  async write({ offset, bytes }: WritePart): Promise<void> {
+    const { nodeId, clock, config } = this.#node.context;
+    if (!this.#replicas.shared.hasDiskSpace()) {
+      throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
+    }
+    this.#written = this.#written.then(async (writer) => {
+      if (offset > writer.offsetBytes) {
+        throw new SnapshotError(`host ${nodeId} received the part at byte ${offset}, not at ${writer.offsetBytes}`);
+      }
+      if (offset + bytes.byteLength > writer.offsetBytes) {
+        await writer.write(bytes);
+      }
+      return writer;
+    });
+    this.#callCount += 1;
+    try {
+      await this.#written;
+      if (bytes.byteLength < PART_BYTES) {
+        this.#filled.resolve();
+        await this.#restored;
+      }
+    } finally {
+      this.#callCount -= 1;
+      this.#usedMs = clock.nowMs();
+    }
+  }
+
+  /** Does nothing after the last part. */
+  abort(): void {
+    this.#filled.reject(new SnapshotError('the restore was abandoned'));
+  }
+}

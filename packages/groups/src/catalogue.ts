@@ -1,0 +1,345 @@
+/** A host's access to the catalogue: reads its local copy, and writes through its node. */
+
+import {
+  BusyError,
+  ConsensusError,
+  type ConsensusNode,
+  IdentityError,
+  type LogIndex,
+  MembershipError,
+  type NodeId,
+  TimeoutError,
+} from 'zlayer-consensus';
+import { Deadline, fixedPause, isTransient, retry } from 'zlayer-consensus/internal';
+import { type Runtime, waitUntil } from 'zlayer-consensus/internal/host';
+import {
+  type CatalogueRequest,
+  type CatalogueResponse,
+  type CatalogueState,
+  type GroupRecord,
+  type HostInfo,
+  isLost,
+  isRemoved,
+  type ReplicaRecord,
+} from './catalogue-state.ts';
+import { type GroupName, KIND_PATTERN, labelOf, nameText } from './names.ts';
+import { type Candidate, place } from './placement.ts';
+
+export interface CatalogueDeps {
+  readonly node: ConsensusNode<CatalogueRequest, CatalogueResponse>;
+  readonly state: () => CatalogueState;
+  readonly own: HostInfo;
+  readonly replicationFactor: number | undefined;
+  readonly maxGroups: number;
+  readonly seemsReachable: (host: NodeId) => boolean;
+}
+
+const DEFAULT_REPLICATION_FACTOR = 3;
+
+export class Catalogue {
+  readonly #deps: CatalogueDeps;
+  readonly #runtime: Runtime;
+  #isRegistered = false;
+
+  constructor(deps: CatalogueDeps) {
+    this.#deps = deps;
+    this.#runtime = deps.node.raft.runtime;
+  }
+
+  /** The local copy, which may be stale. Do not keep it across an `await`. */
+  get state(): CatalogueState {
+    return this.#deps.state();
+  }
+
+  /** True once this process has applied its own registration. Its copy is then newer than any that it had before. */
+  get isRegistered(): boolean {
+    return this.#isRegistered;
+  }
+
+  /** True if the local copy lists this host with its stores. */
+  get hasOwnRecord(): boolean {
+    const { id, storeId, instanceId } = this.#deps.own;
+    const record = this.state.hosts.get(id);
+    return record?.storeId === storeId && record.instanceId === instanceId;
+  }
+
+  /** The number of replicas that a group should have. */
+  get replicationFactor(): number {
+    const memberCount = this.#runtime.status.membership.membership.nodes.size;
+    return this.#deps.replicationFactor ?? Math.max(1, Math.min(DEFAULT_REPLICATION_FACTOR, memberCount));
+  }
+
+  find(name: GroupName): GroupRecord | undefined {
+    const { ids, groups } = this.state;
+    const id = ids.get(nameText(name));
+    return id === undefined ? undefined : groups.get(id);
+  }
+
+  /** True if any host has the kind, or the group exists. The name may have any shape. */
+  knowsKindOf({ kind, key }: GroupName): boolean {
+    const isNamed = typeof kind === 'string' && typeof key === 'string' && KIND_PATTERN.test(kind);
+    const hasKind = ({ kinds }: HostInfo): boolean => kinds.includes(kind);
+    return isNamed && (this.find({ kind, key }) !== undefined || [...this.state.hosts.values()].some(hasKind));
+  }
+
+  /** Returns the replica of a group that belongs in this host's store. */
+  ownReplica({ replicas }: GroupRecord): ReplicaRecord | undefined {
+    const replica = replicas.find(({ host }) => host === this.#deps.own.id);
+    return replica !== undefined && this.hasOwnRecord && !isLost(this.state, replica) ? replica : undefined;
+  }
+
+  /** True if the host that the catalogue records under this ID is in the cluster's membership. */
+  isMember(host: NodeId): boolean {
+    const member = this.#runtime.status.membership.membership.nodes.get(host);
+    return member !== undefined && member.instanceId === this.state.hosts.get(host)?.instanceId;
+  }
+
+  /**
+   * False if starting a listed replica could destroy data or bring it back empty. That happens only after a recovery of
+   * the catalogue, which may list a replica that was since erased, and lack the one that is stored.
+   * @param stored - The generation of the group's replica in this host's store, if there is one.
+   */
+  mayStart(group: number, generation: LogIndex, stored: LogIndex | null): boolean {
+    const { state } = this;
+    if (stored === generation) {
+      return true;
+    }
+    const mayReplace = stored === null || isRemoved(state, group, { host: this.#deps.own.id, generation: stored });
+    return mayReplace && generation > (state.gaps.at(-1)?.before ?? 0);
+  }
+
+  /** Returns the addresses of the hosts that have a replica of the group. */
+  addressesOf({ replicas }: GroupRecord): string[] {
+    const { status, movedMembers } = this.#runtime;
+    return replicas.flatMap((replica) => {
+      const member = status.membership.membership.nodes.get(replica.host);
+      return member === undefined || isLost(this.state, replica) ? [] : movedMembers.locate(replica.host, member).addr;
+    });
+  }
+
+  /**
+   * Returns the hosts whose lack of disk space leaves a group without a quorum for writes, as a leader would if it had the
+   * reports of its replicas. Returns none while the catalogue has no leader to record that they have space again.
+   */
+  hostsBlockingWrites(group: number): NodeId[] {
+    const { groups, hosts } = this.state;
+    const replicas = groups.get(group)?.replicas ?? [];
+    if (this.#runtime.group.core.leaderId === null || replicas.every(({ host }) => hosts.get(host)?.hasSpace)) {
+      return [];
+    }
+    const up = replicas.filter(({ host }) => hosts.get(host)?.isDown === false);
+    const full = up.filter(({ host }) => hosts.get(host)?.hasSpace === false).map(({ host }) => host);
+    const isQuorum = (count: number): boolean => 2 * count > replicas.length;
+    return isQuorum(up.length) && !isQuorum(up.length - full.length) ? full.sort((a, b) => a - b) : [];
+  }
+
+  /** Resolves when the local copy has every change that was complete at the time of the call. */
+  async sync(deadline: Deadline): Promise<void> {
+    await this.#deps.node.ensureLinearizable(deadline.rest);
+  }
+
+  /**
+   * Waits until the local copy can decide whether a replica belongs on this host.
+   * @param isStored - False if the replica would be created. The copy may have lost its latest changes in a restart, and
+   * list a replica that this host has already erased. It must therefore include the registration.
+   * @throws TimeoutError
+   */
+  async whenKnown(generation: LogIndex, isStored: boolean): Promise<void> {
+    const timeoutMs = this.#runtime.context.config.electionTimeoutMinMs;
+    const isKnown = (): boolean => this.state.index >= generation && (isStored || this.#isRegistered);
+    if (!isKnown() && !(await waitUntil(this.#runtime, isKnown, { timeoutMs }))) {
+      throw new TimeoutError(`updating the catalogue on host ${this.#deps.own.id}`, timeoutMs);
+    }
+  }
+
+  /** Writes a request and applies it here. It is repeated while its outcome is unknown. */
+  write(request: CatalogueRequest, deadline: Deadline = this.newDeadline()): Promise<CatalogueResponse> {
+    const { timers, config } = this.#runtime.context;
+    const policy = fixedPause(timers, config.heartbeatIntervalMs);
+    return retry(deadline, policy, () => this.#deps.node.propose(request, deadline.rest));
+  }
+
+  /** Returns the time limit for one step of a background task. */
+  newDeadline(): Deadline {
+    const { clock, config } = this.#runtime.context;
+    return new Deadline(clock, {}, config.proposeTimeoutMs);
+  }
+
+  /**
+   * Starts or ends the draining of a host.
+   * @throws MembershipError if there is no such host, or too few others could take its replicas
+   */
+  async setDraining(host: NodeId, isDraining: boolean, deadline: Deadline): Promise<void> {
+    await this.sync(deadline);
+    if (isDraining) {
+      this.#checkDrain(host);
+    }
+    if ((await this.write({ type: 'drain', host, isDraining }, deadline)) !== 'done') {
+      throw new MembershipError(`there is no host ${host}; the hosts are ${[...this.state.hosts.keys()].join(', ')}`);
+    }
+  }
+
+  /** @throws TimeoutError, or MembershipError if the draining has been ended */
+  async whenDrained(host: NodeId, deadline: Deadline): Promise<void> {
+    const hasEnded = (): boolean => !this.state.replicaCounts.has(host) || !this.state.hosts.get(host)?.isDraining;
+    const isInTime = await waitUntil(this.#runtime, hasEnded, deadline.rest);
+    const count = this.state.replicaCounts.get(host);
+    if (count !== undefined) {
+      throw isInTime
+        ? new MembershipError(`host ${host} is no longer being drained, and has ${count} replicas`)
+        : new TimeoutError(`draining host ${host}`, deadline.timeoutMs, `it continues with ${count} replicas`);
+    }
+  }
+
+  /**
+   * @throws IdentityError if the host has kept its copy of the catalogue, but not the groups that it lists, or if the
+   * catalogue was recovered in a way that would reuse the IDs of groups
+   */
+  checkStore(): void {
+    const { clusterId } = this.state;
+    if (clusterId !== null && this.#clusterId !== null && clusterId !== this.#clusterId) {
+      const problem =
+        'the catalogue was recovered with `--bump-index 0`, so new groups would get the IDs of existing ones';
+      throw new IdentityError(`${problem}: repeat the recovery without that option`, 'data-lost');
+    }
+    const { id, instanceId, storeId } = this.#deps.own;
+    const record = this.state.hosts.get(id);
+    if (record?.instanceId === instanceId && record.storeId !== storeId) {
+      const problem = `host ${id} stored its groups in the log ${record.storeId}, but found the log ${storeId}`;
+      const remedy = 'put the subdirectory `groups` back, or empty the data directory and start with `join: true`';
+      throw new IdentityError(`${problem}: ${remedy}`, 'data-lost');
+    }
+  }
+
+  /** Records this host with its store, zone and kinds. Retries until that succeeds or the node stops. */
+  async register(): Promise<void> {
+    const { own } = this.#deps;
+    while (!this.#isRegistered) {
+      this.checkStore();
+      const replaces = this.state.hosts.get(own.id)?.since ?? null;
+      try {
+        this.#isRegistered =
+          (await this.write({ type: 'register', host: own, replaces, clusterId: this.#clusterId })) === 'done';
+      } catch (error) {
+        if (!isTransient(error)) {
+          throw error;
+        }
+      }
+    }
+    this.#runtime.context.waiters.onChange();
+  }
+
+  /** Records this host again if it was removed from the cluster and added back while it was running. */
+  async registerIfForgotten(): Promise<void> {
+    const { own } = this.#deps;
+    const member = this.#runtime.status.membership.membership.nodes.get(own.id);
+    if (this.#isRegistered && !this.state.hosts.has(own.id) && member?.instanceId === own.instanceId) {
+      await this.write({ type: 'register', host: own, replaces: null, clusterId: this.#clusterId });
+    }
+  }
+
+  /**
+   * Returns the group of this name, and creates it if the local copy has none. Concurrent calls get the same group.
+   * @throws BusyError (`maxGroups`), or MembershipError if too few hosts have the kind
+   * @throws TimeoutError if the catalogue has no quorum. An empty group may still be created.
+   */
+  async create({ kind, key }: GroupName, deadline: Deadline): Promise<GroupRecord> {
+    const { maxGroups } = this.#deps;
+    for (let record = this.find({ kind, key }); ; record = this.find({ kind, key })) {
+      if (record !== undefined) {
+        return record;
+      }
+      const hosts = await this.#place({ kind, key }, deadline);
+      const response = await this.write({ type: 'create', kind, key, hosts, maxGroups }, deadline).catch((error) => {
+        // The caller's own request has not been sent, so its outcome is known.
+        deadline.signal?.throwIfAborted();
+        const isUnknown = ConsensusError.is(error) && error.code === 'INDETERMINATE';
+        const action = `creating ${labelOf({ kind, key })}`;
+        throw isUnknown ? new TimeoutError(action, deadline.timeoutMs, 'nothing was written to it') : error;
+      });
+      if (response === 'full') {
+        throw fullError(maxGroups);
+      }
+    }
+  }
+
+  /**
+   * Assigns an ID and hosts to a group that is to be restored, and returns the ID.
+   * @throws the errors of `create`
+   */
+  async beginRestore({ kind, key }: GroupName, snapshotId: string, deadline: Deadline): Promise<number> {
+    const { maxGroups } = this.#deps;
+    for (;;) {
+      const hosts = await this.#place({ kind, key }, deadline);
+      const response = await this.write({ type: 'begin-restore', kind, key, hosts, maxGroups, snapshotId }, deadline);
+      if (response === 'full') {
+        throw fullError(maxGroups);
+      }
+      const restore = [...this.state.restores.values()].findLast(
+        (each) => each.snapshotId === snapshotId && each.group.kind === kind && each.group.key === key,
+      );
+      if (response === 'done' && restore !== undefined) {
+        return restore.group.id;
+      }
+    }
+  }
+
+  /** Returns the hosts that may take a replica of this kind. */
+  candidates(kind: string): Candidate[] {
+    const { hosts, replicaCounts } = this.state;
+    return [...hosts.values()]
+      .filter(({ id, kinds, isDraining }) => this.isMember(id) && !isDraining && kinds.includes(kind))
+      .map(({ id, zone, isDown, hasSpace }) => ({
+        id,
+        zone,
+        hasSpace,
+        replicaCount: replicaCounts.get(id) ?? 0,
+        seemsReachable: !isDown && this.#deps.seemsReachable(id),
+      }));
+  }
+
+  get #clusterId(): string | null {
+    return this.#runtime.context.identity.local.clusterId;
+  }
+
+  #checkDrain(host: NodeId): void {
+    const kinds = new Set<string>();
+    for (const { kind, replicas } of this.state.groups.values()) {
+      if (replicas.some((replica) => replica.host === host)) {
+        kinds.add(kind);
+      }
+    }
+    for (const kind of kinds) {
+      const count = this.candidates(kind).filter(({ id }) => id !== host).length;
+      if (count < this.replicationFactor) {
+        const problem = `groups of the kind '${kind}' need ${this.replicationFactor} hosts, and ${count} would be left`;
+        throw new MembershipError(`cannot drain host ${host}: ${problem}; add a host first`);
+      }
+    }
+  }
+
+  async #place(name: GroupName, deadline: Deadline): Promise<NodeId[]> {
+    const runtime = this.#runtime;
+    const hasEnough = (): boolean => this.candidates(name.kind).length >= this.replicationFactor;
+    if (!hasEnough()) {
+      // In a new cluster, the other hosts are about to register.
+      const { nodes } = runtime.status.membership.membership;
+      const haveAllRegistered = (): boolean => [...nodes.keys()].every((id) => this.state.hosts.has(id));
+      await this.sync(deadline);
+      await waitUntil(runtime, () => hasEnough() || haveAllRegistered(), deadline.rest);
+    }
+    const candidates = this.candidates(name.kind);
+    if (!hasEnough()) {
+      const hosts = candidates.map(({ id }) => id).join(', ') || 'none';
+      const problem = `it needs ${this.replicationFactor} hosts with the kind '${name.kind}', and these have it: ${hosts}`;
+      throw new MembershipError(
+        `cannot create ${labelOf(name)}: ${problem}; add the kind to the others, add hosts, or end a drain`,
+      );
+    }
+    return place(candidates, this.replicationFactor, runtime.context.random);
+  }
+}
+
+function fullError(maxGroups: number): BusyError {
+  return new BusyError('maxGroups', `the cluster has ${maxGroups} groups (maxGroups); delete some, or raise it`);
+}

@@ -1,0 +1,153 @@
+/** The handle through which the application on a host calls a group. */
+
+import {
+  type CallOptions,
+  ConsensusError,
+  type DeepReadonly,
+  InvalidRequestError,
+  type JsonValue,
+  PayloadTooLargeError,
+  type ReadOptions,
+} from 'zlayer-consensus';
+import { Deadline, type OptionRules, wrapPlain } from 'zlayer-consensus/internal';
+import {
+  CALL_OPTIONS,
+  decodeReply,
+  encodeRequest,
+  type Replica,
+  type Runtime,
+  remoteCalls,
+  thrownOf,
+} from 'zlayer-consensus/internal/host';
+import type { Codec } from 'zlayer-consensus/ports';
+import type { Kind } from './kinds.ts';
+import type { GroupName } from './names.ts';
+import type { Access, Router } from './router.ts';
+
+/** What every group offers on a host, whatever its kind. */
+export interface GroupReader<View> extends GroupName {
+  /**
+   * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so this
+   * works only where a replica is. Named queries work everywhere.
+   * @throws `NO_GROUP` if the group does not exist
+   * @throws NoReplicaError (`NO_REPLICA`), with the addresses of the replicas, if this host has none
+   */
+  read<T>(query: (view: DeepReadonly<View>) => T, options?: ReadOptions): Promise<T>;
+}
+
+/** The typed calls of a kind: `propose` and `query` for a `memoryKind`, `commands` and `queries` for an application. */
+export type CallsOf<Of extends Kind> = NonNullable<Of['calls']>;
+
+/** The result of `host.group`. */
+export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> & CallsOf<Of>;
+
+export interface GroupHandleDeps {
+  readonly node: Runtime;
+  readonly router: Router;
+  readonly codec: Codec<unknown, unknown>;
+}
+
+/** @internal */
+export const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
+
+/** Holds only the name, so it stays valid when its group hibernates, moves or is deleted. @internal */
+export class GroupHandle implements GroupReader<unknown> {
+  readonly kind: string;
+  readonly key: string;
+  readonly #deps: GroupHandleDeps;
+
+  constructor({ kind, key }: GroupName, deps: GroupHandleDeps) {
+    this.kind = kind;
+    this.key = key;
+    this.#deps = deps;
+  }
+
+  get commands(): unknown {
+    return Reflect.get(remoteCalls(this), 'commands');
+  }
+
+  get queries(): unknown {
+    return Reflect.get(remoteCalls(this), 'queries');
+  }
+
+  async propose(request: unknown, options: CallOptions = {}): Promise<unknown> {
+    const { node, router, codec } = this.#deps;
+    const { clock, config } = node.context;
+    const deadline = new Deadline(clock, options, config.proposeTimeoutMs);
+    // Encoded at once, because the caller may modify the request, and an invalid one must not create the group.
+    const bytes = codec.encodeRequest(request);
+    if (bytes.byteLength > config.maxRequestBytes) {
+      throw new PayloadTooLargeError(bytes.byteLength, config.maxRequestBytes);
+    }
+    return await router.route(
+      {
+        name: this,
+        access: 'write',
+        local: async (replica, limit) => {
+          const { prepareRequest } = replica.runtime.context.hooks;
+          const decoded = codec.decodeRequest(bytes);
+          return await replica.node.propose(prepareRequest ? await prepareRequest(decoded) : decoded, limit);
+        },
+        remote: {
+          request: () => encodeRequest('propose', { payload: wrapPlain(bytes) }, 0),
+          decode: (response) => codec.decodeResponse(decodeReply('propose', response).result.payload),
+        },
+      },
+      deadline,
+    );
+  }
+
+  async query(query: unknown, options: ReadOptions = {}): Promise<unknown> {
+    const { router, codec } = this.#deps;
+    const deadline = this.#readDeadline(options);
+    const { consistency = 'linearizable', maxAgeMs } = options;
+    const payload = codec.encodeRequest(query);
+    // Errors of the application look the same as they would from another host.
+    const asRemote = (error: unknown): never => {
+      const isOwn = ConsensusError.is(error) || deadline.signal?.aborted === true;
+      throw isOwn ? error : new InvalidRequestError(thrownOf(error));
+    };
+    return await router.route(
+      {
+        name: this,
+        access: accessOf(options),
+        local: (replica, limit) =>
+          unlessSealed(replica, replica.node.query(codec.decodeRequest(payload), { ...options, ...limit })).catch(
+            asRemote,
+          ),
+        remote: {
+          // Safe: a consistency level is plain data.
+          request: () => encodeRequest('query', { payload, consistency: consistency as JsonValue, maxAgeMs }, 0),
+          decode: (response) => codec.decodeResponse(decodeReply('query', response).result.payload),
+        },
+      },
+      deadline,
+    );
+  }
+
+  async read<T>(query: (view: unknown) => T, options: ReadOptions = {}): Promise<T> {
+    return await this.#deps.router.route(
+      {
+        name: this,
+        access: accessOf(options),
+        local: (replica, limit) => unlessSealed(replica, replica.node.read(query, { ...options, ...limit })),
+      },
+      this.#readDeadline(options),
+    );
+  }
+
+  #readDeadline(options: ReadOptions): Deadline {
+    const { clock, config } = this.#deps.node.context;
+    return new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
+  }
+}
+
+/** @internal */
+export function accessOf({ consistency, maxAgeMs }: { consistency?: unknown; maxAgeMs?: unknown }): Access {
+  return consistency === 'stale' && maxAgeMs === undefined ? 'stale-read' : 'read';
+}
+
+/** A read that has seen the seal may have begun after the deletion was acknowledged, so its outcome is discarded. */
+function unlessSealed<T>(replica: Replica, reading: Promise<T>): Promise<T> {
+  return reading.finally(() => replica.assertNotSealed());
+}

@@ -1,0 +1,180 @@
+/** Constructs the components of a host around its node and its shared log. */
+
+import { rm } from 'node:fs/promises';
+import type { ConsensusNode } from 'zlayer-consensus';
+import { ApplyGuard, describeValue } from 'zlayer-consensus/internal';
+import { type ReplicaDirectory, Replicas, type SharedLog } from 'zlayer-consensus/internal/host';
+import { Restores } from './backup/restores.ts';
+import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
+import { Catalogue } from './catalogue.ts';
+import type { CatalogueRequest, CatalogueResponse, CatalogueState } from './catalogue-state.ts';
+import { Deletion, SEAL, seal } from './deletion.ts';
+import { FileScrub } from './file-scrub.ts';
+import type { Kinds } from './kinds.ts';
+import { directoryOf, type LocalReplicaDeps, replicaContext } from './local-replica.ts';
+import { MOVE, moveReplicas, WAKE, wake } from './maintenance.ts';
+import { Monitor } from './monitor.ts';
+import { Mover } from './mover.ts';
+import { checkKey, type GroupName, labelOf } from './names.ts';
+import { Repair } from './repair.ts';
+import { Router } from './router.ts';
+import { Scrub } from './scrub.ts';
+
+/** The options of a host that a node does not have. */
+export interface HostSettings<Of extends Kinds = Kinds> {
+  /** The state machines of the groups, by the name of their kind. Every host should have the same kinds. */
+  readonly kinds: Of;
+  /** The number of replicas of each group. It should be the same on all hosts. Default: 3, or all hosts if fewer. */
+  readonly replicationFactor?: number | undefined;
+  /** The failure domain of this host, such as an availability zone. Replicas are spread over zones. Default: none. */
+  readonly zone?: string | undefined;
+  /** A group hibernates when it has had no call for this long, in ms. Default 10,000. */
+  readonly hibernateAfterMs?: number | undefined;
+  /** The number of groups in the cluster at which creating another fails with `BUSY`. Default 1,000,000. */
+  readonly maxGroups?: number | undefined;
+  /**
+   * The number of awake replicas on this host at which a call for another group waits, and fails with `BUSY` at its
+   * deadline. Above three quarters of it, groups hibernate as soon as they are idle. Default 2,000.
+   */
+  readonly maxAwakeGroups?: number | undefined;
+  /** The time over which this host verifies all its replicas once, in ms. Default: one day. */
+  readonly scrubIntervalMs?: number | undefined;
+}
+
+export interface HostDeps {
+  /** The host's own node, which runs the catalogue. */
+  readonly node: ConsensusNode<CatalogueRequest, CatalogueResponse>;
+  readonly state: () => CatalogueState;
+  readonly log: SharedLog;
+  readonly settings: HostSettings;
+  /** Holds a directory for each replica that stores files of its own. */
+  readonly stateDirectory: string | undefined;
+}
+
+export interface HostParts extends HostDeps {
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+  readonly deletion: Deletion;
+  readonly mover: Mover;
+  readonly snapshotSource: SnapshotSource;
+  readonly restores: Restores;
+  readonly monitor: Monitor;
+  readonly repair: Repair;
+  readonly scrub: Scrub;
+  readonly fileScrub: FileScrub;
+  /** @throws TypeError for an unknown kind, and the errors of `checkKey` */
+  readonly checkName: (name: GroupName) => void;
+  /** Also accepts a kind that only other hosts have, and any existing group: a client may have reached any host. */
+  readonly checkClientName: (name: GroupName) => void;
+}
+
+export function createHostParts(deps: HostDeps): HostParts {
+  const { node, state, log, settings } = deps;
+  const { kinds, zone = null, replicationFactor, scrubIntervalMs = 86_400_000 } = settings;
+  const { hibernateAfterMs = 10_000, maxGroups = 1_000_000, maxAwakeGroups = 2000 } = settings;
+  const { runtime } = node.raft;
+  const { instanceId } = runtime.context.identity.local;
+  const catalogue = new Catalogue({
+    node,
+    state,
+    own: { id: node.nodeId, instanceId, storeId: log.instanceId, zone, kinds: Object.keys(kinds) },
+    replicationFactor,
+    maxGroups,
+    seemsReachable: (host) => replicas.network.seemsReachable(host),
+  });
+  const directory = createDirectory(deps, catalogue, () => ({ ...deps, catalogue, replicas, router }));
+  const limits = { hibernateAfterMs, maxAwakeGroups };
+  const replicas: Replicas = new Replicas({
+    node: runtime,
+    log,
+    directory,
+    ...limits,
+    onStopped: (id) => repair.add(id),
+  });
+  const snapshotSource = new SnapshotSource(runtime.context.clock);
+  const maintenance = new Map([
+    [READ_SNAPSHOT, snapshotSource.serve],
+    [SEAL, seal],
+    [WAKE, wake],
+    [MOVE, moveReplicas],
+  ]);
+  const router: Router = new Router({ node: runtime, catalogue, replicas, maintenance });
+  const mover = new Mover({ node: runtime, catalogue, router });
+  const deletion = new Deletion({ node: runtime, log, catalogue, replicas, router });
+  const restores = new Restores({ node: runtime, log, catalogue, replicas, router, deletion });
+  const repair: Repair = new Repair({ node: runtime, log, catalogue, replicas, router });
+  const fileScrub = new FileScrub({ ...deps, catalogue, replicas, router, kinds });
+  const scrub = new Scrub({ node: runtime, log, catalogue, files: fileScrub, intervalMs: scrubIntervalMs });
+  const monitor = new Monitor({ ...deps, node: runtime, catalogue, replicas, repair });
+  const checkName = (name: GroupName): void => checkNameOn(deps, name);
+  const checkClientName = (name: GroupName): void =>
+    catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
+  const background = { deletion, mover, repair, scrub, fileScrub };
+  return {
+    ...deps,
+    ...background,
+    catalogue,
+    replicas,
+    router,
+    monitor,
+    snapshotSource,
+    restores,
+    checkName,
+    checkClientName,
+  };
+}
+
+function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: GroupName): void {
+  if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) {
+    const known = Object.keys(kinds).join(', ');
+    throw new TypeError(`host ${node.nodeId} has no kind ${describeValue(kind).slice(0, 100)}; its kinds are ${known}`);
+  }
+  checkKey(key);
+}
+
+function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
+  const { node, log, settings } = deps;
+  const { nodeId, clock, logger } = node.raft.runtime.context;
+  const guard = new ApplyGuard({
+    mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
+    clock,
+    onViolation: (error) => logger.warn({ nodeId, error }, error.message),
+  });
+  return {
+    whenKnown: (generation, isStored) => catalogue.whenKnown(generation, isStored),
+    describe({ group: id, generation }, isBeingRestored) {
+      const record = isBeingRestored ? catalogue.state.restores.get(id)?.group : catalogue.state.groups.get(id);
+      const own = record && catalogue.ownReplica(record);
+      const stored = log.summary(id);
+      const mayStart = catalogue.mayStart(id, generation, stored && Number(stored.instanceId));
+      if (record === undefined || own?.generation !== generation || !mayStart) {
+        return null;
+      }
+      const { kind } = record;
+      return {
+        label: labelOf(record),
+        founders: generation === id && record.founders.length > 0 ? record.founders : null,
+        rank: record.replicas.indexOf(own),
+        replicaCount: record.replicas.length,
+        instantiate() {
+          const definition = Object.hasOwn(settings.kinds, kind) ? settings.kinds[kind] : undefined;
+          if (definition === undefined) {
+            throw new Error(`this host does not have the kind '${kind}'; add it to the option kinds`);
+          }
+          const { timers } = parts().replicas.shared;
+          return definition.instantiate(
+            { guard, clock, timers },
+            replicaContext(parts(), record, { group: id, generation }),
+          );
+        },
+      };
+    },
+    async eraseState(id) {
+      const directory = directoryOf(deps, id);
+      if (directory !== undefined) {
+        await rm(directory, { recursive: true, force: true });
+      }
+    },
+  };
+}

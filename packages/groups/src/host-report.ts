@@ -1,0 +1,176 @@
+/** Measures the replicas on this host, for the cluster's status and for the metrics. */
+
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { sleep } from 'zlayer-consensus/internal';
+import {
+  type GroupMetrics,
+  schema as is,
+  type Replicas,
+  type Runtime,
+  type Schema,
+  type SharedLog,
+} from 'zlayer-consensus/internal/host';
+import type { Catalogue } from './catalogue.ts';
+import type { Repair } from './repair.ts';
+import { CachedScan, inSteps, top } from './scan.ts';
+import type { HostLoad } from './status.ts';
+import { findUnhealthyGroups } from './unhealthy-groups.ts';
+
+/** The remote method by which a host fetches the report of another. */
+export const HOST_REPORT = 'host-report';
+
+export interface MonitorDeps {
+  readonly node: Runtime;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly repair: Repair;
+  readonly stateDirectory: string | undefined;
+}
+
+/** A group's ID, and its size or rate. */
+export interface Measured {
+  readonly id: number;
+  readonly value: number;
+}
+
+export interface HostReport {
+  readonly load: HostLoad;
+  readonly largest: readonly Measured[];
+  readonly busiest: readonly Measured[];
+  readonly failed: readonly { readonly id: number; readonly message: string }[];
+  /** The number of groups in `Repair.unrepaired`, and some of them. */
+  readonly unrepaired: { readonly count: number; readonly ids: readonly number[] };
+}
+
+const measured = is.array(is.object<Measured>({ id: is.counter, value: is.number }));
+
+export const hostReport: Schema<HostReport> = is.object<HostReport>({
+  load: is.object<HostLoad>({
+    awakeCount: is.counter,
+    leaderCount: is.counter,
+    failedCount: is.counter,
+    callsPerSecond: is.number,
+    bytes: is.nullable(is.counter),
+  }),
+  largest: measured,
+  busiest: measured,
+  failed: is.array(is.object({ id: is.counter, message: is.string })),
+  unrepaired: is.object({ count: is.counter, ids: is.array(is.counter) }),
+});
+
+/** More than a status shows, because the calls to a group may be spread over its replicas. */
+const REPORTED_GROUPS_MAX = 30;
+const MESSAGE_LENGTH_MAX = 1000;
+
+/** If measuring takes longer, a report has the previous result, so that the host does not seem unreachable. */
+const SIZES_WAIT_MS = 1000;
+
+interface Sizes {
+  readonly bytes: number;
+  readonly largest: readonly Measured[];
+}
+
+/** It does nothing until a report or the metrics are requested. */
+export class HostReporter {
+  readonly #deps: MonitorDeps;
+  readonly #sizes: CachedScan<Sizes>;
+  readonly #underReplicatedCount: CachedScan<number>;
+
+  constructor(deps: MonitorDeps) {
+    this.#deps = deps;
+    this.#sizes = new CachedScan(deps.node, 'measure the size of the replicas', () => this.#measure());
+    this.#underReplicatedCount = new CachedScan(deps.node, 'count the under-replicated groups', () => this.#count());
+  }
+
+  async report(): Promise<HostReport> {
+    const { replicas, repair } = this.#deps;
+    const waiting = new AbortController();
+    await Promise.race([this.#sizes.refresh(), sleep(this.#deps.node.context.timers, SIZES_WAIT_MS, waiting.signal)]);
+    waiting.abort();
+    const rates = [...replicas.awake].map(([id, replica]) => ({ id, value: replica.callsPerSecond }));
+    const callsPerSecond = rates.reduce((sum, { value }) => sum + value, 0);
+    const unrepaired = repair.unrepaired();
+    return {
+      load: { ...this.#countReplicas(), callsPerSecond, bytes: this.#sizes.value?.bytes ?? null },
+      largest: this.#sizes.value?.largest ?? [],
+      busiest: topGroups(rates.filter(({ value }) => value > 0)),
+      failed: [...replicas.failures]
+        .slice(0, REPORTED_GROUPS_MAX)
+        .map(([id, { error }]) => ({ id, message: error.message.slice(0, MESSAGE_LENGTH_MAX) })),
+      unrepaired: { count: unrepaired.length, ids: unrepaired.slice(0, REPORTED_GROUPS_MAX) },
+    };
+  }
+
+  /** A scrape cannot wait, so it gets the results of the scans that the previous one has started. */
+  metrics(): GroupMetrics {
+    const { node, catalogue, replicas } = this.#deps;
+    const { groups, replicaCounts, moves } = catalogue.state;
+    void this.#sizes.refresh();
+    void this.#underReplicatedCount.refresh();
+    return {
+      ...this.#countReplicas(),
+      ...replicas.utilization,
+      groupCount: groups.size,
+      replicaCount: replicaCounts.get(node.context.nodeId) ?? 0,
+      underReplicatedCount: this.#underReplicatedCount.value,
+      moveCount: moves.size,
+      bytes: this.#sizes.value?.bytes ?? null,
+    };
+  }
+
+  #countReplicas(): Pick<HostLoad, 'awakeCount' | 'leaderCount' | 'failedCount'> {
+    const { awake, failures } = this.#deps.replicas;
+    const leaderCount = [...awake.values()].filter(({ runtime }) => runtime.group.core.isLeader).length;
+    return { awakeCount: awake.size, leaderCount, failedCount: failures.size };
+  }
+
+  /** Asks no other host: it relies on what the catalogue's leader has recorded about them. */
+  async #count(): Promise<number> {
+    const { node, catalogue, replicas, repair } = this.#deps;
+    const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
+    const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
+    hosts.set(node.context.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
+    const findings = { hosts, unrepaired: new Set(repair.unrepaired()) };
+    return (await findUnhealthyGroups(catalogue, findings, node.context.timers, () => false)).underReplicatedCount;
+  }
+
+  async #measure(): Promise<Sizes> {
+    const { log, stateDirectory } = this.#deps;
+    const withFiles = new Set(stateDirectory === undefined ? [] : await readdir(stateDirectory).catch(ifMissing([])));
+    let bytes = 0;
+    let largest: Measured[] = [];
+    for await (const ids of inSteps(log.groups(), this.#deps.node.context.timers)) {
+      for (const id of ids) {
+        const hasFiles = stateDirectory !== undefined && withFiles.has(String(id));
+        const fileBytes = hasFiles ? await directoryBytes(join(stateDirectory, String(id))) : 0;
+        const value = fileBytes + (log.summary(id)?.bytes ?? 0);
+        bytes += value;
+        largest.push({ id, value });
+      }
+      largest = topGroups(largest);
+    }
+    return { bytes, largest };
+  }
+}
+
+function topGroups(groups: readonly Measured[]): Measured[] {
+  return top(groups, REPORTED_GROUPS_MAX, ({ value }) => value);
+}
+
+async function directoryBytes(directory: string): Promise<number> {
+  const names = await readdir(directory, { recursive: true }).catch(ifMissing([]));
+  const files = await Promise.all(names.map((name) => stat(join(directory, name)).catch(ifMissing(null))));
+  return files.reduce((sum, file) => sum + (file?.isFile() === true ? file.size : 0), 0);
+}
+
+/** A replica may remove its files, or be erased, while it is being measured. */
+function ifMissing<T>(fallback: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (error.code !== 'ENOENT') {
+      throw error;
+    }
+    return fallback;
+  };
+}

@@ -1,0 +1,117 @@
+/** Lists the groups of the catalogue in pages, and decides whose names a caller may see. */
+
+import { type CallOptions, ConsensusError, type NodeId } from 'zlayer-consensus';
+import {
+  type Caller,
+  COUNT,
+  checkAccess,
+  checkOptions,
+  type Deadline,
+  type OptionRules,
+  STRING,
+} from 'zlayer-consensus/internal';
+import { CALL_OPTIONS, rule } from 'zlayer-consensus/internal/host';
+import type { Catalogue } from './catalogue.ts';
+import { listedIndex } from './catalogue-state.ts';
+import type { GroupName } from './names.ts';
+
+/** Selects a page of `list`. */
+export interface ListQuery {
+  /** Only groups of this kind. Default: all. */
+  readonly kind?: string | undefined;
+  /** The `next` of the previous page. Default: the first page. */
+  readonly after?: number | undefined;
+  /** The maximum number of groups, from 1 to 1,000. Default 1,000. */
+  readonly limit?: number | undefined;
+}
+
+/** The options of `list`. */
+export interface ListOptions extends ListQuery, CallOptions {}
+
+/** A group in the result of `list`. */
+export interface ListedGroup extends GroupName {
+  /** Differs from that of any earlier group with the same name. */
+  readonly id: number;
+  /** The hosts to which its replicas are assigned. */
+  readonly hosts: readonly NodeId[];
+}
+
+/** The result of `list`. */
+export interface GroupPage {
+  /** In the order of their creation. It may be short, or empty, even if more pages follow. */
+  readonly groups: readonly ListedGroup[];
+  /** The value of `after` for the next page; `null` if this is the last one. */
+  readonly next: number | null;
+}
+
+/** Also bounds the calls of the `authorize` hook for one page. */
+const PAGE_GROUPS_MAX = 1000;
+
+const QUERY_RULES: OptionRules<ListQuery> = {
+  kind: STRING,
+  after: COUNT,
+  limit: rule(
+    `an integer from 1 to ${PAGE_GROUPS_MAX}`,
+    (value) => typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= PAGE_GROUPS_MAX,
+  ),
+};
+
+/** @internal */
+export const LIST_OPTIONS: OptionRules<ListOptions> = { ...CALL_OPTIONS, ...QUERY_RULES };
+
+/**
+ * Returns one page, linearizably.
+ * @param caller - Omitted for the application on this host.
+ * @throws TypeError or RangeError for an invalid query, and the errors of a linearizable read
+ * @internal
+ */
+export async function listGroups(
+  catalogue: Catalogue,
+  query: ListQuery,
+  deadline: Deadline,
+  caller?: Caller,
+): Promise<GroupPage> {
+  const { kind, after = 0, limit = PAGE_GROUPS_MAX } = query;
+  checkOptions('list', { kind, after, limit }, QUERY_RULES);
+  await catalogue.sync(deadline);
+  const groups: ListedGroup[] = [];
+  let [visitedCount, lastIndex] = [0, after];
+  for (const record of catalogue.state.groups.values()) {
+    if (listedIndex(record) <= after || (kind ?? record.kind) !== record.kind) {
+      continue;
+    }
+    if (groups.length === limit || visitedCount === PAGE_GROUPS_MAX) {
+      return { groups, next: lastIndex };
+    }
+    visitedCount += 1;
+    lastIndex = listedIndex(record);
+    if (mayView(caller, 'list', record)) {
+      groups.push({
+        id: record.id,
+        kind: record.kind,
+        key: record.key,
+        hosts: record.replicas.map(({ host }) => host),
+      });
+    }
+  }
+  return { groups, next: null };
+}
+
+/**
+ * Asks the `authorize` hook about one group in a result. A hook that confines each caller to its own groups thereby
+ * hides the keys of all others.
+ * @internal
+ */
+export function mayView(caller: Caller | undefined, method: 'list' | 'status', { kind, key }: GroupName): boolean {
+  try {
+    if (caller !== undefined) {
+      checkAccess(caller, { method, role: 'read', group: { kind, key }, argument: { operation: method } });
+    }
+    return true;
+  } catch (error) {
+    if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+      return false;
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,156 @@
+/** Computes the status of the cluster from the catalogue and the reports of all hosts. */
+
+import type { NodeId } from 'zlayer-consensus';
+import { type Caller, Deadline, isError, withTimeout } from 'zlayer-consensus/internal';
+import { fromRemoteFailure, includesRole, schema as is } from 'zlayer-consensus/internal/host';
+import {
+  HOST_REPORT,
+  type HostReport,
+  HostReporter,
+  hostReport,
+  type Measured,
+  type MonitorDeps,
+} from './host-report.ts';
+import { mayView } from './listing.ts';
+import { NOTABLE_MAX, top } from './scan.ts';
+import type { GroupsStatus, HostStatus, NotableGroups } from './status.ts';
+import { type Findings, findUnhealthyGroups } from './unhealthy-groups.ts';
+
+/** A host that does not respond within this time counts as unreachable. */
+const REPORT_TIMEOUT_MS = 3000;
+
+/** The reports of the hosts that have responded. */
+type Reports = ReadonlyMap<NodeId, HostReport>;
+
+export class Monitor {
+  readonly reporter: HostReporter;
+  readonly #deps: MonitorDeps;
+
+  constructor(deps: MonitorDeps) {
+    this.reporter = new HostReporter(deps);
+    this.#deps = deps;
+    const { clock, config, hooks } = deps.node.context;
+    hooks.groups = {
+      metrics: () => this.reporter.metrics(),
+      status: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
+    };
+  }
+
+  /**
+   * Needs no quorum, and wakes no group.
+   * @param caller - Limits the groups that are named. Omitted for the application on this host.
+   */
+  async status(deadline: Deadline, caller?: Caller): Promise<GroupsStatus> {
+    const { node, catalogue } = this.#deps;
+    node.assertRunning();
+    const reports = new Map<NodeId, HostReport>();
+    const hosts = await Promise.all(this.#hostIds().map((id) => this.#hostStatus(id, reports, deadline)));
+    deadline.signal?.throwIfAborted();
+    const maySeeKeys = caller === undefined || includesRole(caller.identity.role, 'read');
+    const { unavailableCount, examples, ...found } = await findUnhealthyGroups(
+      catalogue,
+      findingsOf(reports),
+      node.context.timers,
+      (group) => maySeeKeys && mayView(caller, 'status', group),
+    );
+    // A report names only a few of the groups that wait for a repair.
+    const unrepairedCounts = [...reports.values()].map(({ unrepaired }) => unrepaired.count);
+    const underReplicatedCount = Math.max(found.underReplicatedCount, ...unrepairedCounts);
+    const hasCatalogueLeader = node.status.leaderId !== null;
+    const areHostsWorking = hosts.every(({ load }) => load?.failedCount === 0);
+    const isHealthy = areHostsWorking && hasCatalogueLeader && underReplicatedCount === 0;
+    return {
+      health: unavailableCount > 0 ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
+      hostId: node.context.nodeId,
+      hasCatalogueLeader,
+      groupCount: catalogue.state.groups.size,
+      underReplicatedCount,
+      unavailableCount,
+      moveCount: catalogue.state.moves.size,
+      hosts,
+      groups: maySeeKeys ? { ...this.#rankGroups(reports, caller), unhealthy: examples } : null,
+    };
+  }
+
+  /** Returns the members, and the former members that still have replicas. */
+  #hostIds(): NodeId[] {
+    const assigned = this.#deps.catalogue.state.replicaCounts.keys();
+    const { nodes } = this.#deps.node.status.membership.membership;
+    return [...new Set([...nodes.keys(), ...assigned])].sort((a, b) => a - b);
+  }
+
+  /** Adds the host's report to `reports`, if it responds. */
+  async #hostStatus(id: NodeId, reports: Map<NodeId, HostReport>, deadline: Deadline): Promise<HostStatus> {
+    const { status, movedMembers } = this.#deps.node;
+    let error: string | null = null;
+    try {
+      reports.set(id, await this.#fetchReport(id, deadline));
+    } catch (cause) {
+      error = isError(cause) ? cause.message : String(cause);
+    }
+    const { hosts, replicaCounts } = this.#deps.catalogue.state;
+    const member = status.membership.membership.nodes.get(id);
+    return {
+      id,
+      address: member === undefined ? null : movedMembers.locate(id, member).addr,
+      zone: hosts.get(id)?.zone ?? null,
+      isReachable: error === null,
+      error,
+      isDraining: hosts.get(id)?.isDraining === true,
+      replicaCount: replicaCounts.get(id) ?? 0,
+      load: reports.get(id)?.load ?? null,
+    };
+  }
+
+  async #fetchReport(host: NodeId, { signal, remainingMs }: Deadline): Promise<HostReport> {
+    const { nodeId, timers } = this.#deps.node.context;
+    if (host === nodeId) {
+      return await this.reporter.report();
+    }
+    // The other half of the time is left for the response to a client.
+    const timeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, Math.floor(remainingMs / 2)));
+    const request = { method: HOST_REPORT, body: new Uint8Array(0), timeoutMs, isUrgent: true };
+    const response = await withTimeout(timers, { signal, timeoutMs }, (limited) =>
+      this.#deps.replicas.network.call(host, request, limited),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+    }
+    return is.decodeBody(hostReport, response.body);
+  }
+
+  #rankGroups(reports: Reports, caller: Caller | undefined): Omit<NotableGroups, 'unhealthy'> {
+    const { groups } = this.#deps.catalogue.state;
+    const all = [...reports.values()];
+    const ranked = (measured: readonly Measured[], combine: (a: number, b: number) => number) => {
+      const values = new Map<number, number>();
+      for (const { id, value } of measured) {
+        values.set(id, combine(values.get(id) ?? 0, value));
+      }
+      const named = [...values].flatMap(([id, value]) => {
+        const record = groups.get(id);
+        return record !== undefined && mayView(caller, 'status', record) ? { record, value } : [];
+      });
+      return top(named, NOTABLE_MAX, ({ value }) => value);
+    };
+    const sizes = all.flatMap(({ largest }) => largest);
+    const rates = all.flatMap(({ busiest }) => busiest);
+    return {
+      largest: ranked(sizes, Math.max).map(({ record: { kind, key }, value }) => ({ kind, key, bytes: value })),
+      busiest: ranked(rates, (a, b) => a + b).map(({ record: { kind, key }, value }) => ({
+        kind,
+        key,
+        callsPerSecond: value,
+      })),
+    };
+  }
+}
+
+function findingsOf(reports: Reports): Findings {
+  const messagesOf = ({ failed }: HostReport): Map<number, string> =>
+    new Map(failed.map(({ id, message }) => [id, message]));
+  return {
+    hosts: new Map([...reports].map(([host, report]) => [host, messagesOf(report)])),
+    unrepaired: new Set([...reports.values()].flatMap(({ unrepaired }) => unrepaired.ids)),
+  };
+}

@@ -1,0 +1,273 @@
+/**
+ * Moves replicas, a few groups at a time. It runs on the catalogue's leader, and is the one loop behind adding, draining
+ * and replacing hosts. The catalogue has the wish, and a group's membership the truth:
+ *
+ * 1. `begin-move` lists the new replica, so that its host may create it.
+ * 2. The group's leader adds it as a learner, waits until it has caught up, and changes the voters (maintenance.ts).
+ * 3. `end-move` lists exactly the voters that the group has committed. The other replica is then erased.
+ *
+ * A move that fails is cancelled, which repeats the last two steps without changing the voters. The next leader of the
+ * catalogue continues every move that has begun.
+ */
+
+import { type LogIndex, type NodeId, TimeoutError } from 'zlayer-consensus';
+import { isError, sleep } from 'zlayer-consensus/internal';
+import { schema as is, type Runtime } from 'zlayer-consensus/internal/host';
+import type { Catalogue } from './catalogue.ts';
+import type { GroupRecord, MovePlan, MoveRecord } from './catalogue-state.ts';
+import { MOVE, type MoveInstruction, type MoveResult, moveInstruction, moveResult, WAKE } from './maintenance.ts';
+import { labelOf } from './names.ts';
+import { type ClusterLayout, type HostView, planBalance, planRepair } from './placement.ts';
+import type { Router } from './router.ts';
+
+export interface MoverDeps {
+  readonly node: Runtime;
+  readonly catalogue: Catalogue;
+  readonly router: Router;
+}
+
+type Planner = (record: GroupRecord, layout: ClusterLayout) => MovePlan | null;
+
+/** The number of groups that are moved or repaired at the same time. */
+export const CONCURRENT_GROUPS = 8;
+
+/** The number of groups that a background task examines before it yields to the event loop. */
+const GROUPS_PER_SLICE = 1000;
+
+/**
+ * In units of `electionTimeoutMaxMs`: how long a group and its target are left alone after a failed move, and how soon
+ * new and deleted groups lead to another pass over all groups.
+ */
+const PAUSE_TIMEOUTS = 10;
+
+/** A move is cancelled if its new replica responds, but has not caught up after this long. */
+const CATCH_UP_LIMIT_MS = 3_600_000;
+
+const NO_BYTES = new Uint8Array(0);
+
+export class Mover {
+  readonly #deps: MoverDeps;
+  /** The moves that this process is working on. These promises never reject. */
+  readonly #running = new Map<number, { readonly plan: MovePlan; readonly ended: Promise<void> }>();
+  /** When the groups whose last move failed may be moved again. */
+  readonly #pausedGroups = new Map<number, number>();
+  /** Until when the targets of those moves are avoided. */
+  readonly #avoidedHosts = new Map<NodeId, number>();
+  /** What the last complete pass over the groups was based on; `null` if another pass is due. */
+  #lastPass: { readonly conditions: string; readonly index: LogIndex; readonly endedMs: number } | null = null;
+
+  constructor(deps: MoverDeps) {
+    this.#deps = deps;
+  }
+
+  /** Records which hosts are down or full, so that all hosts know it. Forgets those that have left and are empty. */
+  async updateHosts(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { config } = node.context;
+    for (const { id, isDown, hasSpace } of [...catalogue.state.hosts.values()]) {
+      const view = node.coordinator.view();
+      if (view === null || view.isChanging) {
+        return;
+      }
+      const member = view.members.find((each) => each.id === id);
+      if (member === undefined) {
+        if (!catalogue.state.replicaCounts.has(id)) {
+          await catalogue.write({ type: 'forget', host: id });
+        }
+      } else if (isDown ? hasContact(member) : member.contactAgeMs >= config.electionTimeoutMaxMs) {
+        await catalogue.write({ type: 'contact', host: id, isDown: !isDown });
+      } else if (member.report?.hasDiskSpace === !hasSpace) {
+        await catalogue.write({ type: 'space', host: id, hasSpace: !hasSpace });
+      }
+    }
+  }
+
+  /** Starts the moves that are due. It examines the groups only if something has changed since it last did. */
+  async run(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { clock } = node.context;
+    if (!node.group.core.isLeader || !catalogue.isRegistered) {
+      return;
+    }
+    this.#endPauses();
+    const conditions = this.#conditions();
+    const { index, moves } = catalogue.state;
+    const last = this.#lastPass;
+    if (last?.conditions === conditions && (last.index === index || clock.nowMs() < last.endedMs + this.#pauseMs)) {
+      return;
+    }
+    const pass = { conditions, index, endedMs: Number.POSITIVE_INFINITY };
+    this.#lastPass = pass;
+    await this.#pass([...moves.keys()], () => null, conditions);
+    // Copies that are missing come before the balance.
+    await this.#pass([...catalogue.state.groups.keys()], planRepair, conditions);
+    await this.#pass([...catalogue.state.groups.keys()], planBalance, conditions);
+    pass.endedMs = clock.nowMs();
+  }
+
+  get #pauseMs(): number {
+    return PAUSE_TIMEOUTS * this.#deps.node.context.config.electionTimeoutMaxMs;
+  }
+
+  #endPauses(): void {
+    const nowMs = this.#deps.node.context.clock.nowMs();
+    for (const pauses of [this.#pausedGroups, this.#avoidedHosts]) {
+      for (const [id, untilMs] of pauses) {
+        if (untilMs <= nowMs) {
+          pauses.delete(id);
+          this.#lastPass = null;
+        }
+      }
+    }
+  }
+
+  /** Changes whenever a group may need a move that it did not need before, except by the hosts' replica counts. */
+  #conditions(): string {
+    const { node, catalogue } = this.#deps;
+    const { hostsIndex, corruptionIndex } = catalogue.state;
+    const { term, role, membership } = node.status;
+    const usable = [...this.#layout().hosts.values()].filter((host) => host.seemsReachable);
+    const ids = usable.map(({ id }) => id).sort((a, b) => a - b);
+    return [term, role, membership.logId.index, hostsIndex, corruptionIndex, ...ids].join();
+  }
+
+  #layout(): ClusterLayout {
+    const { node, catalogue } = this.#deps;
+    const { hosts, replicaCounts, moves } = catalogue.state;
+    const counts = new Map(replicaCounts);
+    const add = (host: NodeId | null, change: number): unknown =>
+      host !== null && counts.set(host, (counts.get(host) ?? 0) + change);
+    for (const { from, to, isCancelled } of moves.values()) {
+      add(isCancelled ? to : from, -1);
+    }
+    for (const [id, { plan }] of this.#running) {
+      if (!moves.has(id)) {
+        add(plan.from, -1);
+        add(plan.to, 1);
+      }
+    }
+    const views = (node.coordinator.view()?.members ?? []).flatMap((member): HostView[] => {
+      const { id } = member;
+      const record = hosts.get(id);
+      if (record === undefined || !catalogue.isMember(id)) {
+        return [];
+      }
+      const seemsReachable = !record.isDown && hasContact(member);
+      const isAvoided = this.#avoidedHosts.has(id);
+      return [{ ...record, replicaCount: counts.get(id) ?? 0, seemsReachable, isAvoided }];
+    });
+    views.sort((a, b) => a.replicaCount - b.replicaCount);
+    return { hosts: new Map(views.map((view) => [view.id, view])), replicationFactor: catalogue.replicationFactor };
+  }
+
+  /** Starts or continues a move for each of the groups that needs one. Ends early if the conditions change. */
+  async #pass(ids: readonly number[], planner: Planner, conditions: string): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    let layout: ClusterLayout | null = null;
+    for (const [position, id] of ids.entries()) {
+      if (position % GROUPS_PER_SLICE === GROUPS_PER_SLICE - 1) {
+        await sleep(node.context.timers, 1);
+        layout = null;
+      }
+      if (layout === null) {
+        while (this.#running.size >= CONCURRENT_GROUPS) {
+          await Promise.race([...this.#running.values()].map(({ ended }) => ended));
+        }
+        if (node.stopped !== null || this.#conditions() !== conditions) {
+          this.#lastPass = null;
+          return;
+        }
+        layout = this.#layout();
+      }
+      const { groups, moves, deleting } = catalogue.state;
+      const record = groups.get(id);
+      if (record === undefined || deleting.has(id) || this.#running.has(id) || this.#pausedGroups.has(id)) {
+        continue;
+      }
+      const plan = moves.get(id) ?? planner(record, layout);
+      if (plan !== null) {
+        this.#start(record, plan);
+        layout = null;
+      }
+    }
+  }
+
+  #start(record: GroupRecord, plan: MovePlan): void {
+    const { node, catalogue } = this.#deps;
+    const { nodeId, clock, logger } = node.context;
+    const ended = this.#move(record, plan)
+      .catch((error: unknown) => {
+        if (node.stopped === null && node.group.core.isLeader && catalogue.state.groups.has(record.id)) {
+          this.#pausedGroups.set(record.id, clock.nowMs() + this.#pauseMs);
+          const reason = isError(error) ? error.message : String(error);
+          logger.warn({ nodeId, error }, `failed to move a replica of ${labelOf(record)}, and will retry: ${reason}`);
+        }
+      })
+      .finally(() => {
+        this.#running.delete(record.id);
+        this.#lastPass = null;
+      });
+    this.#running.set(record.id, { plan, ended });
+  }
+
+  async #move(record: GroupRecord, { from, to }: MovePlan): Promise<void> {
+    const { catalogue, router } = this.#deps;
+    const { id, settledIndex } = record;
+    if (!catalogue.state.moves.has(id)) {
+      // A group without a quorum could neither complete the move nor cancel it.
+      await router.maintain(record, WAKE, NO_BYTES, catalogue.newDeadline());
+      await catalogue.write({ type: 'begin-move', id, settledIndex, from, to });
+    }
+    const move = catalogue.state.moves.get(id);
+    try {
+      await this.#complete(id);
+    } catch (error) {
+      if (move?.isCancelled === false && this.#deps.node.group.core.isLeader) {
+        await catalogue.write({ type: 'cancel-move', id, index: move.index });
+        await this.#complete(id);
+      }
+      throw error;
+    }
+  }
+
+  /** Carries out the move of a group that the catalogue lists, if there is one. */
+  async #complete(id: number): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { clock } = node.context;
+    const startedMs = clock.nowMs();
+    while (node.group.core.isLeader) {
+      const record = catalogue.state.groups.get(id);
+      const move = catalogue.state.moves.get(id);
+      if (record === undefined || move === undefined) {
+        return;
+      }
+      const { outcome, voters } = await this.#instruct(record, move);
+      if (outcome === 'done') {
+        await catalogue.write({ type: 'end-move', id, index: move.index, voters });
+        return;
+      }
+      if (outcome === 'superseded') {
+        throw new Error('the group has seen a later move than this copy of the catalogue');
+      }
+      const elapsedMs = Math.round(clock.nowMs() - startedMs);
+      if (move.to !== null && (outcome === 'stalled' || elapsedMs >= CATCH_UP_LIMIT_MS)) {
+        this.#avoidedHosts.set(move.to, clock.nowMs() + 2 * this.#pauseMs);
+        throw new TimeoutError(`copying it to host ${move.to}`, elapsedMs, 'the move is cancelled');
+      }
+    }
+  }
+
+  async #instruct(record: GroupRecord, { index, from, to, isCancelled }: MoveRecord): Promise<MoveResult> {
+    const { catalogue, router } = this.#deps;
+    const replicas = isCancelled ? [] : record.replicas.map(({ host, generation }) => ({ host, generation }));
+    const without = (host: NodeId | null): MoveInstruction['before'] =>
+      replicas.filter((replica) => replica.host !== host);
+    const body = is.encodeBody(moveInstruction, { index, before: without(to), after: without(from) });
+    return is.decodeBody(moveResult, await router.maintain(record, MOVE, body, catalogue.newDeadline()));
+  }
+}
+
+/** A new leader counts a member as reachable before it has responded. */
+function hasContact({ health, matchIndex }: { readonly health: string; readonly matchIndex: LogIndex }): boolean {
+  return health !== 'unreachable' && matchIndex > 0;
+}

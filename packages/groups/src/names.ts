@@ -1,0 +1,41 @@
+/** The name of a group, and the limits on it. */
+
+import { ConsensusError } from 'zlayer-consensus';
+import { describeValue } from 'zlayer-consensus/internal';
+
+/** A group is named by its kind, which selects its state machine, and a key that the application chooses. */
+export interface GroupName {
+  readonly kind: string;
+  readonly key: string;
+}
+
+/** The maximum size of a key in UTF-8. Every host holds all keys in memory. */
+const KEY_BYTES_MAX = 256;
+
+/** Has no `/`, so that `nameText` is unambiguous. */
+export const KIND_PATTERN: RegExp = /^[A-Za-z][\w-]{0,63}$/;
+
+/** Returns `kind/key`. */
+export function nameText({ kind, key }: GroupName): string {
+  return `${kind}/${key}`;
+}
+
+/** Names a group in a message. The key is quoted, because it may contain line breaks. */
+export function labelOf({ kind, key }: GroupName): string {
+  return `group ${kind}/${JSON.stringify(key)}`;
+}
+
+/** @throws TypeError or RangeError unless the key is a string of 1 to `KEY_BYTES_MAX` bytes */
+export function checkKey(key: unknown): void {
+  if (typeof key !== 'string' || !key.isWellFormed()) {
+    throw new TypeError(`the key of a group must be a well-formed string, not ${describeValue(key).slice(0, 100)}`);
+  }
+  const bytes = Buffer.byteLength(key);
+  if (bytes === 0 || bytes > KEY_BYTES_MAX) {
+    throw new RangeError(`the key of a group must have 1 to ${KEY_BYTES_MAX} bytes, not ${bytes}`);
+  }
+}
+
+export function noGroupError(name: GroupName): ConsensusError {
+  return new ConsensusError('NO_GROUP', `${labelOf(name)} does not exist: it was never written to, or was deleted`);
+}

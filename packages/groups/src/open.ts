@@ -1,0 +1,47 @@
+/** `host.open`: finds or creates a group, and lets its kind make a handle for this host's replica. */
+
+import { type CallOptions, ConsensusError } from 'zlayer-consensus';
+import { BOOLEAN, Deadline, type OptionRules } from 'zlayer-consensus/internal';
+import { CALL_OPTIONS } from 'zlayer-consensus/internal/host';
+import type { HostParts } from './host-parts.ts';
+import type { Kind, OpenableKind } from './kinds.ts';
+import { replicaContext } from './local-replica.ts';
+import type { GroupName } from './names.ts';
+
+/** The options of `open`. */
+export interface OpenOptions extends CallOptions {
+  /** If false, the call fails with `NO_GROUP` instead of creating the group. Default true. */
+  readonly create?: boolean | undefined;
+}
+
+const OPEN_OPTIONS: OptionRules<OpenOptions> = { ...CALL_OPTIONS, create: BOOLEAN };
+
+/** @internal */
+export async function openGroup(parts: HostParts, name: GroupName, options: OpenOptions): Promise<unknown> {
+  const { node, router, settings, checkName } = parts;
+  const { clock, config } = node.raft.runtime.context;
+  checkName(name);
+  const kind = settings.kinds[name.kind];
+  if (!isOpenable(kind)) {
+    throw new TypeError(`the kind '${name.kind}' has no handle to open; use \`host.group\``);
+  }
+  const deadline = new Deadline(clock, options, config.proposeTimeoutMs, OPEN_OPTIONS);
+  const open = (access: 'read' | 'write'): Promise<unknown> =>
+    router.route(
+      { name, access, local: (replica, limit) => kind.open(replicaContext(parts, name, replica), limit) },
+      deadline,
+    );
+  try {
+    // Not as a write at first, so that an existing group can be opened while the disk is full.
+    return await open('read');
+  } catch (error) {
+    if (options.create === false || !ConsensusError.is(error) || error.code !== 'NO_GROUP') {
+      throw error;
+    }
+  }
+  return await open('write');
+}
+
+function isOpenable(kind: Kind | undefined): kind is OpenableKind<unknown> {
+  return typeof Object(kind).open === 'function';
+}

@@ -1,0 +1,174 @@
+/** Chooses the hosts for the replicas of a group: at its creation, and when they should move. Pure functions. */
+
+import type { LogIndex, NodeId } from 'zlayer-consensus';
+import type { Random } from 'zlayer-consensus/ports';
+import type { GroupRecord, MovePlan, ReplicaRecord } from './catalogue-state.ts';
+
+/** A host that could take a replica. */
+export interface Candidate {
+  readonly id: NodeId;
+  /** A host without a zone is a zone of its own. */
+  readonly zone: string | null;
+  readonly replicaCount: number;
+  readonly seemsReachable: boolean;
+  /** False if it has less than `minFreeDiskBytes`. */
+  readonly hasSpace: boolean;
+}
+
+/** A host of the cluster, as the catalogue's leader sees it. `replicaCount` assumes that all moves succeed. */
+export interface HostView extends Candidate {
+  readonly since: LogIndex;
+  readonly kinds: readonly string[];
+  readonly isDraining: boolean;
+  /** True if a move to it has failed recently. */
+  readonly isAvoided: boolean;
+}
+
+export interface ClusterLayout {
+  /** Only the members, with the fewest replicas first. */
+  readonly hosts: ReadonlyMap<NodeId, HostView>;
+  readonly replicationFactor: number;
+}
+
+/** Two hosts are balanced if their replica counts differ by at most this share of the larger one, or this number. */
+const IMBALANCE_SHARE = 0.1;
+const IMBALANCE_COUNT = 4;
+
+/**
+ * Returns `count` different hosts, in as many zones as possible. Among equally good hosts, it takes the less loaded of two
+ * random ones (Mitzenmacher, "The Power of Two Choices"), so that concurrent calls do not all choose the same host.
+ * @param candidates - At least `count` hosts.
+ */
+export function place(candidates: readonly Candidate[], count: number, random: Pick<Random, 'next'>): NodeId[] {
+  const chosen: Candidate[] = [];
+  const cost = (candidate: Candidate): number =>
+    2 * zoneCount(candidate, chosen) + (candidate.seemsReachable && candidate.hasSpace ? 0 : 1);
+  while (chosen.length < count) {
+    const rest = candidates.filter((candidate) => !chosen.includes(candidate));
+    const lowestCost = Math.min(...rest.map(cost));
+    const best = rest.filter((candidate) => cost(candidate) === lowestCost);
+    const [first, second] = [random.next(), random.next()].map((fraction) => best[Math.floor(fraction * best.length)]);
+    if (first === undefined || second === undefined) {
+      throw new RangeError(`cannot place ${count} replicas on ${candidates.length} hosts`);
+    }
+    chosen.push(second.replicaCount < first.replicaCount ? second : first);
+  }
+  return chosen.map(({ id }) => id);
+}
+
+/**
+ * Returns the next move that a group needs in order to have `replicationFactor` intact replicas on hosts that are not
+ * draining. Returns `null` if it needs none, or none is possible. A host that is merely unreachable keeps its replicas.
+ */
+export function planRepair({ kind, replicas }: GroupRecord, layout: ClusterLayout): MovePlan | null {
+  const excess = replicas.length - layout.replicationFactor;
+  const broken = replicas.find((replica) => replica.isCorrupt === true || hostOf(replica, layout) === undefined);
+  const unwanted = replicas.find((replica) => {
+    const host = hostOf(replica, layout);
+    return host !== undefined && (host.isDraining || !host.kinds.includes(kind));
+  });
+  const leaving = broken ?? unwanted;
+  if (leaving === undefined && excess === 0) {
+    return null;
+  }
+  const hosts = replicas.flatMap((replica) => hostOf(replica, layout) ?? []);
+  const working = hosts.filter((host) => host.seemsReachable && host.kinds.includes(kind));
+  // Only the group's own quorum may change its members.
+  if (2 * working.length <= replicas.length) {
+    return null;
+  }
+  if (excess > 0) {
+    // Removing a working replica while another is down could cost the quorum.
+    const down = hosts.find((host) => !working.includes(host));
+    return { from: broken?.host ?? down?.id ?? unwanted?.host ?? byCrowding(hosts)[0]?.id ?? null, to: null };
+  }
+  const staying = hosts.filter(({ id }) => id !== leaving?.host);
+  const targets = targetsOf({ kind, replicas }, layout);
+  const target = bestTarget(targets.some(isPreferred) ? targets.filter(isPreferred) : targets, staying);
+  if (target !== undefined) {
+    return { from: leaving?.host ?? null, to: target.id };
+  }
+  // This frees its host to take a new replica of the group.
+  return broken !== undefined && replicas.length > 1 ? { from: broken.host, to: null } : null;
+}
+
+/** Returns a move that spreads a healthy group over more zones, or else evens out the hosts' replica counts, or `null`. */
+export function planBalance(record: GroupRecord, layout: ClusterLayout): MovePlan | null {
+  const hosts = record.replicas.flatMap((replica) => hostOf(replica, layout) ?? []);
+  const emptiest = emptiestTarget(record.kind, layout);
+  const mayImprove = (host: HostView): boolean =>
+    zoneCount(host, hosts) > 1 || (emptiest !== undefined && isOverloaded(host, emptiest));
+  const isComplete = hosts.length === record.replicas.length && hosts.length === layout.replicationFactor;
+  if (!isComplete || !hosts.some(mayImprove) || hosts.some((host) => !host.seemsReachable)) {
+    return null;
+  }
+  const targets = targetsOf(record, layout).filter(isPreferred);
+  for (const from of byCrowding(hosts)) {
+    const staying = hosts.filter((host) => host !== from);
+    const to = bestTarget(targets, staying);
+    if (to === undefined) {
+      return null;
+    }
+    const zoneGain = zoneCount(from, staying) - zoneCount(to, staying);
+    if (zoneGain > 0 || (zoneGain === 0 && isOverloaded(from, to))) {
+      return { from: from.id, to: to.id };
+    }
+  }
+  return null;
+}
+
+/** Returns `undefined` if the replica is lost: its host has left the cluster, or has another store. */
+function hostOf({ host, generation }: ReplicaRecord, { hosts }: ClusterLayout): HostView | undefined {
+  const view = hosts.get(host);
+  return view !== undefined && generation >= view.since ? view : undefined;
+}
+
+function targetsOf({ kind, replicas }: Pick<GroupRecord, 'kind' | 'replicas'>, { hosts }: ClusterLayout): HostView[] {
+  return [...hosts.values()].filter((view) => takesKind(view, kind) && !replicas.some(({ host }) => host === view.id));
+}
+
+function emptiestTarget(kind: string, { hosts }: ClusterLayout): HostView | undefined {
+  for (const host of hosts.values()) {
+    if (takesKind(host, kind)) {
+      return host;
+    }
+  }
+  return undefined;
+}
+
+function takesKind({ kinds, isDraining, seemsReachable, hasSpace }: HostView, kind: string): boolean {
+  return seemsReachable && hasSpace && !isDraining && kinds.includes(kind);
+}
+
+function isPreferred({ isAvoided }: HostView): boolean {
+  return !isAvoided;
+}
+
+/** Returns the first of the targets whose zone has the fewest of the other replicas. */
+function bestTarget(targets: readonly HostView[], others: readonly HostView[]): HostView | undefined {
+  let best: HostView | undefined;
+  for (const target of targets) {
+    if (best === undefined || zoneCount(target, others) < zoneCount(best, others)) {
+      best = target;
+    }
+  }
+  return best;
+}
+
+/** Sorts the hosts of a group so that those in its most used zone come first, and among them the fullest. */
+function byCrowding(hosts: readonly HostView[]): HostView[] {
+  return hosts.toSorted((a, b) => zoneCount(b, hosts) - zoneCount(a, hosts) || b.replicaCount - a.replicaCount);
+}
+
+/** Returns how many of the hosts are in the zone of `host`. */
+function zoneCount(host: Candidate, hosts: readonly Candidate[]): number {
+  let count = 0;
+  for (const other of hosts) {
+    count += other === host || (host.zone !== null && other.zone === host.zone) ? 1 : 0;
+  }
+  return count;
+}
+
+function isOverloaded(host: Candidate, other: Candidate): boolean {
+  return host.replicaCount - other.replicaCount > Math.max(IMBALANCE_COUNT, IMBALANCE_SHARE * host.replicaCount);
+}

@@ -1,0 +1,391 @@
+/**
+ * Takes a call to a replica of its group: the one on this host if there is one, and otherwise one on another host, which
+ * does not pass it on. It retries every attempt that certainly had no effect until the deadline.
+ */
+
+import {
+  BusyError,
+  ConsensusError,
+  IndeterminateError,
+  type NodeId,
+  NoReplicaError,
+  NoSpaceError,
+  NotLeaderError,
+  TimeoutError,
+} from 'zlayer-consensus';
+import { abortable, Deadline, isLeaderChange, isTransient, sleep, withTimeout } from 'zlayer-consensus/internal';
+import {
+  decodePeerRequest,
+  encodePeerRequest,
+  fromRemoteFailure,
+  schema as is,
+  type Replica,
+  type ReplicaId,
+  type Replicas,
+  ROLES,
+  type Runtime,
+  type Schema,
+  type TimeLimit,
+} from 'zlayer-consensus/internal/host';
+import type { Identity, PeerRequest } from 'zlayer-consensus/ports';
+import type { Catalogue } from './catalogue.ts';
+import { type GroupRecord, isLost, type ReplicaRecord } from './catalogue-state.ts';
+import { type GroupName, labelOf, noGroupError } from './names.ts';
+
+/**
+ * - `write`: creates the group, and is never repeated if it may have had an effect.
+ * - `read`, `maintenance`: need a leader, and may be repeated.
+ * - `stale-read`: wakes only one replica.
+ */
+export type Access = 'write' | 'read' | 'stale-read' | 'maintenance';
+
+export interface GroupCall<T> {
+  readonly name: GroupName;
+  /** If set, the call is only for the group with this ID, and not for a later one with the same name. */
+  readonly id?: number | null;
+  readonly access: Access;
+  readonly local: (replica: Replica, limit: TimeLimit) => Promise<T>;
+  /** Omitted for a call that cannot be sent, such as a function. */
+  readonly remote?: {
+    readonly identity?: Identity;
+    readonly request: () => Pick<PeerRequest, 'method' | 'body'>;
+    readonly decode: (response: Uint8Array) => T;
+  };
+}
+
+/** Runs on the leader of a group, for another part of the same cluster. It must be idempotent. */
+export type Maintenance = (leader: Replica, body: Uint8Array, limit: TimeLimit) => Promise<Uint8Array>;
+
+export interface RouterDeps {
+  readonly node: Runtime;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly maintenance: ReadonlyMap<string, Maintenance>;
+}
+
+/** The remote method by which a host passes a call to a host with a replica. */
+export const GROUP_RELAY = 'group-relay';
+
+export const peerRequest: Schema<PeerRequest> = is.encoded(
+  (request) => Buffer.concat(encodePeerRequest(request)),
+  decodePeerRequest,
+);
+
+interface Relayed extends ReplicaId {
+  readonly access: Access;
+  readonly identity: Identity;
+  readonly request: PeerRequest;
+}
+
+const relayed = is.object<Relayed>({
+  group: is.counter,
+  generation: is.counter,
+  access: is.oneOf('write', 'read', 'stale-read', 'maintenance'),
+  identity: is.object<Identity>({ name: is.string, role: is.oneOf(...ROLES), address: is.string }),
+  request: peerRequest,
+});
+
+/** The caller of what the application on a host calls. */
+const HOST_IDENTITY: Identity = { name: 'host', role: 'peer', address: 'unknown' };
+
+/** The attempts of one call so far. */
+interface Attempts {
+  /** The hosts that were tried since the last pause. */
+  readonly tried: Set<NodeId>;
+  /** The hosts whose replica has failed or has no disk space, with their errors. */
+  readonly failed: Map<NodeId, ConsensusError>;
+  leaderId: NodeId | null;
+  error: unknown;
+}
+
+export class Router {
+  readonly #deps: RouterDeps;
+
+  constructor(deps: RouterDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws ConsensusError (`NO_GROUP`), NoReplicaError, and the errors of the call and of `Catalogue.create` */
+  async route<T>(call: GroupCall<T>, deadline: Deadline): Promise<T> {
+    const { node, catalogue } = this.#deps;
+    let attempts: Attempts | null = null;
+    for (;;) {
+      node.assertRunning();
+      const found = catalogue.find(call.name);
+      const record =
+        found !== undefined && (call.id ?? found.id) === found.id ? found : await this.#resolve(call, deadline);
+      const target = this.#choose(call, record, attempts);
+      if (target === undefined) {
+        await this.#pause(call, record, attempts, deadline);
+        continue;
+      }
+      try {
+        return await this.#attempt(call, { ...target, group: record.id }, deadline);
+      } catch (error) {
+        attempts ??= { tried: new Set(), failed: new Map(), leaderId: null, error };
+        this.#onError(call, target.host, error, attempts);
+        deadline.signal?.throwIfAborted();
+        if (deadline.remainingMs < 1) {
+          throw this.#finalError(call, attempts);
+        }
+      }
+    }
+  }
+
+  /** Runs one of the `maintenance` methods on the leader of a group. */
+  maintain(record: GroupRecord, method: string, body: Uint8Array, deadline: Deadline): Promise<Uint8Array> {
+    const request = { method, body };
+    return this.route(
+      {
+        name: record,
+        id: record.id,
+        access: 'maintenance',
+        local: (replica, limit) => this.#runMaintenance(replica, request, limit),
+        remote: { request: () => request, decode: (response) => response },
+      },
+      deadline,
+    );
+  }
+
+  /** Handles `GROUP_RELAY` from a host that the caller has authenticated. */
+  async handle({ body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+    const { access, identity, request, ...id } = is.decodeBody(relayed, body);
+    const deadline = new Deadline(this.#deps.node.context.clock, { signal }, Math.max(1, timeoutMs));
+    const local = (replica: Replica, limit: TimeLimit): Promise<Uint8Array> =>
+      access === 'maintenance'
+        ? this.#runMaintenance(replica, request, limit)
+        : replica.handle(request, identity, limit);
+    try {
+      return await this.#runHere({ access, local }, id, deadline);
+    } catch (error) {
+      // This code says that the call had no effect, which its receiver would not conclude from it.
+      const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
+      throw isUnreachable ? new NotLeaderError(this.#deps.node.context.nodeId, null, null, error.message) : error;
+    }
+  }
+
+  /** Finds or creates a group that the local copy of the catalogue does not have. */
+  async #resolve({ name, id = null, access }: GroupCall<unknown>, deadline: Deadline): Promise<GroupRecord> {
+    const { catalogue } = this.#deps;
+    if (access === 'write' && id === null) {
+      this.#checkDiskSpace(null);
+      return await catalogue.create(name, deadline);
+    }
+    if (access !== 'stale-read') {
+      await catalogue.sync(deadline);
+    }
+    const record = catalogue.find(name);
+    if (record === undefined || (id ?? record.id) !== record.id) {
+      throw noGroupError(name);
+    }
+    return record;
+  }
+
+  /** Returns the replicas that could take the call. */
+  #targets({ remote }: GroupCall<unknown>, record: GroupRecord): readonly ReplicaRecord[] {
+    const { node, catalogue } = this.#deps;
+    return record.replicas.filter(
+      (replica) => !isLost(catalogue.state, replica) && (remote !== undefined || replica.host === node.context.nodeId),
+    );
+  }
+
+  /** Prefers the leader that an attempt has named, then this host, then the first host that seems reachable. */
+  #choose(call: GroupCall<unknown>, record: GroupRecord, attempts: Attempts | null): ReplicaRecord | undefined {
+    const { node, replicas } = this.#deps;
+    // No replica of a sealed group takes the call, so it waits for the catalogue.
+    if (attempts !== null && attempts.tried.size > 0 && Object(attempts.error).limit === 'deletion') {
+      return undefined;
+    }
+    const targets = this.#targets(call, record).filter(
+      ({ host }) => attempts === null || !(attempts.tried.has(host) || attempts.failed.has(host)),
+    );
+    return (
+      targets.find(({ host }) => host === attempts?.leaderId) ??
+      targets.find(({ host }) => host === node.context.nodeId) ??
+      targets.find(({ host }) => replicas.network.seemsReachable(host)) ??
+      targets[0]
+    );
+  }
+
+  /** Waits before all replicas are tried again, or throws if none is left. */
+  async #pause(
+    call: GroupCall<unknown>,
+    record: GroupRecord,
+    attempts: Attempts | null,
+    deadline: Deadline,
+  ): Promise<void> {
+    const { node, catalogue, replicas } = this.#deps;
+    const { nodeId, config } = node.context;
+    const targets = this.#targets(call, record);
+    if (targets.length === 0 || attempts === null) {
+      const addresses = catalogue.addressesOf(record);
+      const advice =
+        addresses.length === 0
+          ? 'all its replicas are lost; restore it from a backup'
+          : `a function can only run at ${addresses.join(', ')}; a named query works on any host`;
+      throw new NoReplicaError(`host ${nodeId} has no replica of ${labelOf(record)}: ${advice}`, addresses);
+    }
+    if (targets.every(({ host }) => attempts.failed.has(host))) {
+      throw attempts.error;
+    }
+    await sleep(
+      replicas.shared.timers,
+      Math.min(config.heartbeatIntervalMs / 4, deadline.remainingMs),
+      deadline.signal,
+    );
+    if (deadline.remainingMs < 1) {
+      throw this.#finalError(call, attempts);
+    }
+    attempts.tried.clear();
+  }
+
+  /** Throws the error unless the call may be attempted again. */
+  #onError({ access }: GroupCall<unknown>, host: NodeId, error: unknown, attempts: Attempts): void {
+    if (!ConsensusError.is(error)) {
+      throw error;
+    }
+    if (error.code === 'NO_REPLICA' || error.code === 'NO_SPACE') {
+      attempts.failed.set(host, error);
+    } else if (!isAboutReplica(error) && !(access === 'maintenance' && isTransient(error))) {
+      throw error;
+    }
+    attempts.tried.add(host);
+    attempts.leaderId = error instanceof NotLeaderError ? error.leaderId : null;
+    attempts.error = error;
+  }
+
+  /** The leader that a replica names has no real address, and a replica that has stopped is not the caller's node. */
+  #finalError({ name }: GroupCall<unknown>, { error, failed }: Attempts): unknown {
+    if (!ConsensusError.is(error) || !['NOT_LEADER', 'STOPPED', 'FATAL'].includes(error.code)) {
+      return error;
+    }
+    const [failure] = failed.values();
+    if (failure !== undefined) {
+      return failure;
+    }
+    const hint = `${labelOf(name)} has no leader that can be reached; retry after an election`;
+    return new NotLeaderError(this.#deps.node.context.nodeId, null, null, hint);
+  }
+
+  #attempt<T>(call: GroupCall<T>, target: ReplicaRecord & ReplicaId, deadline: Deadline): Promise<T> {
+    const { remote, access } = call;
+    if (remote === undefined || target.host === this.#deps.node.context.nodeId) {
+      return this.#runHere(call, target, deadline);
+    }
+    const { group, generation } = target;
+    // The other host gives up first, so that its error arrives in place of an unknown outcome.
+    const timeoutMs = Math.max(
+      1,
+      Math.floor(deadline.remainingMs - this.#deps.node.context.config.heartbeatIntervalMs / 4),
+    );
+    const request = { ...remote.request(), timeoutMs, isUrgent: false };
+    const body = is.encodeBody(relayed, {
+      group,
+      generation,
+      access,
+      identity: remote.identity ?? HOST_IDENTITY,
+      request,
+    });
+    return this.#send(target.host, { ...request, method: GROUP_RELAY, body }, access, deadline).then(remote.decode);
+  }
+
+  async #runHere<T>(call: Pick<GroupCall<T>, 'access' | 'local'>, id: ReplicaId, deadline: Deadline): Promise<T> {
+    const { node, replicas } = this.#deps;
+    const { nodeId } = node.context;
+    if (call.access === 'write') {
+      this.#checkDiskSpace(id.group);
+    }
+    const replica = replicas.get(id) ?? (await this.#wake(id, deadline));
+    if (!replica.isVoter) {
+      throw new NotLeaderError(nodeId, null, null, 'its replica is being moved');
+    }
+    replica.retain();
+    try {
+      if (call.access !== 'stale-read') {
+        replica.campaign();
+        if (!replica.hasLeader) {
+          await replica.waitForLeader(deadline.rest);
+        }
+      }
+      return await call.local(replica, deadline.rest);
+    } finally {
+      replica.release(call.access === 'maintenance');
+    }
+  }
+
+  /**
+   * A group learns of full disks only after it has been awake for a while, and many groups get just one write per wake.
+   * The host therefore checks its own disk, and what the catalogue has recorded about the others.
+   */
+  #checkDiskSpace(group: number | null): void {
+    const { node, catalogue, replicas } = this.#deps;
+    const { nodeId, config } = node.context;
+    if (!replicas.shared.hasDiskSpace()) {
+      throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
+    }
+    const full = group === null ? [] : catalogue.hostsBlockingWrites(group);
+    if (full.length > 0) {
+      throw new NoSpaceError(full, config.minFreeDiskBytes);
+    }
+  }
+
+  #wake(id: ReplicaId, deadline: Deadline): Promise<Replica> {
+    const { replicas } = this.#deps;
+    return new Promise((resolve, reject) => {
+      const timer = replicas.shared.timers.setTimer(deadline.remainingMs, () =>
+        reject(new TimeoutError('waking the group', deadline.timeoutMs)),
+      );
+      abortable(replicas.wake(id), deadline.signal)
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  async #send(host: NodeId, request: PeerRequest, access: Access, deadline: Deadline): Promise<Uint8Array> {
+    const { network, shared } = this.#deps.replicas;
+    const context = { peerAddr: `host ${host}`, mayHaveAppended: access === 'write' };
+    const response = await withTimeout(shared.timers, deadline.rest, (signal) =>
+      network.call(host, request, signal).catch((error: unknown) => {
+        const isAborted = signal.aborted && error === signal.reason;
+        if (!isAborted && ConsensusError.is(error) && error.code !== 'INDETERMINATE') {
+          throw error;
+        }
+        if (access === 'write') {
+          throw new IndeterminateError(`host ${host} did not respond`, { cause: error });
+        }
+        deadline.signal?.throwIfAborted();
+        throw isAborted
+          ? new TimeoutError(`the call to host ${host}`, deadline.timeoutMs)
+          : new ConsensusError('UNREACHABLE', `the connection to host ${host} was lost`, error);
+      }),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, context);
+    }
+    return response.body;
+  }
+
+  async #runMaintenance(
+    replica: Replica,
+    { method, body }: Pick<PeerRequest, 'method' | 'body'>,
+    limit: TimeLimit,
+  ): Promise<Uint8Array> {
+    const run = this.#deps.maintenance.get(method);
+    if (run === undefined) {
+      throw new ConsensusError(
+        'PROTOCOL',
+        `unknown method "${method.slice(0, 100)}"; the caller may run a newer release`,
+      );
+    }
+    await replica.requireLeader(limit);
+    return await run(replica, body, limit);
+  }
+}
+
+/** True if the call had no effect, and another replica, or the same one a moment later, may succeed. */
+function isAboutReplica(error: ConsensusError): boolean {
+  if (error instanceof BusyError) {
+    return error.limit === 'maxAwakeGroups' || error.limit === 'deletion' || error.limit === 'version';
+  }
+  return isLeaderChange(error) || ['STOPPED', 'FATAL', 'PEER_REFUSED'].includes(error.code);
+}

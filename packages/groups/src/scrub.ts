@@ -1,0 +1,82 @@
+/** Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. It wakes none. */
+
+import type { Runtime, SharedLog } from 'zlayer-consensus/internal/host';
+import type { Catalogue } from './catalogue.ts';
+import type { FileScrub } from './file-scrub.ts';
+import { labelOf } from './names.ts';
+
+export interface ScrubDeps {
+  readonly node: Runtime;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly files: FileScrub;
+  /** The duration of one pass over all replicas. */
+  readonly intervalMs: number;
+}
+
+export class Scrub {
+  readonly #deps: ScrubDeps;
+  /** The groups that the current pass has yet to verify. */
+  #remaining: number[] = [];
+  #pauseMs = 0;
+  #dueMs = 0;
+
+  constructor(deps: ScrubDeps) {
+    this.#deps = deps;
+    // An alert on the increase of a counter needs a sample from before the first failure.
+    deps.node.context.observer.count('scrub.failed', 0);
+  }
+
+  /** Verifies the replicas that are due. One that throws is verified again in the next pass. */
+  async run(): Promise<void> {
+    const { clock, observer } = this.#deps.node.context;
+    const nowMs = clock.nowMs();
+    if (this.#remaining.length === 0 && this.#dueMs <= nowMs) {
+      this.#beginPass(nowMs);
+    }
+    while (this.#dueMs <= nowMs) {
+      const group = this.#remaining.pop();
+      if (group === undefined) {
+        return;
+      }
+      this.#dueMs += this.#pauseMs;
+      let isIntact = false;
+      try {
+        isIntact = await this.#verify(group);
+      } finally {
+        observer.count(isIntact ? 'scrub.passed' : 'scrub.failed', 1);
+      }
+    }
+  }
+
+  #beginPass(nowMs: number): void {
+    const { node, log, intervalMs } = this.#deps;
+    const groups = [...log.groups()];
+    if (groups.length > 0) {
+      // A host that restarts more often than a pass takes must not verify the same groups each time.
+      const start = Math.floor(node.context.random.next() * groups.length);
+      this.#remaining = groups.slice(start).concat(groups.slice(0, start));
+      this.#pauseMs = intervalMs / groups.length;
+      this.#dueMs = nowMs;
+    }
+  }
+
+  /** Has a corrupt replica replaced, and returns false for it. */
+  async #verify(group: number): Promise<boolean> {
+    const { node, log, catalogue, files } = this.#deps;
+    const { nodeId, logger } = node.context;
+    const generation = Number(log.summary(group)?.instanceId);
+    const problem = (await log.scrub(group))
+      ? await files.check({ group, generation })
+      : 'its log or snapshot is missing, or does not match its checksum';
+    const record = catalogue.state.groups.get(group);
+    // A replica that is not listed may have been erased meanwhile.
+    if (problem === null || record === undefined || catalogue.ownReplica(record)?.generation !== generation) {
+      return true;
+    }
+    const label = labelOf(record);
+    logger.error({ nodeId, group: label }, `the replica of ${label} is corrupt, and will be replaced: ${problem}`);
+    await catalogue.write({ type: 'corrupt', id: group, host: nodeId, generation });
+    return false;
+  }
+}

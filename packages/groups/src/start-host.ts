@@ -1,0 +1,205 @@
+/** `startHost`: starts the node of the catalogue, opens the shared log beside it, and registers the host. */
+
+import { join } from 'node:path';
+import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError } from 'zlayer-consensus';
+import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
+import {
+  abortable,
+  COMMON_NODE_OPTIONS,
+  checkOptions,
+  type OptionRules,
+  POSITIVE,
+  required,
+  STRING,
+} from 'zlayer-consensus/internal';
+import {
+  memorySharedLogStores,
+  openSharedLog,
+  rule,
+  SharedLog,
+  type SharedLogOptions,
+  stopOnSignals,
+} from 'zlayer-consensus/internal/host';
+import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import {
+  applyToCatalogue,
+  type CatalogueRequest,
+  type CatalogueResponse,
+  type CatalogueState,
+  initialCatalogue,
+} from './catalogue-state.ts';
+import { Host } from './host.ts';
+import { createHostParts, type HostSettings } from './host-parts.ts';
+import type { Kinds } from './kinds.ts';
+import { KIND_PATTERN } from './names.ts';
+import { HostService, isHostMethod } from './service.ts';
+
+/** The options of `startHost`: those of `startNode`, with `kinds` in place of the state. `config` applies to all groups. */
+export interface HostOptions<Of extends Kinds = Kinds> extends CommonNodeOptions, HostSettings<Of> {}
+
+const SETTINGS: OptionRules<HostSettings> = {
+  kinds: required(
+    rule(
+      'an object of results of memoryKind, sqliteKind or define, named with at most 64 letters, digits, _ and -',
+      (value) => {
+        const kinds = Object.entries(Object(value));
+        return (
+          kinds.length > 0 &&
+          kinds.every(([name, kind]) => KIND_PATTERN.test(name) && typeof Object(kind).instantiate === 'function')
+        );
+      },
+    ),
+  ),
+  replicationFactor: POSITIVE,
+  zone: STRING,
+  hibernateAfterMs: POSITIVE,
+  maxGroups: POSITIVE,
+  maxAwakeGroups: POSITIVE,
+  scrubIntervalMs: POSITIVE,
+};
+
+/**
+ * Starts a host of many Raft groups. Run the same program on every host, and start them in any order, as for `startNode`.
+ *
+ * ```ts
+ * const host = await startHost({
+ *   id: 1,
+ *   address: '10.0.0.1:9000',
+ *   peers: ['10.0.0.1:9000', '10.0.0.2:9000', '10.0.0.3:9000'],
+ *   directory: '/var/lib/carts',
+ *   authToken: process.env['CLUSTER_TOKEN'] ?? '',
+ *   kinds: {
+ *     cart: memoryKind({ initialState: () => new Set<string>(), apply: (items, item: string) => items.add(item).size }),
+ *   },
+ * });
+ * await host.group('cart', 'alice').propose('pen');
+ * ```
+ *
+ * @param options - The host's identity, peers, data directory and kinds.
+ * @returns The host, once the catalogue lists it. A restart waits for no other host, and wakes no group.
+ * @throws the errors of `startNode`
+ * @throws IdentityError (`IDENTITY`) if the data directory has the catalogue, but not the groups that this host had
+ */
+export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Promise<Host<Of>> {
+  checkOptions<HostOptions>('startHost', options, { ...COMMON_NODE_OPTIONS, ...SETTINGS });
+  const { directory, signal } = options;
+  const [needsDirectory] = Object.entries(options.kinds).find(([, kind]) => kind.needsDirectory) ?? [];
+  if (directory === undefined && needsDirectory !== undefined) {
+    throw new TypeError(`the kind '${needsDirectory}' stores files, so startHost requires the option \`directory\``);
+  }
+  const nodeOptions = Object.entries(options).filter(([name]) => !Object.hasOwn(SETTINGS, name));
+  const builder = new HostBuilder(options, directory && join(directory, 'groups', 'state'));
+  // Safe: these are the options of a node, which were checked above.
+  const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
+  const node = await createNode({ ...given, stopOnSignals: false, app: builder });
+  const host = await builder.open(node, (logOptions) =>
+    directory === undefined
+      ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
+      : openSharedLog({ ...logOptions, directory: join(directory, 'groups') }),
+  );
+  try {
+    await node.ready;
+    await abortable(builder.register(host), signal);
+  } catch (error) {
+    await host.shutdown();
+    throw error;
+  }
+  if (options.stopOnSignals === true && !host.signal.aborted) {
+    const stopListening = stopOnSignals(() => host.shutdown());
+    host.signal.addEventListener('abort', stopListening, { once: true });
+  }
+  return host;
+}
+
+/** Assembles a host from any ports: build a node with `instantiate`, then call `open` and `register`. @internal */
+export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> {
+  readonly #settings: HostSettings<Of>;
+  readonly #stateDirectory: string | undefined;
+  #state: () => CatalogueState = initialCatalogue;
+  #service: HostService | null = null;
+
+  constructor(settings: HostSettings<Of>, stateDirectory?: string) {
+    this.#settings = settings;
+    this.#stateDirectory = stateDirectory;
+  }
+
+  instantiate({ clock, timers }: AppHost = {}): AppInstance<unknown, unknown> {
+    const stateMachine = new MemStateMachine<CatalogueState, CatalogueRequest, CatalogueResponse>({
+      initialState: initialCatalogue,
+      apply: applyToCatalogue,
+      // A host that cannot apply a request must not act on its copy.
+      fatalApplyErrors: true,
+      ...(clock && timers && { clock, timers }),
+    });
+    const recoveryRequest = (bumpIndex: number): CatalogueRequest => ({ type: 'recover', bumpIndex });
+    this.#state = () => stateMachine.state;
+    return {
+      stateMachine: Object.assign(stateMachine, { recoveryRequest }),
+      attach: (node) => {
+        const { hooks } = node.raft.runtime.context;
+        // Deleting and moving groups frees up space. The router checks the space before it creates a group.
+        hooks.ignoresDiskSpace = true;
+        hooks.intercept = (from, request, options) => {
+          if (!isHostMethod(request.method)) {
+            return null;
+          }
+          if (this.#service === null) {
+            throw new NotLeaderError(node.nodeId, null, null, 'it is still opening its groups');
+          }
+          return this.#service.handle(from, request, options);
+        };
+        return node;
+      },
+    };
+  }
+
+  /** Opens the shared log and starts serving. The node is shut down if that fails. */
+  async open(
+    node: ConsensusNode<unknown, unknown>,
+    openLog: (options: SharedLogOptions) => Promise<SharedLog>,
+  ): Promise<Host<Of>> {
+    const { nodeId, config, clock, timers, random, logger, fail } = node.raft.runtime.context;
+    let log: SharedLog | null = null;
+    try {
+      log = await openLog({
+        nodeId,
+        clusterName: config.clusterName,
+        newInstanceId: random.uniqueId(),
+        clock,
+        timers,
+        storageTimeoutMs: config.storageTimeoutMs,
+        onFailure: fail,
+        onCleanupFailure: (error) => logger.warn({ nodeId, error }, 'failed to remove an obsolete file'),
+      });
+      for (const warning of log.warnings) {
+        logger.warn({ nodeId }, warning);
+      }
+      const parts = createHostParts({
+        // Safe: the node runs the state machine from `instantiate`.
+        node: node as ConsensusNode<CatalogueRequest, CatalogueResponse>,
+        state: this.#state,
+        log,
+        settings: this.#settings,
+        stateDirectory: this.#stateDirectory,
+      });
+      parts.catalogue.checkStore();
+      this.#service = new HostService(parts);
+      return new Host<Of>(parts);
+    } catch (error) {
+      await Promise.allSettled([log?.close()]);
+      await node.shutdown();
+      throw error;
+    }
+  }
+
+  /** Registers the host. Waits for that only if the catalogue does not list it yet, since it needs a quorum. */
+  async register({ parts }: Host<Of>): Promise<void> {
+    const { catalogue, node } = parts;
+    const registering = catalogue.register();
+    // `fail` does nothing if the node has been shut down.
+    registering.catch(node.raft.runtime.context.fail);
+    if (!catalogue.hasOwnRecord) {
+      await registering;
+    }
+  }
+}

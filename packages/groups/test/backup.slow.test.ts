@@ -1,0 +1,335 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { appBuilder } from 'zlayer-consensus/app';
+import { SeededRandom } from '../../testing/src/seeded-random.ts';
+import { SimTransport } from '../../testing/src/simulated/network/sim-transport.ts';
+import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
+import { SimProcess } from '../../testing/src/simulated/time/sim-process.ts';
+import { backupGroups } from '../src/backup/backup-groups.ts';
+import type { BatchDeps } from '../src/backup/batch.ts';
+import { restoreGroups } from '../src/backup/restore-groups.ts';
+import { type BackupOptions, GroupClient, type Kinds, memoryKind, type RestoreOptions } from '../src/index.ts';
+import { list } from './support/kinds.ts';
+import { TestHosts, type TestHostsOptions } from './support/test-hosts.ts';
+
+/** Needs three parts. */
+const LARGE = 'x'.repeat(600_000);
+const CLIENT = 99;
+const directory = '/backup';
+
+/** A cluster, and a client with a simulated disk. */
+class Site<Of extends Kinds> {
+  readonly hosts: TestHosts<Of>;
+  readonly deps: BatchDeps;
+  /** Awaited before each call of the client. `repeat` makes the call an additional time. */
+  before: (operation: string, args: object, repeat: () => Promise<unknown>) => unknown = () => undefined;
+
+  static async start<Of extends Kinds>(options: TestHostsOptions<Of>): Promise<Site<Of>> {
+    return new Site(await TestHosts.start(options));
+  }
+
+  constructor(hosts: TestHosts<Of>) {
+    const { network, time } = hosts;
+    const onSettled = (): void => time.checkWaits();
+    const process = new SimProcess({ timeline: time.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const client = new GroupClient({
+      endpoints: hosts.ids.map((id) => addressOf(id)),
+      network: new SimTransport({ network, process, nodeId: CLIENT, addr: addressOf(CLIENT), maxInFlight: 1000 }),
+      clock: process,
+      timers: process,
+      random: new SeededRandom(1),
+    });
+    this.hosts = hosts;
+    this.deps = {
+      clock: process,
+      fileSystem: hosts.newDisk().fileSystemOf(process),
+      operate: async (operation, args, deadline) => {
+        const call = () => client.operate(operation, args, deadline);
+        await this.before(operation, args, call);
+        return await call();
+      },
+    };
+  }
+
+  get storedCount(): number {
+    return this.hosts.running.reduce((sum, { parts }) => sum + [...parts.log.groups()].length, 0);
+  }
+
+  get restoreCount(): number {
+    return this.hosts.running[0]?.parts.catalogue.state.restores.size ?? 0;
+  }
+
+  backup(options: Partial<BackupOptions> = {}) {
+    return this.hosts.run(backupGroups(this.deps, { directory, ...options }));
+  }
+
+  restore(options: Partial<RestoreOptions> = {}) {
+    return this.hosts.run(restoreGroups(this.deps, { directory, ...options }));
+  }
+
+  async read(name: string): Promise<Buffer> {
+    const file = await this.hosts.run(this.deps.fileSystem.openForReading(`${directory}/${name}`));
+    return Buffer.from(await this.hosts.run(file.sizeBytes().then((sizeBytes) => file.read(0, sizeBytes))));
+  }
+
+  /** `null` removes the file. */
+  async write(name: string, bytes: Uint8Array | null): Promise<void> {
+    const { fileSystem } = this.deps;
+    await this.hosts.run(fileSystem.makeDirectory(directory).then(() => fileSystem.remove(`${directory}/${name}`)));
+    if (bytes !== null) {
+      await this.hosts.run(fileSystem.openForWriting(`${directory}/${name}`).then((file) => file.write(0, bytes)));
+    }
+  }
+
+  async copyTo<Other extends Kinds>(other: Site<Other>): Promise<Site<Other>> {
+    for (const name of await this.hosts.run(this.deps.fileSystem.list(directory))) {
+      await other.write(name, await this.read(name));
+    }
+    return other;
+  }
+}
+
+type ListSite = Site<{ list: typeof list }>;
+
+function groupOf({ hosts }: ListSite, key: string) {
+  return (hosts.running.at(-1) ?? assert.fail()).group('list', key);
+}
+
+const append = (site: ListSite, key: string, item: string) => site.hosts.run(groupOf(site, key).propose(item));
+const itemsOf = (site: ListSite, key: string) => site.hosts.run(groupOf(site, key).query(null));
+
+async function startWith(items: Record<string, string>, hostCount = 3): Promise<ListSite> {
+  const site = await Site.start({ kinds: { list }, hostCount });
+  for (const [key, item] of Object.entries(items)) {
+    await append(site, key, item);
+  }
+  return site;
+}
+
+for (const hostCount of [1, 5]) {
+  test(`restores all groups into a cluster of ${hostCount}, although every call is made twice`, async () => {
+    const items = { a: 'one', '../b\n': 'two', large: LARGE };
+    const source = await startWith(items);
+    assert.equal((await source.backup()).groupCount, 3);
+    const target = await source.copyTo(await startWith({}, hostCount));
+    target.before = (_operation, _args, repeat) => repeat();
+    assert.deepEqual(await target.restore(), { restoredCount: 3, skippedCount: 0 });
+    const { hosts } = target;
+    for (const id of hosts.ids) {
+      hosts.crash(id);
+    }
+    await hosts.run(Promise.all(hosts.ids.map((id) => hosts.launch(id, {}, hosts.ids))));
+    for (const [key, item] of Object.entries(items)) {
+      await append(target, key, 'new');
+      assert.deepEqual(await itemsOf(target, key), [item, 'new']);
+    }
+    assert.deepEqual(await target.restore(), { restoredCount: 0, skippedCount: 3 });
+    assert.equal((await itemsOf(target, 'a')).length, 2);
+  });
+}
+
+test('a backup has every acknowledged write, and lets the groups that it woke hibernate early', async () => {
+  const site = await startWith({ a: 'one', b: 'one', deleted: 'one' });
+  await site.backup({ directory: '/earlier' });
+  await append(site, 'a', 'two');
+  await site.hosts.until(() => site.hosts.awakeCount === 0, 'hibernation');
+  site.before = (operation, args) =>
+    operation === 'read-snapshot' && Object(args).key === 'deleted' && site.hosts.host(1).delete('list', 'deleted');
+  assert.equal((await site.backup()).groupCount, 2);
+  await site.hosts.until(() => site.hosts.awakeCount === 0, 'hibernation', 3000);
+  await site.restore({ kind: 'list', key: 'a', toKey: 'copy' });
+  assert.deepEqual(await itemsOf(site, 'copy'), ['one', 'two']);
+  await assert.rejects(site.restore({ kind: 'list', key: 'deleted' }), { code: 'NO_GROUP' });
+  await assert.rejects(site.backup(), /is not empty/);
+  await assert.rejects(site.backup({ directory: '/other', kind: 'list', key: 'absent' }), { code: 'NO_GROUP' });
+});
+
+for (const event of ['builds a newer snapshot', 'crashes']) {
+  test(`a transfer completes although the leader ${event} between two parts`, async () => {
+    const site = await startWith({ a: LARGE });
+    const { hosts } = site;
+    site.before = async (_operation, args) => {
+      const leader = hosts.running.find(({ parts }) =>
+        [...parts.replicas.awake.values()].some(({ runtime }) => runtime.group.core.isLeader),
+      );
+      if (Object(args).offset > 0 && hosts.running.length === 3 && leader !== undefined) {
+        await leader.group('list', 'a').propose('later');
+        await [...leader.parts.replicas.awake.values()][0]?.runtime.snapshots.builder.build();
+        if (event === 'crashes') {
+          hosts.crash(leader.id);
+        }
+      }
+    };
+    await site.backup();
+    site.before = () => undefined;
+    await site.restore({ replace: true });
+    assert.deepEqual(await itemsOf(site, 'a'), event === 'crashes' ? [LARGE, 'later'] : [LARGE]);
+  });
+}
+
+test('replaces a group only on request, and no concurrent write finds an empty group', async () => {
+  const site = await startWith({ a: 'saved' }, 5);
+  await site.backup();
+  await append(site, 'a', 'mistake');
+  await assert.rejects(site.restore({ kind: 'list', key: 'a' }), { code: 'ALREADY_INITIALIZED' });
+  const lengths: number[] = [];
+  const writing = (async () => {
+    while (lengths.at(-1) !== 2) {
+      lengths.push(await groupOf(site, 'a').propose('new'));
+    }
+  })();
+  await site.restore({ replace: true });
+  await site.hosts.run(writing);
+  assert.deepEqual(lengths, [...lengths.slice(1).map((_, at) => 3 + at), 2]);
+  assert.deepEqual(await itemsOf(site, 'a'), ['saved', 'new']);
+  await site.hosts.until(() => site.storedCount === 3, 'the erasure of the replaced group');
+});
+
+test('a group that is being restored is invisible, and one that is created meanwhile is not replaced', async () => {
+  const source = await startWith({ a: 'saved' }, 1);
+  await source.backup();
+  const site = await source.copyTo(await startWith({}));
+  site.before = async (operation) => {
+    if (operation === 'finish-restore') {
+      await assert.rejects(groupOf(site, 'a').query(null), { code: 'NO_GROUP' });
+      assert.equal(await groupOf(site, 'a').propose('new'), 1);
+    }
+  };
+  await assert.rejects(site.restore({ kind: 'list', key: 'a' }), { code: 'ALREADY_INITIALIZED' });
+  assert.deepEqual(await itemsOf(site, 'a'), ['new']);
+  await site.hosts.until(() => site.storedCount === 3, 'the erasure of the upload');
+});
+
+test('a restore whose client has failed can be repeated, and its upload survives the deletion of others', async () => {
+  const site = await startWith({ a: LARGE, other: 'one' });
+  const { hosts } = site;
+  const options = { kind: 'list', key: 'a', toKey: 'b' };
+  await site.backup();
+  site.before = (operation) => assert.ok(operation !== 'finish-restore', 'killed');
+  await assert.rejects(site.restore(options));
+  site.before = async (operation) => {
+    if (operation === 'finish-restore') {
+      await hosts.host(1).delete('list', 'other');
+      await hosts.advance(5000);
+    }
+  };
+  await site.restore(options);
+  assert.deepEqual(await itemsOf(site, 'b'), [LARGE]);
+  await hosts.until(() => site.storedCount === 6, 'the erasure of the first upload', 150_000);
+});
+
+test('a restore continues on another host after a crash, and that replica never leads without the data', async () => {
+  const site = await startWith({ a: LARGE });
+  const { hosts } = site;
+  await site.backup();
+  const seedOf = () => [...(hosts.running[0]?.parts.catalogue.state.restores.values() ?? [])].at(-1)?.seed ?? 0;
+  const seeds: number[] = [];
+  site.before = (operation, args) => {
+    if (operation === 'finish-restore') {
+      seeds.push(seedOf());
+    } else if (Object(args).offset > 0 && seeds.length === 0) {
+      seeds.push(seedOf());
+      hosts.crash(seedOf());
+    }
+  };
+  await site.restore({ kind: 'list', key: 'a', toKey: 'b' });
+  const [first = 0, second = 0] = seeds;
+  hosts.crash(second);
+  await hosts.restart(first);
+  assert.equal(await append(site, 'b', 'new'), 2);
+  assert.deepEqual(
+    await hosts.run(
+      hosts
+        .host(first)
+        .group('list', 'b')
+        .read((items) => [...items]),
+    ),
+    [LARGE, 'new'],
+  );
+});
+
+test('a group without a quorum fails alone in a backup, and is replaced only with force', async () => {
+  const site = await Site.start({ kinds: { list }, replicationFactor: 1 });
+  const { hosts } = site;
+  await append(site, 'lost', 'saved');
+  const holder = hosts.running.find(({ parts }) => parts.replicas.awake.size > 0)?.id ?? assert.fail();
+  await site.backup({ directory: '/earlier' });
+  hosts.crash(holder);
+  await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.state.hosts.get(holder)?.isDown), 'down');
+  await append(site, 'intact', 'saved');
+  await assert.rejects(site.backup({ timeoutMs: 5000 }), /1 of 2 groups could not be backed up.*list\/"lost"/);
+  await assert.rejects(site.restore({ replace: true }), /1 of 2 groups could not be restored.*is incomplete/);
+  const earlier = { directory: '/earlier', kind: 'list', key: 'lost', replace: true, timeoutMs: 5000 };
+  await assert.rejects(site.restore(earlier), { code: 'INDETERMINATE', message: /use force/ });
+  await site.restore({ ...earlier, force: true });
+  assert.deepEqual([await itemsOf(site, 'lost'), await itemsOf(site, 'intact')], [['saved'], ['saved']]);
+});
+
+test('a corrupt, truncated, misplaced or missing file is reported, and replaces nothing', async () => {
+  const site = await startWith({ a: 'saved'.repeat(100), b: 'other' });
+  await site.backup();
+  await append(site, 'a', 'kept');
+  for (const name of ['0.snapshot', 'manifest.jsonl']) {
+    const bytes = await site.read(name);
+    const flipped = bytes.map((byte, at) => (at === bytes.length - 10 ? byte ^ 1 : byte));
+    for (const damaged of [flipped, bytes.subarray(0, -5), await site.read('1.snapshot'), null]) {
+      await site.write(name, damaged);
+      await assert.rejects(site.restore({ kind: 'list', key: 'a', replace: true }), { code: 'CORRUPTION' });
+    }
+    await site.write(name, bytes);
+  }
+  assert.equal((await itemsOf(site, 'a')).length, 2);
+  await site.hosts.until(() => site.storedCount === 6 && site.restoreCount === 0, 'the cancellation', 150_000);
+});
+
+test('a snapshot that the kind cannot load, or an unknown kind, replaces nothing', async () => {
+  const versions = { min: 2, max: 2 };
+  const newer = memoryKind({
+    initialState: (): string[] => [],
+    apply: (items, item: string) => items.push(item),
+    versions,
+  });
+  const source = await Site.start({ kinds: { list: newer, extra: list }, hostCount: 1 });
+  await source.hosts.run(source.hosts.host(1).group('list', 'a').propose('saved'));
+  await source.hosts.run(source.hosts.host(1).group('extra', 'a').propose('saved'));
+  await source.backup();
+  const site = await source.copyTo(await startWith({ a: 'kept' }));
+  await assert.rejects(site.restore({ replace: true }), ({ errors }: AggregateError) => {
+    assert.match(errors.join('\n'), /request version 2/);
+    assert.match(errors.join('\n'), /has no kind.*extra/);
+    return true;
+  });
+  assert.deepEqual(await itemsOf(site, 'a'), ['kept']);
+});
+
+test('a timer of a restored group fires without a call, and its log continues above that of the original', async () => {
+  const rung: string[] = [];
+  const { command, effect, define } = appBuilder(() => ({}));
+  const notify = effect({ run: () => void rung.push('ring') });
+  const ring = command({ run: (_state, _input: null, context) => void context.emit(notify, undefined) });
+  const setAlarm = command({
+    run: (_state, afterMs: number, context) => context.schedule('alarm', ring, null, { afterMs }),
+  });
+  const clock = define({ commands: { ring, setAlarm }, effects: { notify } });
+  const site = await Site.start({ kinds: { clock } });
+  const { hosts } = site;
+  await hosts.run(hosts.host(1).group('clock', 'a').commands.setAlarm(60_000));
+  await site.backup();
+  await hosts.run(hosts.host(1).delete('clock', 'a'));
+  await site.restore();
+  await hosts.until(() => rung.length > 0, 'the timer');
+  const [replica] = hosts.host(1).parts.replicas.awake.values();
+  assert.ok((replica?.runtime.appliedLogId.index ?? 0) > 1_000_000);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.deepEqual([rung, hosts.logLines], [['ring'], []]);
+});
+
+test('pages of the list include a restored group whose ID is lower than those before it', async () => {
+  const site = await startWith({ a: 'one' });
+  await site.backup();
+  site.before = (operation) => operation === 'finish-restore' && groupOf(site, 'b').propose('one');
+  await site.restore({ kind: 'list', key: 'a', toKey: 'c' });
+  const { next } = await site.hosts.run(site.hosts.host(1).list({ limit: 2 }));
+  const { groups } = await site.hosts.run(site.hosts.host(1).list({ after: next ?? 0 }));
+  assert.equal(groups[0]?.key, 'c');
+});

@@ -1,0 +1,194 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { sleep } from 'zlayer-consensus/internal';
+import { memoryKind } from '../src/index.ts';
+import { list } from './support/kinds.ts';
+import { TestHosts } from './support/test-hosts.ts';
+
+test('the first write creates a group, which every host can then call', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  for (const host of hosts.running) {
+    assert.equal(await hosts.run(host.group('list', 'a').propose(`from ${host.id}`)), host.id);
+  }
+  for (const host of hosts.running) {
+    assert.equal((await hosts.run(host.group('list', 'a').query(null))).length, 5);
+    assert.equal(host.locate('list', 'a').length, 3);
+  }
+  assert.equal(hosts.awakeCount, 3);
+  assert.deepEqual(hosts.logLines, []);
+});
+
+test('an idle group hibernates, and a call wakes it without an election timeout', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  for (const host of hosts.running) {
+    const startMs = hosts.nowMs;
+    assert.equal(await hosts.run(host.group('list', 'a').propose('x')), host.id);
+    assert.ok(hosts.nowMs - startMs < 100, `${hosts.nowMs - startMs} ms`);
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 11_000);
+  }
+  assert.deepEqual(hosts.logLines, []);
+});
+
+for (const delayMs of [500, 10_000]) {
+  test(`a hibernation that takes ${delayMs} ms completes, so that the next wake is not delayed`, async () => {
+    const hosts = await TestHosts.start({ kinds: { list } });
+    const group = hosts.host(1).group('list', 'a');
+    await hosts.run(group.propose('x'));
+    await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
+    const runtimes = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()].map((own) => own.runtime));
+    for (const { context } of runtimes) {
+      context.hooks.beforeHibernate = () => sleep(context.timers, delayMs);
+    }
+    await hosts.until(() => runtimes.every(({ stopped }) => stopped !== null), 'the replicas to stop');
+    assert.deepEqual(
+      runtimes.map(({ hasHibernated }) => hasHibernated),
+      [true, true, true],
+    );
+    const startMs = hosts.nowMs;
+    assert.equal(await hosts.run(group.propose('x')), 2);
+    assert.ok(hosts.nowMs - startMs < 100, `${hosts.nowMs - startMs} ms`);
+  });
+}
+
+test('a deleted group is erased, and a later write creates an empty one', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('old'));
+  await hosts.run(hosts.host(2).delete('list', 'a'));
+  await assert.rejects(hosts.run(hosts.host(3).group('list', 'a').query(null)), { code: 'NO_GROUP' });
+  await hosts.until(() => hosts.running.every(({ parts }) => [...parts.log.groups()].length === 0), 'the erasure');
+  assert.equal(await hosts.run(hosts.host(1).group('list', 'a').propose('new')), 1);
+  assert.deepEqual(hosts.logLines, []);
+});
+
+test('concurrent first writes on all hosts go to one group', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  const lengths = await hosts.run(Promise.all(hosts.running.map((host) => host.group('list', 'a').propose('x'))));
+  assert.deepEqual(lengths.toSorted(), [1, 2, 3, 4, 5]);
+  assert.equal(hosts.host(1).parts.catalogue.state.groups.size, 1);
+});
+
+test('a request is copied when it is proposed', async () => {
+  const kinds = { echo: memoryKind({ initialState: () => ({}), apply: (_state, request: number[]) => request }) };
+  const hosts = await TestHosts.start({ kinds });
+  const request = [1];
+  const proposing = hosts.host(1).group('echo', 'a').propose(request);
+  request.push(2);
+  assert.deepEqual(await hosts.run(proposing), [1]);
+});
+
+test('a function runs only where a replica is, and elsewhere the error has the addresses', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const addresses = hosts.host(1).locate('list', 'a');
+  for (const host of hosts.running) {
+    const reading = hosts.run(host.group('list', 'a').read((items) => items.length));
+    if (addresses.includes(host.node.address)) {
+      assert.equal(await reading, 1);
+    } else {
+      await assert.rejects(reading, { code: 'NO_REPLICA', addresses });
+    }
+  }
+});
+
+test('a stale read wakes only one replica', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.deepEqual(await hosts.run(hosts.host(2).group('list', 'a').query(null, { consistency: 'stale' })), ['x']);
+  assert.equal(await hosts.time.wait(10_000, () => hosts.awakeCount > 1), false);
+  assert.equal(hosts.awakeCount, 0);
+});
+
+test('a long log is compacted when its group hibernates', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  const group = hosts.host(1).group('list', 'a');
+  await hosts.run(Promise.all(Array.from({ length: 200 }, () => group.propose('x'))));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.equal(await hosts.run(group.propose('x')), 201);
+  const [replica] = hosts.host(1).parts.replicas.awake.values();
+  assert.ok(replica !== undefined && replica.runtime.status.snapshot.index >= 200);
+});
+
+test('awake and hibernating groups keep their writes through the crash of one host, and then of all', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  const keys = Array.from({ length: 20 }, (_, index) => `key ${index}`);
+  const writeAll = (some: readonly string[], id: number): Promise<number[]> =>
+    hosts.run(Promise.all(some.map((key) => hosts.host(id).group('list', key).propose('x'))));
+  await writeAll(keys.slice(10), 1);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  await writeAll(keys.slice(0, 10), 1);
+  hosts.crash(1);
+  await hosts.advance(100);
+  assert.deepEqual(new Set(await writeAll(keys, 2)), new Set([2]));
+  for (const id of hosts.ids) {
+    hosts.crash(id);
+  }
+  await hosts.run(Promise.all(hosts.ids.map((id) => hosts.launch(id, {}, hosts.ids))));
+  assert.deepEqual(new Set(await writeAll(keys, 1)), new Set([3]));
+});
+
+test('existing groups work while the catalogue has no quorum, and creating one times out', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  const [first = 0, second = 0] = hosts.host(1).parts.catalogue.find({ kind: 'list', key: 'a' })?.founders ?? [];
+  for (const id of hosts.ids.filter((other) => other !== first && other !== second)) {
+    hosts.crash(id);
+  }
+  assert.equal(await hosts.run(hosts.host(first).group('list', 'a').propose('y')), 2);
+  await assert.rejects(hosts.run(hosts.host(first).group('list', 'b').propose('y')), { retry: 'safe' });
+});
+
+test('hosts with an old copy of the catalogue cannot use a group whose deletion was acknowledged', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const record = hosts.host(1).parts.catalogue.find({ kind: 'list', key: 'a' });
+  const [first = 0, second = 0] = record?.founders ?? [];
+  const other = hosts.running.find(({ id }) => id !== first && id !== second);
+  assert.ok(record && other);
+  // Two of the three replicas are cut off after the seal, and before the catalogue removes the group.
+  const { catalogue } = other.parts;
+  const write = catalogue.write.bind(catalogue);
+  catalogue.write = (request, deadline) => {
+    if (request.type === 'delete') {
+      hosts.isolate(first, second);
+    }
+    return write(request, deadline);
+  };
+  await hosts.run(other.delete('list', 'a'));
+  const stale = hosts.host(first).group('list', 'a');
+  await assert.rejects(hosts.run(stale.propose('y')), { code: 'BUSY', limit: 'deletion' });
+  await assert.rejects(hosts.run(stale.query(null)), { retry: 'safe' });
+  hosts.network.heal();
+  assert.equal(await hosts.run(stale.propose('z')), 1);
+});
+
+test('the cluster finishes a deletion whose caller has crashed', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  void hosts.host(1).delete('list', 'a');
+  await hosts.until(() => hosts.host(1).parts.catalogue.state.deleting.size === 1, 'the deletion to begin');
+  hosts.crash(1);
+  await hosts.until(() => hosts.host(2).locate('list', 'a').length === 0, 'the deletion to end');
+});
+
+test('a group without a quorum is deleted only by force', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const [first = 0, second = 0, third = 0] =
+    hosts.host(1).parts.catalogue.find({ kind: 'list', key: 'a' })?.founders ?? [];
+  hosts.crash(first);
+  hosts.crash(second);
+  await assert.rejects(hosts.run(hosts.host(third).delete('list', 'a')), { code: 'INDETERMINATE' });
+  await hosts.run(hosts.host(third).delete('list', 'a', { force: true }));
+  assert.deepEqual(hosts.host(third).locate('list', 'a'), []);
+});
+
+test('a host that has lost its groups but not its catalogue does not start', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  await hosts.run(hosts.host(3).shutdown());
+  hosts.crash(3);
+  hosts.machine(3).groupsDisk = hosts.newDisk();
+  await assert.rejects(hosts.restart(3), { code: 'IDENTITY', reason: 'data-lost' });
+});

@@ -1,0 +1,110 @@
+/** Real hosts whose catalogue is recovered from an older state. */
+
+import assert from 'node:assert/strict';
+import { cp, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { recoverQuorum } from 'zlayer-consensus/offline';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { type Host, startHost } from '../src/index.ts';
+import { list } from './support/kinds.ts';
+
+type ListHost = Host<{ list: typeof list }>;
+
+interface Cluster {
+  readonly addresses: readonly string[];
+  readonly warnings: string[];
+  readonly directoryOf: (name: number | string) => string;
+  readonly start: (id: number, isJoining?: boolean) => Promise<ListHost>;
+}
+
+async function createCluster(t: TestContext): Promise<Cluster> {
+  const root = await mkdtemp(join(tmpdir(), 'groups-'));
+  const addresses = await freeAddresses(2);
+  const hosts: ListHost[] = [];
+  const warnings: string[] = [];
+  const directoryOf = (name: number | string): string => join(root, String(name));
+  t.after(async () => {
+    await Promise.all(hosts.map((host) => host.shutdown()));
+    await rm(root, { recursive: true, force: true });
+  });
+  const start = async (id: number, isJoining = false): Promise<ListHost> => {
+    const host = await startHost({
+      id,
+      address: addresses[id - 1] ?? '',
+      peers: addresses,
+      join: isJoining,
+      directory: directoryOf(id),
+      authToken: 'p'.repeat(32),
+      logger: { debug() {}, info() {}, warn: (_fields, message) => void warnings.push(message), error() {} },
+      config: {
+        heartbeatIntervalMs: 25,
+        electionTimeoutMinMs: 300,
+        electionTimeoutMaxMs: 600,
+        proposeTimeoutMs: 60_000,
+      },
+      replicationFactor: 2,
+      kinds: { list },
+    });
+    hosts.push(host);
+    return host;
+  };
+  return { addresses, warnings, directoryOf, start };
+}
+
+async function removeCatalogue(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    if (name !== 'groups') {
+      await rm(join(directory, name), { recursive: true });
+    }
+  }
+}
+
+/** Runs the cluster, and then stops it. */
+async function withHosts({ start }: Cluster, run: (host: ListHost) => Promise<unknown>): Promise<void> {
+  const hosts = await Promise.all([start(1), start(2)]);
+  await run(hosts[0]);
+  await Promise.all(hosts.map((host) => host.shutdown()));
+}
+
+test('after a recovery from an older catalogue, hosts erase no replica that it does not know', async (t) => {
+  const cluster = await createCluster(t);
+  const { directoryOf, start, warnings } = cluster;
+  await withHosts(cluster, (host) =>
+    Promise.all(['kept', 'deleted'].map((key) => host.group('list', key).propose(key))),
+  );
+  await cp(directoryOf(1), directoryOf('old'), { recursive: true, filter: (path) => !path.endsWith('/groups') });
+  let unknownId = 0;
+  await withHosts(cluster, async (host) => {
+    await host.group('list', 'kept').propose('later');
+    await host.group('list', 'unknown').propose('unknown');
+    unknownId = host.parts.catalogue.find({ kind: 'list', key: 'unknown' })?.id ?? 0;
+  });
+  await rename(join(directoryOf(1), 'groups'), join(directoryOf('old'), 'groups'));
+  await rm(directoryOf(1), { recursive: true });
+  await rename(directoryOf('old'), directoryOf(1));
+  await recoverQuorum({ directory: directoryOf(1), nodeId: 1 });
+  await removeCatalogue(directoryOf(2));
+  const first = await start(1);
+  const second = await start(2, true);
+
+  assert.deepEqual(await first.group('list', 'kept').query(null), ['kept', 'later']);
+  const deletedId = first.parts.catalogue.find({ kind: 'list', key: 'deleted' })?.id ?? 0;
+  await first.delete('list', 'deleted');
+  for (const { parts } of [first, second]) {
+    await parts.catalogue.sync(parts.catalogue.newDeadline());
+    await parts.deletion.eraseRemoved();
+    await parts.repair.run();
+    assert.equal(parts.log.summary(deletedId), null);
+    assert.notEqual(parts.log.summary(unknownId), null);
+  }
+  assert.ok(warnings.some((warning) => warning.startsWith('keeping 1 replicas')));
+});
+
+test('a host stops if its catalogue was recovered without a bump of the index', async (t) => {
+  const cluster = await createCluster(t);
+  await withHosts(cluster, (host) => host.group('list', 'a').propose('a'));
+  await recoverQuorum({ directory: cluster.directoryOf(1), nodeId: 1, bumpIndex: 0 });
+  await assert.rejects(cluster.start(1), { code: 'IDENTITY', message: /--bump-index 0/ });
+});

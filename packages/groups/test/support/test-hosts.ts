@@ -1,0 +1,185 @@
+/** Hosts on simulated disks and a simulated network, in virtual time. */
+
+import assert from 'node:assert/strict';
+import { type ConsensusConfig, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
+import { openSharedLog } from 'zlayer-consensus/internal/host';
+import type { Logger } from 'zlayer-consensus/ports';
+import { VirtualTime } from '../../../testing/src/cluster/virtual-time.ts';
+import { SeededRandom } from '../../../testing/src/seeded-random.ts';
+import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
+import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
+import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
+import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
+import type { Host, HostSettings, Kinds } from '../../src/index.ts';
+import { HostBuilder } from '../../src/start-host.ts';
+
+export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
+  /** Default 3. */
+  readonly hostCount?: number;
+  readonly seed?: number;
+  readonly config?: Partial<ConsensusConfig>;
+  readonly hardware?: Partial<typeof HARDWARE>;
+}
+
+/** The catalogue and the shared log have a disk each, so that a test can lose one of them. */
+export interface Machine<Of extends Kinds> {
+  catalogueDisk: SimDisk;
+  groupsDisk: SimDisk;
+  running: { readonly process: SimProcess; readonly transport: SimTransport; host: Host<Of> | null } | null;
+}
+
+const HARDWARE = { latencyMaxMs: 2, detectionMaxMs: 50, syncMaxMs: 2, checkpointBytes: 16_384 };
+
+const WAIT_LIMIT_MS = 120_000;
+
+export class TestHosts<Of extends Kinds> {
+  readonly time: VirtualTime = new VirtualTime();
+  readonly network: VirtualNetwork;
+  /** The warnings and errors that the hosts have logged. */
+  readonly logLines: string[] = [];
+  readonly #options: TestHostsOptions<Of>;
+  readonly #hardware: typeof HARDWARE;
+  readonly #random: SeededRandom;
+  readonly #machines = new Map<NodeId, Machine<Of>>();
+  #forkCount = 0;
+
+  static async start<Of extends Kinds>(options: TestHostsOptions<Of>): Promise<TestHosts<Of>> {
+    const hosts = new TestHosts(options);
+    const ids = Array.from({ length: options.hostCount ?? 3 }, (_, index) => index + 1);
+    await hosts.run(Promise.all(ids.map((id) => hosts.launch(id, {}, ids))));
+    return hosts;
+  }
+
+  private constructor(options: TestHostsOptions<Of>) {
+    const ignore = (): void => undefined;
+    this.#options = options;
+    this.#hardware = { ...HARDWARE, ...options.hardware };
+    this.#random = new SeededRandom(options.seed ?? 1);
+    this.network = new VirtualNetwork({
+      timeline: this.time.timeline,
+      random: this.#fork(),
+      latencyMaxMs: this.#hardware.latencyMaxMs,
+      detectionMaxMs: this.#hardware.detectionMaxMs,
+      onSend: ignore,
+      onArrive: ignore,
+      onEvent: ignore,
+    });
+  }
+
+  get ids(): NodeId[] {
+    return [...this.#machines.keys()];
+  }
+
+  get running(): Host<Of>[] {
+    return [...this.#machines.values()].flatMap(({ running }) => running?.host ?? []);
+  }
+
+  get awakeCount(): number {
+    return this.running.reduce((sum, { parts }) => sum + parts.replicas.awake.size, 0);
+  }
+
+  get nowMs(): number {
+    return this.time.timeline.nowMs;
+  }
+
+  machine(id: NodeId): Machine<Of> {
+    const machine = this.#machines.get(id) ?? {
+      catalogueDisk: this.newDisk(),
+      groupsDisk: this.newDisk(),
+      running: null,
+    };
+    this.#machines.set(id, machine);
+    return machine;
+  }
+
+  host(id: NodeId): Host<Of> {
+    const host = this.#machines.get(id)?.running?.host;
+    assert.ok(host, `host ${id} is not running`);
+    return host;
+  }
+
+  newDisk(): SimDisk {
+    return new SimDisk({ random: this.#fork(), syncMaxMs: this.#hardware.syncMaxMs });
+  }
+
+  /** Advances time until the promise has settled. */
+  async run<T>(promise: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const onSettled = (): void => {
+      isSettled = true;
+      this.time.checkWaits();
+    };
+    promise.then(onSettled, onSettled);
+    await this.until(() => isSettled, 'a call to settle');
+    return await promise;
+  }
+
+  async until(condition: () => boolean, what: string, limitMs: number = WAIT_LIMIT_MS): Promise<void> {
+    assert.ok(await this.time.wait(limitMs, condition), `waited ${limitMs} ms for ${what}`);
+  }
+
+  async advance(ms: number): Promise<void> {
+    await this.time.wait(ms, () => false);
+  }
+
+  restart(id: NodeId, settings: Partial<HostSettings> = {}): Promise<Host<Of>> {
+    return this.run(this.launch(id, settings, this.ids));
+  }
+
+  /** Kills a host's process, and may cut the power of its disks. */
+  crash(id: NodeId, mayCutPower = true): void {
+    const machine = this.machine(id);
+    machine.running?.process.kill();
+    machine.running?.transport.crash();
+    machine.running = null;
+    machine.catalogueDisk.crash(mayCutPower);
+    machine.groupsDisk.crash(mayCutPower);
+  }
+
+  /** Cuts all links between these hosts and the others. Returns a function that restores them. */
+  isolate(...ids: readonly NodeId[]): () => void {
+    return this.network.add({
+      applies: (from, to) => ids.includes(from) !== ids.includes(to),
+      condition: { isCut: true },
+    });
+  }
+
+  /** Starts a process. The promise never settles if it crashes meanwhile. */
+  async launch(id: NodeId, overrides: Partial<HostSettings>, peerIds: readonly NodeId[]): Promise<Host<Of>> {
+    const { hostCount: _hostCount, seed: _seed, hardware: _hardware, config = {}, ...settings } = this.#options;
+    const { network } = this;
+    const { checkpointBytes } = this.#hardware;
+    const machine = this.machine(id);
+    const onSettled = (): void => this.time.checkWaits();
+    const process = new SimProcess({ timeline: network.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
+    const running: Machine<Of>['running'] = { process, transport, host: null };
+    machine.running = running;
+    // Safe: a test that overrides the kinds calls only those that the host has.
+    const builder = new HostBuilder({ ...settings, ...overrides } as HostSettings<Of>);
+    const { stateMachine, attach } = builder.instantiate({ clock: process, timers: process });
+    const node = await new ConsensusNodeBuilder(id, addressOf(id))
+      .withConfig(config)
+      .withLogger(this.#logger(id))
+      .withPorts({ clock: process, timers: process, random: this.#fork() })
+      .buildWith(machine.catalogueDisk.openStores(process), stateMachine, transport);
+    const fileSystem = machine.groupsDisk.fileSystemOf(process);
+    const host = await builder.open(attach(node), (options) =>
+      openSharedLog({ ...options, directory: '/groups', fileSystem, segmentBytes: 16_384, checkpointBytes }),
+    );
+    await node.bootstrapIfNeeded({ peers: peerIds.map((peer) => addressOf(peer)) });
+    await builder.register(host);
+    running.host = host;
+    return host;
+  }
+
+  #logger(id: NodeId): Logger {
+    const record = (_fields: object, message: string): void => void this.logLines.push(`host ${id}: ${message}`);
+    return { debug: () => undefined, info: () => undefined, warn: record, error: record };
+  }
+
+  #fork(): SeededRandom {
+    this.#forkCount += 1;
+    return this.#random.fork(String(this.#forkCount));
+  }
+}

@@ -1,0 +1,86 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { appBuilder, reject } from 'zlayer-consensus/app';
+import { TestHosts } from './support/test-hosts.ts';
+
+/** Starts hosts of an application whose timer emits an effect. `outside` is what that effect sees and does. */
+async function start(hostCount = 3) {
+  const outside = { isDown: false, rungAtMs: [] as number[], nowMs: (): number => 0 };
+  const { command, query, effect, define } = appBuilder(() => ({ count: 0 }));
+  const notify = effect({
+    maxAttempts: 1000,
+    maxBackoffMs: 1000,
+    run() {
+      assert.equal(outside.isDown, false);
+      outside.rungAtMs.push(outside.nowMs());
+    },
+  });
+  const ring = command({ run: (_state, _input: null, context) => void context.emit(notify, undefined) });
+  const setAlarm = command({
+    run: (_state, afterMs: number, context) => context.schedule('alarm', ring, null, { afterMs }),
+  });
+  const add = command({
+    run(state, by: number) {
+      if (by < 0) {
+        return reject({ code: 'NEGATIVE' });
+      }
+      state.count += by;
+      return state.count;
+    },
+  });
+  const count = query({ run: (state) => state.count });
+  const clock = define({ commands: { ring, setAlarm, add }, queries: { count }, effects: { notify } });
+  const hosts = await TestHosts.start({ kinds: { clock }, hostCount });
+  outside.nowMs = () => hosts.nowMs;
+  return { hosts, outside };
+}
+
+test('commands, idempotency keys and queries work alike on hosts with and without a replica', async () => {
+  const { hosts } = await start(5);
+  for (const host of hosts.running) {
+    const { commands, queries } = host.group('clock', 'a');
+    assert.deepEqual(await hosts.run(commands.add(2, { idempotencyKey: 'once' })), { ok: true, value: 2 });
+    assert.equal((await hosts.run(commands.add(-1))).ok, false);
+    assert.equal(await hosts.run(queries.count()), 2);
+    await assert.rejects(hosts.run(Reflect.get(commands, 'missing')()), { code: 'INVALID_REQUEST' });
+    await assert.rejects(hosts.run(Reflect.get(queries, 'missing')()), { code: 'INVALID_REQUEST' });
+  }
+});
+
+test('a timer wakes its hibernating group on time', async () => {
+  const { hosts, outside } = await start();
+  await hosts.run(hosts.host(1).group('clock', 'a').commands.setAlarm(60_000));
+  const dueMs = hosts.nowMs + 60_000;
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 11_000);
+  assert.equal(await hosts.time.wait(45_000, () => hosts.awakeCount > 0), false);
+  await hosts.until(() => outside.rungAtMs.length > 0, 'the timer');
+  assert.ok(Math.abs((outside.rungAtMs[0] ?? 0) - dueMs) < 50);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.equal(await hosts.time.wait(30_000, () => hosts.awakeCount > 0), false);
+});
+
+for (const state of ['awake', 'hibernating']) {
+  test(`a timer fires after all hosts have crashed while its group was ${state}`, async () => {
+    const { hosts, outside } = await start();
+    await hosts.run(hosts.host(1).group('clock', 'a').commands.add(1));
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+    await hosts.run(hosts.host(1).group('clock', 'a').commands.setAlarm(60_000));
+    await hosts.until(() => state === 'awake' || hosts.awakeCount === 0, 'hibernation');
+    for (const id of hosts.ids) {
+      hosts.crash(id);
+    }
+    await hosts.run(Promise.all(hosts.ids.map((id) => hosts.launch(id, {}, hosts.ids))));
+    await hosts.until(() => outside.rungAtMs.length > 0, 'the timer');
+  });
+}
+
+test('a group stays awake until its effects have succeeded', async () => {
+  const { hosts, outside } = await start();
+  outside.isDown = true;
+  await hosts.run(hosts.host(1).group('clock', 'a').commands.ring(null));
+  await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
+  assert.equal(await hosts.time.wait(30_000, () => hosts.awakeCount < 3), false);
+  outside.isDown = false;
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.equal(outside.rungAtMs.length, 1);
+});
