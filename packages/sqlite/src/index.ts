@@ -1,6 +1,10 @@
 // First, because it checks the version of Node.js.
 import './system/node-sqlite.ts';
 
+export type { BackupOptions } from './backup/options.ts';
+export type { BackupPoint, BackupRange, RecoverOptions, RecoveryProgress, RecoveryReport } from './backup/recover.ts';
+export { listBackups, recoverDatabase } from './backup/recover.ts';
+export type { BackupStore } from './backup/store.ts';
 export type { AsyncTransaction, AsyncTransactionOptions } from './database/async-transaction.ts';
 export type { Database, TransactionOptions } from './database/database.ts';
 export type { Migrations } from './database/migrations.ts';

@@ -1,10 +1,18 @@
 /** Starts a Raft node whose state machine is a SQLite database. */
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CommonNodeOptions, ConsensusError, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
+import { type CommonNodeOptions, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
 import { adaptLogger } from 'zlayer-consensus/internal';
-import { Database } from './database/database.ts';
-import { findPending, type Migrations, migrate, readMigrations, START_TIMEOUT_MS } from './database/migrations.ts';
+import { BACKUP_LOG_ENTRIES, type BackupOptions, resolveBackup } from './backup/options.ts';
+import { Database, REMEMBERED_DEFAULT } from './database/database.ts';
+import {
+  confirmFile,
+  findPending,
+  type Migrations,
+  migrate,
+  readMigrations,
+  START_TIMEOUT_MS,
+} from './database/migrations.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { installExtension } from './remote/extension.ts';
@@ -32,6 +40,8 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   readonly rememberedMax?: number | undefined;
   /** Serves SQL over HTTP to libSQL's clients and `zlayer-sqlite sql`, once the database is open. Default: off. */
   readonly remote?: RemoteOptions | undefined;
+  /** Backs up every transaction, so that `recoverDatabase` can restore any moment. Default: off. */
+  readonly backup?: BackupOptions | undefined;
 }
 
 /**
@@ -50,7 +60,8 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote` and those of `UserCode`
+ * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote`, `backup` and those
+ * of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
@@ -87,7 +98,7 @@ async function openLocally(
   thread: NodeThread,
   options: Omit<DatabaseOptions, 'remote'>,
 ): Promise<{ readonly database: Database; readonly closed: AbortSignal }> {
-  const { from, migrations: given = {}, rememberedMax = 100_000, ...others } = options;
+  const { from, migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, backup, ...others } = options;
   const { functions, aggregates, extensions, doubleQuotedStrings, ...nodeOptions } = others;
   const code = { functions, aggregates, extensions, doubleQuotedStrings };
   const { directory, config, signal } = options;
@@ -97,6 +108,10 @@ async function openLocally(
   }
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
+  const backupConfig = backup === undefined ? null : resolveBackup(backup);
+  if (backupConfig !== null) {
+    nodeOptions.config = { ...config, maxInSnapshotLogToKeep: config?.maxInSnapshotLogToKeep ?? BACKUP_LOG_ENTRIES };
+  }
   checkFinished(directory);
   const state = new SqliteStateMachine(join(directory, 'db'), code);
   const node = await startDatabaseNode(nodeOptions, state, thread);
@@ -127,6 +142,9 @@ async function openLocally(
     await node.shutdown();
     throw error;
   }
+  if (backupConfig !== null) {
+    node.startBackup(state, backupConfig, logger, resolveConfig(config).handoverTimeoutMs);
+  }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
   return { database: new Database(node, state, { timeoutMs, rememberedMax }), closed: state.closed };
 }
@@ -154,27 +172,5 @@ async function waitForLeader(
       givenUp.abort();
       return false;
     }
-  }
-}
-
-/**
- * After a crash, the file may contain a batch that never reached the log, which the application must not read. Writing
- * an empty batch on top of it exposes the mismatch and triggers a repair.
- */
-async function confirmFile(
-  node: DatabaseNode,
-  state: SqliteStateMachine,
-  signal: AbortSignal | undefined,
-): Promise<void> {
-  const options = { signal, timeoutMs: START_TIMEOUT_MS };
-  while (state.condition !== 'valid' && (await node.read(() => state.condition !== 'valid', options))) {
-    await state
-      .transaction(() => undefined, options)
-      .catch((error: unknown) => {
-        // INDETERMINATE is the expected outcome when the file is replaced.
-        if (!ConsensusError.is(error) || error.code !== 'INDETERMINATE') {
-          throw error;
-        }
-      });
   }
 }

@@ -7,6 +7,7 @@ import { isError } from 'zlayer-consensus/internal';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 import { runShell, type ShellOptions } from '../shell/shell.ts';
+import { addBackupCommands } from './backup-commands.ts';
 
 type ExitCode = 0 | 1 | 2;
 type Print = (line: string) => void;
@@ -65,6 +66,7 @@ function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Com
       await restoreFile(path, to);
       print(`restored ${path} to ${to}`);
     });
+  addBackupCommands(program, print);
   program
     .command('sql <urls> [script]')
     .description('run SQL on a node with the option `remote`: the script, standard input, or an interactive shell')

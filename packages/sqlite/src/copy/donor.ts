@@ -35,20 +35,30 @@ interface Copy {
   /** Cached because the requester retries a chunk if the response is lost. */
   lastChunk: { readonly number: number; readonly bytes: Promise<Uint8Array | null> };
   cancelTimer: () => void;
+  readonly release: (() => void) | undefined;
+}
+
+export interface DonorDeps {
+  readonly nodeId: NodeId;
+  /** A copy is abandoned when no chunk has been requested for this long. */
+  readonly idleMs: number;
+  /** Keeps this node from hibernating during a copy, until the returned function is called. */
+  readonly retain?: (() => () => void) | undefined;
 }
 
 export class Donor {
   readonly #file: RemoteFile;
   readonly #nodeId: NodeId;
   readonly #idleMs: number;
+  readonly #retain: DonorDeps['retain'];
   /** At most one copy per member: a new copy ends the previous one. */
   readonly #copies = new Map<NodeId, Copy>();
 
-  /** A copy is abandoned when no chunk has been requested for `idleMs`. */
-  constructor(file: RemoteFile, { nodeId, idleMs }: { readonly nodeId: NodeId; readonly idleMs: number }) {
+  constructor(file: RemoteFile, { nodeId, idleMs, retain }: DonorDeps) {
     this.#file = file;
     this.#nodeId = nodeId;
     this.#idleMs = idleMs;
+    this.#retain = retain;
   }
 
   /** @throws SnapshotError if this node cannot serve the request, so the requester must try another member */
@@ -92,7 +102,8 @@ export class Donor {
     this.#end(nodeId);
     const copyId = randomId(8);
     const lastChunk = { number: -1, bytes: Promise.resolve(null) };
-    this.#copies.set(nodeId, { copyId, snapshotId, lastChunk, cancelTimer: this.#startIdleTimer(nodeId) });
+    const cancelTimer = this.#startIdleTimer(nodeId);
+    this.#copies.set(nodeId, { copyId, snapshotId, lastChunk, cancelTimer, release: this.#retain?.() });
     return { copyId, applied: encodeAppliedState(applied) };
   }
 
@@ -122,6 +133,7 @@ export class Donor {
     if (copy !== undefined) {
       this.#copies.delete(nodeId);
       copy.cancelTimer();
+      copy.release?.();
       // This fails only if the database is closed, which also closes its snapshots.
       this.#file.closeSnapshot(copy.snapshotId).catch(() => undefined);
     }

@@ -1,15 +1,13 @@
 /** Replaces this node's database file with a copy from another member. The server side is in donor.ts. */
 
 import {
-  type CommonNodeOptions,
+  type ConsensusConfig,
   type Logger,
   type LogIndex,
   type Membership,
   type NodeId,
-  resolveConfig,
   SnapshotError,
 } from 'zlayer-consensus';
-import { ConsensusClient } from 'zlayer-consensus/client';
 import { PAGE_BYTES } from '../file/database-file.ts';
 import { CHUNK_BYTES } from '../file/file-snapshot.ts';
 import { decodeAppliedState } from '../state-machine/entries.ts';
@@ -35,8 +33,22 @@ export interface CopyTarget {
   readonly needsMajority: boolean;
 }
 
+/** The way to one other member. */
+export interface DonorConnection {
+  /** Names the member in log lines and errors. */
+  readonly name: string;
+  /** Calls the member's `Donor`, once. */
+  call(
+    request: CopyRequest & Requester,
+    limit: { readonly signal: AbortSignal; readonly timeoutMs: number },
+  ): Promise<unknown>;
+  close?(): Promise<void>;
+}
+
 export interface FetcherDeps {
-  readonly options: CommonNodeOptions;
+  readonly config: Pick<ConsensusConfig, 'rpcTimeoutMs' | 'storageTimeoutMs'>;
+  /** They are closed when the attempt ends. */
+  readonly donors: readonly DonorConnection[];
   readonly file: RemoteFile;
   readonly requester: Requester;
   readonly logger: Logger;
@@ -45,10 +57,9 @@ export interface FetcherDeps {
   readonly signal: AbortSignal;
 }
 
-/** One attempt to fetch a copy. It uses its own clients, because a node that is still starting has no network yet. */
+/** One attempt to fetch a copy. */
 export class Fetcher {
   readonly #deps: FetcherDeps;
-  readonly #clients = new Map<string, ConsensusClient>();
 
   constructor(deps: FetcherDeps) {
     this.#deps = deps;
@@ -57,44 +68,41 @@ export class Fetcher {
   /** @throws SnapshotError if no member can serve `target`; or the error that interrupted the transfer */
   async fetch(target: CopyTarget): Promise<void> {
     try {
-      const address = await this.#findDonor(target);
-      const { copyId, applied } = await this.#request<CopyStart>(address, { type: 'begin/1', atLeast: target.atLeast });
+      const donor = await this.#findDonor(target);
+      const { copyId, applied } = await this.#request<CopyStart>(donor, { type: 'begin/1', atLeast: target.atLeast });
       this.#deps.onBegin();
-      await this.#deps.file.restore(decodeAppliedState(applied), this.#read(address, copyId));
+      await this.#deps.file.restore(decodeAppliedState(applied), this.#read(donor, copyId));
     } finally {
-      await Promise.all([...this.#clients.values()].map((client) => client.close()));
+      await Promise.all(this.#deps.donors.map((donor) => donor.close?.()));
     }
   }
 
-  async #findDonor({ atLeast, membership, needsMajority }: CopyTarget): Promise<string> {
-    const { peers, address: own } = this.#deps.options;
-    const addresses = new Set([...peers, ...[...membership.nodes.values()].map(({ addr }) => addr)]);
-    addresses.delete(own);
+  async #findDonor({ atLeast, membership, needsMajority }: CopyTarget): Promise<DonorConnection> {
     const ready = new Set<NodeId>();
     const hasMajority = (ids: readonly NodeId[]): boolean => 2 * ids.filter((id) => ready.has(id)).length > ids.length;
-    const probes = [...addresses].map(async (address) => {
-      ready.add(await this.#request<NodeId>(address, { type: 'probe/1', atLeast }));
+    const probes = this.#deps.donors.map(async (donor) => {
+      ready.add(await this.#request<NodeId>(donor, { type: 'probe/1', atLeast }));
       if (needsMajority && !membership.configs.every(hasMajority)) {
-        throw new SnapshotError(`no majority is known to agree with ${address}`);
+        throw new SnapshotError(`no majority is known to agree with ${donor.name}`);
       }
-      return address;
+      return donor;
     });
     return await Promise.any(probes).catch(({ errors }: AggregateError) => {
       throw new SnapshotError(errors.map(({ message }) => message).join('; ') || 'there is no other node');
     });
   }
 
-  async *#read(address: string, copyId: string): AsyncGenerator<Uint8Array, void> {
+  async *#read(donor: DonorConnection, copyId: string): AsyncGenerator<Uint8Array, void> {
     const { file, logger } = this.#deps;
     let [pages, sentPages] = [0, 0];
     for (let number = 0; ; number += 1) {
       const own = await file.readPages(1 + number * CHUNK_PAGES, CHUNK_PAGES);
       const request = { type: 'chunk/1', copyId, number, digests: digestPages(own) } as const;
-      const changed = await this.#request<ChangedPages>(address, request);
+      const changed = await this.#request<ChangedPages>(donor, request);
       if (changed.length === 0) {
         logger.info(
           { pages, sentPages },
-          `copied the database from ${address}: ${sentPages} of ${pages} pages differed`,
+          `copied the database from ${donor.name}: ${sentPages} of ${pages} pages differed`,
         );
         return;
       }
@@ -104,16 +112,11 @@ export class Fetcher {
     }
   }
 
-  #request<T>(address: string, request: CopyRequest): Promise<T> {
-    const { options, requester, signal } = this.#deps;
-    const { clusterName, rpcTimeoutMs, storageTimeoutMs } = resolveConfig(options.config);
-    const token = 'authToken' in options && { authToken: options.authToken };
-    const client =
-      this.#clients.get(address) ??
-      new ConsensusClient({ endpoints: [address], ...token, tls: options.tls, clusterName });
-    this.#clients.set(address, client);
+  async #request<T>(donor: DonorConnection, request: CopyRequest): Promise<T> {
+    const { config, requester, signal } = this.#deps;
     // Once a copy has begun, it is cheaper to wait for a donor with a blocked event loop than to start over.
-    const timeoutMs = request.type === 'chunk/1' ? storageTimeoutMs : rpcTimeoutMs;
-    return client.call<T>({ ...request, ...requester }, { address, signal, timeoutMs });
+    const timeoutMs = request.type === 'chunk/1' ? config.storageTimeoutMs : config.rpcTimeoutMs;
+    // Safe: the callers name the response of `Donor.handle` to their request.
+    return (await donor.call({ ...request, ...requester }, { signal, timeoutMs })) as T;
   }
 }

@@ -14,14 +14,15 @@
 import { join } from 'node:path';
 import {
   type CommonNodeOptions,
-  consoleLogger,
+  type ConsensusConfig,
   type Logger,
   type LogIndex,
-  resolveConfig,
+  type Membership,
+  type NodeId,
   StoppedError,
   StorageError,
 } from 'zlayer-consensus';
-import { adaptLogger, fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
+import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import {
   type AppliedState,
   type Commands,
@@ -44,11 +45,22 @@ import {
 } from '../state-machine/entries.ts';
 import { nowMs, pause } from '../system/pause.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
-import { type CopyTarget, Fetcher } from './fetcher.ts';
+import { type CopyTarget, type DonorConnection, Fetcher } from './fetcher.ts';
 import { FileMarkers } from './file-markers.ts';
 
 export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;
+}
+
+export interface InPlaceDeps {
+  readonly nodeId: NodeId;
+  readonly directory: string;
+  readonly config: ConsensusConfig;
+  readonly logger: Logger;
+  /** Returns the other members that may serve a copy. It must work while the node is starting. */
+  readonly connect: (membership: Membership) => readonly DonorConnection[];
+  /** Replaces the file with a snapshot that contains its pages, as the backup of a tenant does. */
+  readonly load?: StateMachine<Uint8Array, ApplyOutcome>['restore'];
 }
 
 /** Bounds of the exponential backoff between attempts to fetch a copy. */
@@ -68,7 +80,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     verify: (meta) => this.#catchUp(targetFor(meta), Number.POSITIVE_INFINITY),
   };
   readonly #file: RemoteFile;
-  readonly #options: NodeOptions;
+  readonly #deps: InPlaceDeps;
   readonly #logger: Logger;
   readonly #path: string;
   readonly #markers: FileMarkers;
@@ -79,11 +91,11 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   /** Serializes applying entries and installing copies. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(file: RemoteFile, options: NodeOptions) {
+  constructor(file: RemoteFile, deps: InPlaceDeps) {
     this.#file = file;
-    this.#options = options;
-    this.#logger = adaptLogger(options.logger ?? consoleLogger);
-    this.#path = join(options.directory, 'db');
+    this.#deps = deps;
+    this.#logger = deps.logger;
+    this.#path = join(deps.directory, 'db');
     this.#markers = new FileMarkers(this.#path);
   }
 
@@ -132,8 +144,14 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   /**
    * `verify` has normally fetched the copy. The file is behind here only if it was removed or replaced by an older one.
    */
-  async restore(meta: SnapshotMeta): Promise<void> {
-    await this.#catchUp(targetFor(meta), this.#copyTimeoutMs);
+  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const { load } = this.#deps;
+    if (codecId === IN_PLACE_FORMAT || load === undefined) {
+      return await this.#catchUp(targetFor(meta), this.#copyTimeoutMs);
+    }
+    this.#fileIds = null;
+    await load(meta, codecId, chunks);
+    this.#fileIds = await this.#readFileIds();
   }
 
   /**
@@ -147,7 +165,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /** Aborts a copy in progress, which would otherwise delay shutdown. */
-  readonly stop = (): void => this.#stopping.abort(new StoppedError(this.#options.id));
+  readonly stop = (): void => this.#stopping.abort(new StoppedError(this.#deps.nodeId));
 
   async close(): Promise<void> {
     this.stop();
@@ -177,7 +195,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   get #copyTimeoutMs(): number {
-    return resolveConfig(this.#options.config).storageTimeoutMs;
+    return this.#deps.config.storageTimeoutMs;
   }
 
   async #applyNew(steps: readonly Step[]): Promise<Outcomes> {
@@ -221,7 +239,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   async #repair(corruption: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
-    this.#logger.error({}, `node ${this.#options.id} is replacing its database with a copy: ${corruption.message}`);
+    this.#logger.error({}, `node ${this.#deps.nodeId} is replacing its database with a copy: ${corruption.message}`);
     // If the node that wrote the batch is the corrupt one, all other nodes reach this point. They must not copy its
     // file.
     const needsMajority = (await this.#file.condition()) === 'disputed';
@@ -244,7 +262,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
         await this.#serialized(async () => isBehind() && (await this.#fetch(target)));
       } catch (error) {
         signal.throwIfAborted();
-        const what = `node ${this.#options.id} cannot fetch a copy of the database (${error})`;
+        const what = `node ${this.#deps.nodeId} cannot fetch a copy of the database (${error})`;
         failsSinceMs ??= nowMs();
         if (nowMs() - failsSinceMs >= timeoutMs) {
           throw new StorageError(`${what}: restart it when the others are running; if they also fail, ${REBUILD_HINT}`);
@@ -256,14 +274,15 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   async #fetch(target: CopyTarget): Promise<void> {
-    const [options, file, logger] = [this.#options, this.#file, this.#logger];
-    const requester = { nodeId: options.id, instanceId: this.#instanceId ?? '' };
+    const { nodeId, config, logger, connect } = this.#deps;
+    const requester = { nodeId, instanceId: this.#instanceId ?? '' };
     const onBegin = (): void => {
       this.#markers.markAhead();
       this.#fileIds = null;
     };
     try {
-      await new Fetcher({ options, file, logger, requester, onBegin, signal: this.#stopping.signal }).fetch(target);
+      const [file, donors, { signal }] = [this.#file, connect(target.membership), this.#stopping];
+      await new Fetcher({ config, donors, file, logger, requester, onBegin, signal }).fetch(target);
     } finally {
       this.#fileIds ??= await this.#readFileIds();
     }

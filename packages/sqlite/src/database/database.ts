@@ -3,6 +3,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/internal';
 import { writeBackup } from '../file/database-file.ts';
+import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import { skipGap } from '../sql/check-statement.ts';
@@ -36,6 +37,18 @@ export interface DatabaseDefaults {
   readonly rememberedMax: number;
 }
 
+/** The default of `rememberedMax`. */
+export const REMEMBERED_DEFAULT = 100_000;
+
+/** A `SqliteStateMachine`, or a handle that finds the current one of a tenant's database. */
+export interface DatabaseState
+  extends Pick<
+    SqliteStateMachine,
+    'connection' | 'position' | 'transaction' | 'openTransaction' | 'watch' | 'snapshot'
+  > {
+  openReadOnly(limitMs: number, options: CallOptions): OpenTransaction | Promise<OpenTransaction>;
+}
+
 const CALL_OPTIONS: OptionRules<CallOptions> = { signal: SIGNAL, timeoutMs: true };
 const TRANSACTION_OPTIONS: OptionRules<TransactionOptions> = { ...CALL_OPTIONS, id: STRING };
 const BEGIN_OPTIONS: OptionRules<AsyncTransactionOptions> = {
@@ -50,7 +63,7 @@ const ONCE_OPTIONS: OptionRules<OnceOptions> = { takeoverMs: true, signal: SIGNA
 const WATCH_OPTIONS: OptionRules<WatchOptions> = { from: COUNT, signal: SIGNAL };
 
 /**
- * A replicated SQLite database, returned by `openDatabase`.
+ * A replicated SQLite database, returned by `openDatabase` or, for a tenant, by `host.open` of zlayer-groups.
  *
  * `get`, `all`, `iterate` and `prepare` read the local file synchronously. They see every write acknowledged by this
  * node, but may lag behind writes on other nodes. Use `read` for linearizable reads.
@@ -58,10 +71,10 @@ const WATCH_OPTIONS: OptionRules<WatchOptions> = { from: COUNT, signal: SIGNAL }
 export class Database extends View {
   /** The underlying Raft node: membership, metrics and health. */
   readonly node: DatabaseNode;
-  readonly #state: SqliteStateMachine;
+  readonly #state: DatabaseState;
   readonly #defaults: DatabaseDefaults;
 
-  constructor(node: DatabaseNode, state: SqliteStateMachine, defaults: DatabaseDefaults) {
+  constructor(node: DatabaseNode, state: DatabaseState, defaults: DatabaseDefaults) {
     super(() => state.connection);
     this.node = node;
     this.#state = state;
@@ -182,9 +195,10 @@ export class Database extends View {
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
     const all = { signal, timeoutMs, enforcesForeignKeys };
     const { readOnly, consistency = 'linearizable' } = options;
-    const open = readOnly
-      ? await this.read(() => this.#state.openReadOnly(limitMs), { consistency, signal, timeoutMs })
-      : await this.#state.openTransaction(limitMs, all);
+    if (readOnly) {
+      await this.read(() => undefined, { consistency, signal, timeoutMs });
+    }
+    const open = await (readOnly ? this.#state.openReadOnly(limitMs, all) : this.#state.openTransaction(limitMs, all));
     return new AsyncTransaction(open, this, all);
   }
 
@@ -263,7 +277,10 @@ export class Database extends View {
     }
   }
 
-  /** Transfers leadership if this node is the leader, and closes the database. Idempotent. */
+  /**
+   * Transfers leadership if this node is the leader, and closes the database. For a tenant's database, it ends only
+   * this handle, with its watches and open transactions. Idempotent.
+   */
   close(): Promise<void> {
     return this.node.shutdown();
   }

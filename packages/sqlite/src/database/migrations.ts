@@ -1,7 +1,8 @@
-/** Schema migrations. Each runs once per cluster, on whichever node reaches it first. */
+/** Schema migrations. Each runs once per cluster, on whichever node reaches it first, after it has confirmed its file. */
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { ConsensusError } from 'zlayer-consensus';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -25,6 +26,28 @@ const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
 /** Matches from a pragma that enables foreign keys up to the next foreign key pragma, or the end of the script. */
 const WHILE_ON = /^\s*PRAGMA\s+foreign_keys\s*=\s*(?:on|1|true|yes)\b.*?(?=^\s*PRAGMA\s+foreign_keys|$(?!.))/gims;
 const MAY_CASCADE = /\b(?<!\bON\s+)(?:DELETE|UPDATE|REPLACE)\s/i;
+
+/**
+ * After a crash, the file may contain a batch that never reached the log, which the application must not read. Writing
+ * an empty batch on top of it exposes the mismatch and triggers a repair.
+ */
+export async function confirmFile(
+  node: DatabaseNode,
+  state: SqliteStateMachine,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const options = { signal, timeoutMs: START_TIMEOUT_MS };
+  while (state.condition !== 'valid' && (await node.read(() => state.condition !== 'valid', options))) {
+    await state
+      .transaction(() => undefined, options)
+      .catch((error: unknown) => {
+        // INDETERMINATE is the expected outcome when the file is replaced.
+        if (!ConsensusError.is(error) || error.code !== 'INDETERMINATE') {
+          throw error;
+        }
+      });
+  }
+}
 
 /**
  * Runs each pending migration in its own transaction. Applied migrations that are not in `migrations` are ignored,

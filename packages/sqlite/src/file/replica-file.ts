@@ -63,6 +63,9 @@ interface Source {
   readonly newReader: () => ReadTransaction;
 }
 
+/** The default of `busyTimeoutMs`. */
+export const BUSY_TIMEOUT_MS = 5000;
+
 /** Each reader has its own file descriptors and page cache. */
 export const READERS_MAX = 128;
 
@@ -106,7 +109,7 @@ export class ReplicaFile {
    * `fs.copyFile`.
    */
   static open(path: string, options: ReplicaFileOptions = {}): ReplicaFile {
-    const { busyTimeoutMs = 5000, fileSystem = nodeFs, code = {} } = options;
+    const { busyTimeoutMs = BUSY_TIMEOUT_MS, fileSystem = nodeFs, code = {} } = options;
     const warning = checkPlatform(currentPlatform());
     if (warning !== null) {
       process.emitWarning(warning);

@@ -241,7 +241,8 @@ function decodeValue(field: Field): SqlValue {
     }
     case 'blob': {
       const base64 = field.get('base64');
-      if (!BASE64.test(base64.string())) {
+      // `Buffer.from` would drop a last character that does not complete a byte.
+      if (!BASE64.test(base64.string()) || base64.string().replace(/==?$/, '').length % 4 === 1) {
         throw base64.invalid('in base64');
       }
       return Buffer.from(base64.string(), 'base64');

@@ -64,6 +64,13 @@ export class RemoteSession {
       exchange.hasFailedBegin = command.type !== 'commit' && command.type !== 'rollback';
       throw new RemoteError('TRANSACTION_ABORTED', 'the statement was not run, because the BEGIN before it failed');
     }
+    if (parsed.opensTransaction && command.type !== 'begin' && this.#open === null) {
+      exchange.hasFailedBegin = true;
+      throw new RemoteError(
+        'SQL_REJECTED',
+        'open a transaction with BEGIN, BEGIN IMMEDIATE or BEGIN TRANSACTION READONLY',
+      );
+    }
     switch (command.type) {
       case 'begin':
         await this.#begin(command.mode, text, exchange);

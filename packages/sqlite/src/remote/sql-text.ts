@@ -42,6 +42,8 @@ export interface ParsedStatement {
   /** Every word, quoted name and short string, in lower case and without quotes. */
   readonly names: ReadonlySet<string>;
   readonly isExplain: boolean;
+  /** True for any form of BEGIN and for SAVEPOINT, with which SQLite would open a transaction if there is none. */
+  readonly opensTransaction: boolean;
 }
 
 interface Token {
@@ -114,6 +116,7 @@ export function parseStatement(original: string): ParsedStatement {
     slots: parameters.slots,
     names,
     isExplain: head[0] === 'explain',
+    opensTransaction: head[0] === 'begin' || head[0] === 'savepoint',
   };
 }
 

@@ -8,6 +8,11 @@ import { isInterrupt, withLimits } from './statement-limits.ts';
 
 /** The first would lift the caller's limits, and the other two give access to native code. */
 const FORBIDDEN_FUNCTIONS = ['zlayer_limit', 'load_extension', 'fts3_tokenizer'];
+/**
+ * The first holds what the application's idempotent transactions returned, which may be in no table, such as a token
+ * that is stored only as a hash. The second, if SQLite was built with it, would show the pages of the first.
+ */
+const PRIVATE_TABLES = ['zlayer_done', 'sqlite_dbpage'];
 const SCHEMA_TABLES = ['sqlite_schema', 'sqlite_master'];
 /** The approximate size of a value or a column in JSON, without its content. */
 const OVERHEAD_BYTES = 32;
@@ -33,7 +38,7 @@ export interface RunOptions {
  */
 export function checkedText(parsed: ParsedStatement): string {
   const { command, names, text } = parsed;
-  const forbidden = FORBIDDEN_FUNCTIONS.find((name) => names.has(name));
+  const forbidden = [...FORBIDDEN_FUNCTIONS, ...PRIVATE_TABLES].find((name) => names.has(name));
   if (forbidden !== undefined) {
     throw new RemoteError('SQL_REJECTED', `${forbidden} cannot be used by a remote caller`);
   }

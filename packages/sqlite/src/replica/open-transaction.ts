@@ -35,6 +35,9 @@ function limitError(limitMs: number): TimeoutError {
 export class OpenTransaction {
   /** Rejects if the transaction is rolled back without its owner's request, for example on timeout. Never resolves. */
   readonly lost: Promise<never>;
+  /** Resolves when the transaction has ended in any way. A commit may still be in flight. */
+  readonly ended: Promise<void>;
+  readonly #onEnded: () => void;
   readonly #writer: DatabaseSync;
   readonly #ending: Ending;
   readonly #cancelTimer: () => void;
@@ -46,6 +49,7 @@ export class OpenTransaction {
     // The owner need not await this promise, because `writer` throws the same reason.
     promise.catch(() => undefined);
     [this.lost, this.#onLost] = [promise, reject];
+    ({ promise: this.ended, resolve: this.#onEnded } = Promise.withResolvers<void>());
     this.#writer = writer;
     this.#ending = ending;
     this.#cancelTimer = after(limitMs, () => this.lose(limitError(limitMs)));
@@ -97,6 +101,7 @@ export class OpenTransaction {
     this.#endedBy = { reason };
     this.#cancelTimer();
     this.#ending.onEnd();
+    this.#onEnded();
   }
 
   #rollBack(): void {

@@ -65,6 +65,12 @@ export class NodeMetadata {
     return new NodeMetadata(path, owner, { batchId, applied: decodeAppliedState(Buffer.from(applied)) });
   }
 
+  /** Reads the position of a database that this process has opened before, and so has checked. */
+  static readPosition(databasePath: string): SavedPosition {
+    const { batchId, applied } = JSON.parse(readFileSync(pathOf(databasePath), 'utf8'));
+    return { batchId, applied: decodeAppliedState(Buffer.from(applied)) };
+  }
+
   get position(): SavedPosition {
     return this.#position;
   }

@@ -6,9 +6,9 @@
 import { existsSync, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import {
+  BusyError,
   type CallOptions,
   ConsensusError,
-  type ErrorCode,
   FatalError,
   type NodeId,
   SnapshotError,
@@ -61,8 +61,11 @@ const PARTS_MAX = 8;
 /** Delay before an entry is proposed again. */
 const RETRY_MS = 20;
 
-/** Errors that are reported to the caller immediately instead of being retried. */
-const FINAL: ReadonlySet<ErrorCode> = new Set(['PAYLOAD_TOO_LARGE', 'NO_SPACE']);
+/** True for the errors that are reported to the caller immediately instead of being retried. */
+function isFinal(error: ConsensusError): boolean {
+  const isBeingDeleted = error instanceof BusyError && error.limit === 'deletion';
+  return isBeingDeleted || error.code === 'PAYLOAD_TOO_LARGE' || error.code === 'NO_SPACE';
+}
 
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
@@ -434,7 +437,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
         }
         if (error.retry === 'unsafe') {
           mayBeInLog = true;
-        } else if (!mayBeInLog && FINAL.has(error.code)) {
+        } else if (!mayBeInLog && isFinal(error)) {
           this.#queue.reject(entry, error);
         }
       }

@@ -1,11 +1,19 @@
 /** The package's only access to the real clock and timers. It avoids the globals, which fake timers replace. */
 import { performance } from 'node:perf_hooks';
 import timers from 'node:timers';
-import { setTimeout as resolveLater } from 'node:timers/promises';
+import { setTimeout as resolveLater, setImmediate as resolveSoon } from 'node:timers/promises';
 
 /** Resolves after a delay. Even a delay of 0 yields to the event loop. */
 export async function pause(milliseconds: number, signal?: AbortSignal): Promise<void> {
   await resolveLater(milliseconds, undefined, { signal });
+}
+
+let lastTurn: Promise<void> = Promise.resolve();
+
+/** Resolves in an iteration of the event loop that no other caller gets, in the order of the calls. */
+export function nextTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => resolveSoon());
+  return lastTurn;
 }
 
 /** Calls `action` after a delay. Returns a function that cancels the timer. */

@@ -6,6 +6,7 @@ import type {
   AddMemberOptions,
   CallOptions,
   ChangeMembershipOptions,
+  Logger,
   NodeHealth,
   NodeId,
   RaftMetrics,
@@ -13,6 +14,9 @@ import type {
   RemoveMemberOptions,
 } from 'zlayer-consensus';
 import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/internal';
+import { ContinuousBackup } from '../backup/continuous-backup.ts';
+import type { Leadership, LogRead, RemoteLogSource } from '../backup/log-source.ts';
+import type { BackupConfig } from '../backup/options.ts';
 import type { View } from '../database/view.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -23,7 +27,15 @@ import { deserializeError, type SerializedError } from './thread-rpc.ts';
 export interface DatabaseMetrics extends RaftMetrics {
   /** How long a transaction of this node has held the write lease, in milliseconds; 0 if none holds it. */
   readonly writeLeaseHeldMs: number;
+  /**
+   * On the leader, how long ago the continuous backup last had every transaction, in milliseconds. 0 on other nodes, and
+   * null without the option `backup`.
+   */
+  readonly backupLagMs: number | null;
 }
+
+/** The part of the state that reads need. */
+export type ReadableState = Pick<SqliteStateMachine, 'view' | 'read' | 'indexOf'>;
 
 const READ_OPTIONS: OptionRules<ReadOptions> = {
   signal: SIGNAL,
@@ -39,15 +51,16 @@ const READ_OPTIONS: OptionRules<ReadOptions> = {
  */
 export class DatabaseNode {
   readonly #call: Call;
-  readonly #state: SqliteStateMachine;
+  readonly #state: ReadableState;
   /**
    * Shared by the reads of one tick. It has not been sent yet, so it covers all writes acknowledged before those reads.
    */
   #nextReadIndex: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
+  #finishBackup: (() => Promise<void>) | null = null;
 
   /** Internal: use `openDatabase`. */
-  constructor(call: Call, state: SqliteStateMachine) {
+  constructor(call: Call, state: ReadableState) {
     this.#call = call;
     this.#state = state;
   }
@@ -133,9 +146,20 @@ export class DatabaseNode {
     this.#call('renewLease', [renewal, limitMs]).catch(() => undefined);
   }
 
+  /** Internal: starts the continuous backup. A shutdown waits for it for up to `finishTimeoutMs`. */
+  startBackup(state: SqliteStateMachine, config: BackupConfig, logger: Logger, finishTimeoutMs: number): void {
+    const log: RemoteLogSource = {
+      report: async (status) => (await this.#call('reportBackup', [status])) as Leadership | null,
+      read: async (after) => (await this.#call('readForBackup', [after])) as LogRead,
+    };
+    const backup = new ContinuousBackup({ config, log, state, logger });
+    this.#finishBackup = () => backup.finish(finishTimeoutMs);
+  }
+
   /** Internal: use `Database.close`. */
   shutdown(): Promise<void> {
-    this.#closing ??= this.#change('shutdown', []);
+    const stop = (): Promise<void> => this.#change('shutdown', []);
+    this.#closing ??= this.#finishBackup?.().then(stop) ?? stop();
     return this.#closing;
   }
 

@@ -7,14 +7,18 @@ import {
   type CallOptions,
   type ChangeMembershipOptions,
   type ConsensusNode,
+  consoleLogger,
   type NodeId,
   type ReadOptions,
   type RemoveMemberOptions,
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { releaseBuffer } from 'zlayer-consensus/internal';
-import { type CopyRequest, Donor, type Requester } from '../copy/donor.ts';
+import { adaptLogger, releaseBuffer } from 'zlayer-consensus/internal';
+import type { Point } from '../backup/format.ts';
+import { type BackupStatus, LogSource } from '../backup/log-source.ts';
+import { type CopyRequest, Donor, type DonorDeps, type Requester } from '../copy/donor.ts';
+import { connectToDonors } from '../copy/donor-clients.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { LeaseRenewer } from './lease-renewer.ts';
@@ -23,7 +27,13 @@ import { type Handlers, serializeError } from './thread-rpc.ts';
 
 /** Starts a node on `file` and returns its handlers. `onFatal` is called if the node stops with a fatal error. */
 export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
-  const stateMachine = new InPlaceState(file, options);
+  const stateMachine = new InPlaceState(file, {
+    nodeId: options.id,
+    directory: options.directory,
+    config: resolveConfig(options.config),
+    logger: adaptLogger(options.logger ?? consoleLogger),
+    connect: (membership) => connectToDonors(options, membership),
+  });
   options.signal?.addEventListener('abort', stateMachine.stop);
   try {
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({
@@ -31,28 +41,46 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
       ...withoutRawProposals(options),
       stateMachine,
     });
-    const donor = new Donor(file, { nodeId: options.id, idleMs: resolveConfig(options.config).snapshotTimeoutMs });
-    node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
-    const { context } = node.raft.runtime;
-    const lease = new LeaseRenewer(node, context);
-    context.observer.writeLeaseHeldMs = () => lease.heldMs;
-    const onStop = (): void => {
-      lease.stop();
-      stateMachine.stop();
-      donor.close();
-      if (node.metrics().stopped?.code === 'FATAL') {
-        onFatal?.();
-      }
-    };
-    if (node.signal.aborted) {
-      onStop();
-    } else {
-      node.signal.addEventListener('abort', onStop);
-    }
-    return nodeHandlers(node, lease);
+    const { handlers, lease, backup } = serveNode(node, { file, stateMachine, onFatal });
+    const { observer } = node.raft.runtime.context;
+    observer.writeLeaseHeldMs = () => lease.heldMs;
+    observer.backupLagMs = () => backup.lagMs;
+    return handlers;
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }
+}
+
+export interface NodeParts extends Pick<DonorDeps, 'retain'> {
+  readonly file: RemoteFile;
+  readonly stateMachine: InPlaceState;
+  readonly onFatal?: (() => void) | undefined;
+}
+
+/** Makes a node that has started serve copies and renew the write lease, until it stops. */
+export function serveNode(
+  node: ConsensusNode<Uint8Array, ApplyOutcome>,
+  { file, stateMachine, retain, onFatal }: NodeParts,
+): { readonly handlers: Handlers; readonly lease: LeaseRenewer; readonly backup: LogSource } {
+  const { context } = node.raft.runtime;
+  const donor = new Donor(file, { nodeId: node.nodeId, idleMs: context.config.snapshotTimeoutMs, retain });
+  node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
+  const lease = new LeaseRenewer(node, context);
+  const backup = new LogSource(node);
+  const onStop = (): void => {
+    lease.stop();
+    stateMachine.stop();
+    donor.close();
+    if (context.stopped()?.code === 'FATAL') {
+      onFatal?.();
+    }
+  };
+  if (node.signal.aborted) {
+    onStop();
+  } else {
+    node.signal.addEventListener('abort', onStop);
+  }
+  return { handlers: nodeHandlers(node, lease, backup), lease, backup };
 }
 
 /** A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. */
@@ -62,7 +90,7 @@ function withoutRawProposals({ credentials, authorize = () => true }: NodeOption
     : { authorize: (identity, call) => call.method !== 'propose' && authorize(identity, call) };
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: LeaseRenewer): Handlers {
+function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: LeaseRenewer, backup: LogSource): Handlers {
   return {
     propose(_signal, entry: Uint8Array) {
       const applied = node.propose(entry);
@@ -79,12 +107,15 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: Leas
         signal,
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
+    reportBackup: (_signal, status: BackupStatus) => backup.report(status),
+    readForBackup: (_signal, after: Point) => backup.read(after),
     health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();
       return {
         ...metrics,
         writeLeaseHeldMs: lease.heldMs,
+        backupLagMs: backup.lagMs,
         stopped: metrics.stopped && serializeError(metrics.stopped),
       };
     },

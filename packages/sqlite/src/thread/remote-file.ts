@@ -4,7 +4,7 @@ import { releaseBuffer } from 'zlayer-consensus/internal';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import { NOTHING_APPLIED, type Outcomes, SNAPSHOT_CODEC_ID, type Step } from '../state-machine/entries.ts';
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { Call, Handlers } from './thread-rpc.ts';
+import { type Call, callHere, type Handlers } from './thread-rpc.ts';
 
 /** A handle to a snapshot that is open on the application thread. */
 export interface SnapshotHead {
@@ -85,6 +85,14 @@ export class RemoteFile {
   async close(): Promise<void> {
     await this.#call('close', []);
   }
+}
+
+/** Returns the proxy for a node that runs on the application thread. */
+export function localFile(state: SqliteStateMachine): RemoteFile {
+  const file: RemoteFile = new RemoteFile(
+    callHere(stateHandlers(state, callHere({ nextChunk: () => file.nextChunk() }))),
+  );
+  return file;
 }
 
 interface OpenSnapshot {

@@ -9,8 +9,8 @@ import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.t
 import { DatabaseNode } from './database-node.ts';
 import { callFunctions, refreshFunctions } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
-import { RemoteFile, stateHandlers } from './remote-file.ts';
-import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
+import { localFile, stateHandlers } from './remote-file.ts';
+import { type Call, callHere, ThreadRpc } from './thread-rpc.ts';
 import { WORKER_PROGRAM } from './worker-program.ts';
 
 /** The thread that runs the log, the network and elections. */
@@ -35,15 +35,7 @@ export async function startDatabaseNode(
 }
 
 async function startHere(options: NodeOptions, state: SqliteStateMachine): Promise<Call> {
-  const file: RemoteFile = new RemoteFile(
-    callHere(stateHandlers(state, callHere({ nextChunk: () => file.nextChunk() }))),
-  );
-  return callHere(await startNodeOver(file, options));
-}
-
-function callHere(handlers: Handlers): Call {
-  // As with calls between threads, the caller is responsible for the argument types.
-  return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
+  return callHere(await startNodeOver(localFile(state), options));
 }
 
 async function startInThread(

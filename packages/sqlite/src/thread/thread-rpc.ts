@@ -131,3 +131,9 @@ export function deserializeError(sent: SerializedError): unknown {
   }
   return sent.type === 'cloned' ? sent.error : Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
 }
+
+/** Returns a `Call` for handlers on the same thread. */
+export function callHere(handlers: Handlers): Call {
+  // As with calls between threads, the caller is responsible for the argument types.
+  return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
+}

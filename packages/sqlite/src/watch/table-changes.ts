@@ -103,11 +103,7 @@ export class TableChanges {
 
   /** Starts a watch: see `Database.watch`. Throws a TypeError synchronously for an unknown table. */
   watch(tables: readonly string[], { from = this.#position, signal }: WatchOptions): AsyncGenerator<TableChange, void> {
-    const known = new Set(this.#tableOfRoot.values());
-    const unknown = tables.find((table) => !known.has(table));
-    if (unknown !== undefined) {
-      throw new TypeError(`cannot watch ${unknown}: the table does not exist or is virtual`);
-    }
+    checkKnown(new Set(this.#tableOfRoot.values()), tables);
     const watcher = { tables: [...tables], signal, hasLeft: false };
     this.#watcherCount += 1;
     return withEndCallback(this.#follow(watcher, from), () => this.#leave(watcher));
@@ -161,11 +157,23 @@ export class TableChanges {
   }
 }
 
+/** Throws as `TableChanges.watch` would. */
+export function checkWatchable(connection: Connection, tables: readonly string[]): void {
+  checkKnown(new Set(connection.all(TABLES).map((row) => Object(row).name)), tables);
+}
+
+function checkKnown(known: ReadonlySet<string>, tables: readonly string[]): void {
+  const unknown = tables.find((table) => !known.has(table));
+  if (unknown !== undefined) {
+    throw new TypeError(`cannot watch ${unknown}: the table does not exist or is virtual`);
+  }
+}
+
 /**
  * Calls `onEnd` as soon as `return` or `throw` is called. The generator itself would see them only at its next `yield`,
  * and not at all before the first `next`.
  */
-function withEndCallback<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
+export function withEndCallback<T>(generator: AsyncGenerator<T, void>, onEnd: () => void): AsyncGenerator<T, void> {
   for (const name of ['return', 'throw'] as const) {
     const end = generator[name].bind(generator);
     generator[name] = (value: undefined) => {

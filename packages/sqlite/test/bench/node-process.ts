@@ -1,5 +1,6 @@
 /** A benchmark node. It runs the load that its parent sends, and responds with the operations per second. */
 import { openDatabase, sql } from '../../src/index.ts';
+import { withStore } from '../backup/store-option.ts';
 
 export interface Load {
   readonly kind: 'write' | 'read';
@@ -8,7 +9,7 @@ export interface Load {
 }
 
 process.on('disconnect', () => process.exit());
-const options = JSON.parse(process.argv[2] ?? '');
+const options = await withStore(JSON.parse(process.argv[2] ?? ''));
 const ignore = (): void => undefined;
 const database = await openDatabase({
   ...options,

@@ -134,6 +134,7 @@ describe('the protocol', () => {
       [{ type: 'execute', stmt: {} }, 'stmt'],
       [withValue({ type: 'integer', value: '9223372036854775808' }), 'stmt.args[0].value'],
       [withValue({ type: 'blob', base64: '*' }), 'stmt.args[0].base64'],
+      [withValue({ type: 'blob', base64: 'AAAAA' }), 'stmt.args[0].base64'],
       [{ type: 'batch', batch: { steps: [{ condition: { type: 'ok', step: 0 } }] } }, 'batch.steps[0].condition.step'],
     ];
     for (const [invalid, path] of malformed) {
@@ -181,6 +182,18 @@ describe('the protocol', () => {
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
     assert.deepEqual(codesOf(await pipeline(url, ['COMMIT', insert('b')], aborted)), ['TRANSACTION_ABORTED', 'OK']);
     assert.deepEqual(await textsIn(database), ['a', 'b']);
+  });
+
+  test('never commits the statements after an unsupported way to open a transaction', async (t) => {
+    const { url, database } = await serveAlone(t);
+    for (const opening of ['BEGIN CONCURRENT', 'BEGIN TRANSACTION named', 'SAVEPOINT first']) {
+      const reply = await pipeline(url, [opening, insert('lost'), 'ROLLBACK']);
+      assert.deepEqual(await textsIn(database), [], opening);
+      assert.deepEqual(codesOf(reply), ['SQL_REJECTED', 'TRANSACTION_ABORTED', 'TRANSACTION_ABORTED']);
+    }
+    const nested = ['BEGIN', 'SAVEPOINT first', insert('lost'), 'ROLLBACK TO first', insert('a'), 'COMMIT'];
+    await pipeline(url, nested);
+    assert.deepEqual(await textsIn(database), ['a']);
   });
 
   test('stops listening when the database is closed, and tells a waiting writer', async (t) => {

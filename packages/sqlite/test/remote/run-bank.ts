@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { type Client, createClient, type InStatement } from '@libsql/client/http';
+import { systemClock } from 'zlayer-consensus/internal';
 import type { Random } from '../../../../test/support/random.ts';
 import { pause } from '../../src/system/pause.ts';
 import { IDS, Processes } from './processes.ts';
@@ -14,7 +15,7 @@ const TRANSFERS_BETWEEN = 10;
 /** How long a client waits after a failure, so that it does not spin on a node that is down. */
 const BACKOFF_MS = 20;
 /** The ID of a transfer is not unique, so that one that is applied twice shows. */
-const SCHEMA = `CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
+export const SCHEMA: string = `CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
   INSERT INTO account VALUES ${Array.from({ length: ACCOUNTS }, (_, id) => `(${id}, ${OPENING_BALANCE})`)};
   CREATE TABLE transfer (id INTEGER, source INTEGER, target INTEGER, amount INTEGER);
   CREATE VIEW payment AS SELECT * FROM transfer;
@@ -23,7 +24,7 @@ const SCHEMA = `CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER NO
     UPDATE account SET balance = balance + new.amount WHERE id = new.target;
     INSERT INTO transfer VALUES (new.id, new.source, new.target, new.amount);
   END`;
-const WRONG_BALANCES = `SELECT id FROM account WHERE balance != ${OPENING_BALANCE}
+export const WRONG_BALANCES: string = `SELECT id FROM account WHERE balance != ${OPENING_BALANCE}
   + (SELECT total(amount) FROM transfer WHERE target = account.id)
   - (SELECT total(amount) FROM transfer WHERE source = account.id)`;
 /** The codes which state that a transfer was not applied. */
@@ -42,14 +43,15 @@ type Outcome = 'acknowledged' | 'failed' | 'unknown';
 
 export type RemoteBankReport = Readonly<Record<Outcome | 'leaderKills' | 'unknownButApplied' | 'total', number>>;
 
+export const BANK_CONFIG = {
+  heartbeatIntervalMs: 100,
+  electionTimeoutMinMs: 750,
+  electionTimeoutMaxMs: 1500,
+  proposeTimeoutMs: 60_000,
+} as const;
+
 export function runRemoteBank(random: Random, kills: number): Promise<RemoteBankReport> {
-  const config = {
-    heartbeatIntervalMs: 100,
-    electionTimeoutMinMs: 750,
-    electionTimeoutMaxMs: 1500,
-    proposeTimeoutMs: 60_000,
-  };
-  return Processes.with({ config, migrations: { '001': SCHEMA } }, async (processes) => {
+  return Processes.with({ config: BANK_CONFIG, migrations: { '001': SCHEMA } }, async (processes) => {
     const bank = new Bank(random, (id) => processes.urlOf(id));
     let leaderKills = 0;
     await bank.whileTransferring(async () => {
@@ -68,7 +70,9 @@ export function runRemoteBank(random: Random, kills: number): Promise<RemoteBank
   });
 }
 
-class Bank {
+export class Bank {
+  /** The wall clock when each transfer began and was acknowledged, by its ID. */
+  readonly times: { readonly beganMs: number; acknowledgedMs: number }[] = [];
   readonly #random: Random;
   readonly #urlOf: (id: number) => string;
   /** By the ID of the transfer. */
@@ -119,6 +123,8 @@ class Bank {
   async #transferUntilStopped(): Promise<void> {
     while (!this.#isStopping) {
       const id = this.#outcomes.push('unknown') - 1;
+      const times = { beganMs: systemClock.wallMs(), acknowledgedMs: Number.POSITIVE_INFINITY };
+      this.times.push(times);
       const [source, offset] = [this.#random.below(ACCOUNTS), 1 + this.#random.below(ACCOUNTS - 1)];
       const transfer = { id, source, target: (source + offset) % ACCOUNTS, amount: 1 + this.#random.below(9) };
       try {
@@ -127,6 +133,7 @@ class Bank {
           transfer,
         );
         this.#outcomes[id] = 'acknowledged';
+        times.acknowledgedMs = systemClock.wallMs();
         this.#events.emit('acknowledged');
       } catch (error) {
         const code = codeOf(error);

@@ -1,0 +1,45 @@
+/** The option `backup` of `openDatabase`. */
+import { checkOptions, type OptionRules, POSITIVE } from 'zlayer-consensus/internal';
+import { checkTime } from '../replica/waiting-transaction.ts';
+import { type BackupStore, resolveStore } from './store.ts';
+
+/** Options of continuous backup. Use the same on all nodes. */
+export interface BackupOptions {
+  /** A directory that all nodes share, or a store such as `s3Store` of `zlayer-sqlite/s3`. One per database. */
+  readonly store: string | BackupStore;
+  /** How often new transactions are stored, in milliseconds. Default: 500. */
+  readonly intervalMs?: number | undefined;
+  /** How often the whole database is stored while it changes, in milliseconds. Default: 86,400,000 (one day). */
+  readonly snapshotIntervalMs?: number | undefined;
+  /** How far back the database can be restored, at least, in milliseconds. Default: 604,800,000 (seven days). */
+  readonly retentionMs?: number | undefined;
+}
+
+export interface BackupConfig {
+  readonly store: BackupStore;
+  readonly intervalMs: number;
+  readonly snapshotIntervalMs: number;
+  readonly retentionMs: number;
+}
+
+/**
+ * The default of `maxInSnapshotLogToKeep` with continuous backup. The log is the backup's only queue, so it must still
+ * have the entries after an outage of the store, or a failover. `snapshotLogBytesSinceLast` limits their size.
+ */
+export const BACKUP_LOG_ENTRIES = 1_000_000;
+
+const DAY_MS = 24 * 3600 * 1000;
+const RULES: OptionRules<BackupOptions> = {
+  store: true,
+  intervalMs: POSITIVE,
+  snapshotIntervalMs: POSITIVE,
+  retentionMs: POSITIVE,
+};
+
+/** @throws TypeError, RangeError for an invalid option */
+export function resolveBackup(options: BackupOptions): BackupConfig {
+  checkOptions('backup', options, RULES);
+  const { store, intervalMs = 500, snapshotIntervalMs = DAY_MS, retentionMs = 7 * DAY_MS } = options;
+  checkTime('intervalMs', intervalMs);
+  return { store: resolveStore(store), intervalMs, snapshotIntervalMs, retentionMs };
+}

@@ -1,0 +1,109 @@
+/** `zlayer-sqlite/s3`: continuous backup to Amazon S3 or a compatible store, through `@aws-sdk/client-s3`. */
+import {
+  DeleteObjectsCommand,
+  GetObjectCommand,
+  ListObjectsV2Command,
+  PutObjectCommand,
+  type S3Client,
+} from '@aws-sdk/client-s3';
+import { StorageError, TimeoutError } from 'zlayer-consensus';
+import { abortable, checkOptions, POSITIVE, required, STRING, whenAborted } from 'zlayer-consensus/internal';
+import { after } from '../system/pause.ts';
+import type { BackupStore } from './store.ts';
+
+/** Options of `s3Store`. */
+export interface S3StoreOptions {
+  /** The name of an existing bucket. */
+  readonly bucket: string;
+  /** The folder in the bucket. Each database needs its own. Default: the root of the bucket. */
+  readonly prefix?: string | undefined;
+  /** The time limit of a call in milliseconds, including the client's retries. Default: 30,000. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/**
+ * Returns a store for the option `backup` of `openDatabase`, and for `recoverDatabase`.
+ *
+ * ```ts
+ * const store = s3Store(new S3Client({ region: 'eu-west-1' }), { bucket: 'backups', prefix: 'shop' });
+ * ```
+ * @param client determines the endpoint, region and credentials. It must be allowed to put, get, list and delete.
+ * @param options the bucket, the folder in it, and the time limit of a call
+ * @throws TypeError for an invalid option
+ */
+export function s3Store(client: S3Client, options: S3StoreOptions): BackupStore {
+  checkOptions('s3Store', options, { bucket: required(STRING), prefix: STRING, timeoutMs: POSITIVE });
+  return new S3Store(client, options);
+}
+
+class S3Store implements BackupStore {
+  readonly #client: S3Client;
+  readonly #bucket: string;
+  readonly #prefix: string;
+  readonly #timeoutMs: number;
+
+  constructor(client: S3Client, { bucket, prefix = '', timeoutMs = 30_000 }: S3StoreOptions) {
+    const folders = prefix.split('/').filter((name) => name !== '');
+    this.#client = client;
+    this.#bucket = bucket;
+    this.#prefix = folders.map((name) => `${name}/`).join('');
+    this.#timeoutMs = timeoutMs;
+  }
+
+  async put(key: string, bytes: Uint8Array, signal?: AbortSignal): Promise<void> {
+    const command = new PutObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Body: bytes });
+    await this.#call(signal, (abortSignal) => this.#client.send(command, { abortSignal }));
+  }
+
+  async get(key: string, signal?: AbortSignal): Promise<Uint8Array | null> {
+    const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key });
+    return await this.#call(signal, async (abortSignal) => {
+      try {
+        const { Body: body } = await this.#client.send(command, { abortSignal });
+        return (await body?.transformToByteArray()) ?? null;
+      } catch (error) {
+        if (Object(error).name !== 'NoSuchKey') {
+          throw error;
+        }
+        return null;
+      }
+    });
+  }
+
+  async *list(prefix: string, signal?: AbortSignal): AsyncIterable<string> {
+    let token: string | undefined;
+    do {
+      const input = { Bucket: this.#bucket, Prefix: this.#prefix + prefix, ContinuationToken: token };
+      const command = new ListObjectsV2Command(input);
+      const page = await this.#call(signal, (abortSignal) => this.#client.send(command, { abortSignal }));
+      yield* (page.Contents ?? []).flatMap(({ Key: key }) => key?.slice(this.#prefix.length) ?? []);
+      token = page.NextContinuationToken;
+    } while (token);
+  }
+
+  async delete(keys: readonly string[], signal?: AbortSignal): Promise<void> {
+    const objects = keys.map((key) => ({ Key: this.#prefix + key }));
+    const command = new DeleteObjectsCommand({ Bucket: this.#bucket, Delete: { Objects: objects, Quiet: true } });
+    const response = await this.#call(signal, (abortSignal) => this.#client.send(command, { abortSignal }));
+    const [failure] = response.Errors ?? [];
+    if (failure !== undefined) {
+      throw new StorageError(`cannot delete ${failure.Key}: ${failure.Message ?? failure.Code}`);
+    }
+  }
+
+  /** By default the client has no time limit, so a connection that has gone silent would stop the backup for good. */
+  async #call<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    signal?.throwIfAborted();
+    const controller = new AbortController();
+    const stopListening = signal && whenAborted(signal, () => controller.abort(signal.reason));
+    const cancelTimer = after(this.#timeoutMs, () =>
+      controller.abort(new TimeoutError(`a request to bucket ${this.#bucket}`, this.#timeoutMs)),
+    );
+    try {
+      return await abortable(call(controller.signal), controller.signal);
+    } finally {
+      cancelTimer();
+      stopListening?.();
+    }
+  }
+}

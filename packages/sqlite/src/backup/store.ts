@@ -1,0 +1,91 @@
+/** The interface to the storage that holds a continuous backup, and its implementation for a directory. */
+import type { Dirent } from 'node:fs';
+import { readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { fileModeFor, systemFileSystem } from 'zlayer-consensus/internal';
+import { randomId } from '../system/random-id.ts';
+
+/**
+ * Stores the objects of a continuous backup. Keys are ASCII paths with `/` as the separator. A method rejects if the
+ * store cannot be reached; the backup then repeats the call later. See `s3Store` in `zlayer-sqlite/s3`.
+ */
+export interface BackupStore {
+  /** Stores an object atomically, and resolves once it is durable. */
+  put(key: string, bytes: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** Resolves with an object, or with null if it does not exist. */
+  get(key: string, signal?: AbortSignal): Promise<Uint8Array | null>;
+  /** Yields the keys that begin with `prefix`, which ends with `/`, in ascending order. The caller may stop early. */
+  list(prefix: string, signal?: AbortSignal): AsyncIterable<string>;
+  /** Deletes up to 1000 objects. Those that do not exist are ignored. */
+  delete(keys: readonly string[], signal?: AbortSignal): Promise<void>;
+}
+
+/** @throws TypeError unless `store` is the path of a directory or a `BackupStore` */
+export function resolveStore(store: string | BackupStore): BackupStore {
+  if (typeof store === 'string' && store !== '' && !store.includes('://')) {
+    return new DirectoryStore(resolve(store));
+  }
+  const hasMethods = ['put', 'get', 'list', 'delete'].every((name) => typeof Object(store)[name] === 'function');
+  if (typeof store === 'string' || !hasMethods) {
+    throw new TypeError(
+      "store must be the path of a directory, or a BackupStore such as s3Store of 'zlayer-sqlite/s3'",
+    );
+  }
+  return store;
+}
+
+/**
+ * Its calls have no time limit. On a mount that hangs, each repeated call would occupy another thread of the pool that
+ * also writes the Raft log.
+ */
+class DirectoryStore implements BackupStore {
+  readonly #root: string;
+
+  constructor(root: string) {
+    this.#root = root;
+  }
+
+  async put(key: string, bytes: Uint8Array): Promise<void> {
+    const path = join(this.#root, key);
+    const partial = `${path}.${randomId(8)}.partial`;
+    await systemFileSystem.makeDirectory(dirname(path));
+    try {
+      await writeFile(partial, bytes, { flush: true, mode: fileModeFor(partial) });
+      await rename(partial, path);
+    } catch (error) {
+      await rm(partial, { force: true });
+      throw error;
+    }
+    await systemFileSystem.syncDirectory(dirname(path));
+  }
+
+  get(key: string): Promise<Uint8Array | null> {
+    return readFile(join(this.#root, key)).catch(ifMissing(null));
+  }
+
+  async *list(prefix: string): AsyncIterable<string> {
+    const entries = await readdir(join(this.#root, prefix), { withFileTypes: true }).catch(ifMissing<Dirent[]>([]));
+    for (const key of entries.map((entry) => prefix + entry.name + (entry.isDirectory() ? '/' : '')).sort()) {
+      yield* key.endsWith('/') ? this.list(key) : [key];
+    }
+  }
+
+  async delete(keys: readonly string[]): Promise<void> {
+    for (const key of keys) {
+      await rm(join(this.#root, key), { force: true });
+    }
+    for (const folder of new Set(keys.map((key) => dirname(key)))) {
+      // This fails unless the folder is empty, and an empty folder that remains does no harm.
+      await rmdir(join(this.#root, folder)).catch(() => undefined);
+    }
+  }
+}
+
+function ifMissing<T>(value: T): (error: unknown) => T {
+  return (error) => {
+    if (Object(error).code !== 'ENOENT') {
+      throw error;
+    }
+    return value;
+  };
+}

@@ -1,0 +1,110 @@
+/** The commands that read a continuous backup. */
+import { type Command, InvalidArgumentError } from 'commander';
+import { type BackupPoint, listBackups, type RecoveryProgress, recoverDatabase } from '../backup/recover.ts';
+import type { BackupStore } from '../backup/store.ts';
+import { nowMs } from '../system/pause.ts';
+
+interface StoreOptions {
+  readonly endpoint?: string;
+}
+
+interface RecoverFlags extends StoreOptions {
+  readonly to: string;
+  readonly time?: Date;
+  readonly position?: number;
+  readonly clusterId?: string;
+}
+
+const STORE_HELP = 'a directory, or s3://BUCKET/PREFIX';
+const ENDPOINT_HELP = "the URL of an S3-compatible store other than Amazon's";
+const PROGRESS_INTERVAL_MS = 1000;
+/** The zone is required, because the local one of an operator's machine is easily mistaken. */
+const TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
+
+export function addBackupCommands(program: Command, print: (line: string) => void): void {
+  program
+    .command('history')
+    .description('list the periods that a continuous backup covers')
+    .argument('<store>', STORE_HELP)
+    .option('--endpoint <url>', ENDPOINT_HELP)
+    .action(async (location: string, options: StoreOptions) => {
+      const ranges = await withStore(location, options, listBackups);
+      if (ranges.length === 0) {
+        throw new RangeError(`no backup was found in ${location}`);
+      }
+      for (const { clusterId, from, to } of ranges) {
+        print(`cluster ${clusterId}: ${describe(from)} to ${describe(to)}`);
+      }
+    });
+  program
+    .command('recover')
+    .description('write the database as of a time or position from a continuous backup to a new file')
+    .argument('<store>', STORE_HELP)
+    .requiredOption('--to <file>', 'the file to create')
+    .option('--time <time>', 'such as 2026-03-01T09:30:00Z (default: the end of the backup)', parseTime)
+    .option('--position <n>', 'a value of database.position', parsePosition)
+    .option('--cluster-id <id>', 'the cluster to restore, if several have written to the store')
+    .option('--endpoint <url>', ENDPOINT_HELP)
+    .action(async (location: string, flags: RecoverFlags) => {
+      const { to, time, position, clusterId } = flags;
+      const options = { to, time, position, clusterId, onProgress: progressPrinter(print) };
+      const report = await withStore(location, flags, (store) => recoverDatabase({ ...options, store }));
+      print(`recovered ${to} as of ${describe(report)}${report.isLatest ? ', which is the end of the backup' : ''}`);
+    });
+}
+
+async function withStore<T>(
+  location: string,
+  { endpoint }: StoreOptions,
+  use: (store: string | BackupStore) => Promise<T>,
+): Promise<T> {
+  const [, bucket, prefix] = /^s3:\/\/([^/]+)(?:\/(.+)?)?$/.exec(location) ?? [];
+  if (bucket === undefined) {
+    if (location.includes('://') || endpoint !== undefined) {
+      throw new TypeError(`${location} is not of the form s3://BUCKET/PREFIX`);
+    }
+    return await use(location);
+  }
+  const { S3Client } = await import('@aws-sdk/client-s3').catch((cause: unknown) => {
+    throw new TypeError('an S3 store needs its client: npm install @aws-sdk/client-s3', { cause });
+  });
+  const { s3Store } = await import('../backup/s3.ts');
+  // Most other stores ignore the region, but the client requires one.
+  const region = process.env['AWS_REGION'] ?? 'us-east-1';
+  const client = new S3Client(endpoint === undefined ? {} : { endpoint, region, forcePathStyle: true });
+  try {
+    return await use(s3Store(client, { bucket, prefix }));
+  } finally {
+    client.destroy();
+  }
+}
+
+function progressPrinter(print: (line: string) => void): (progress: RecoveryProgress) => void {
+  let printedMs = nowMs();
+  return ({ step, done, total }) => {
+    if (done === total || nowMs() - printedMs >= PROGRESS_INTERVAL_MS) {
+      printedMs = nowMs();
+      print(`${step}: ${done} of ${total} objects`);
+    }
+  };
+}
+
+function parseTime(text: string): Date {
+  const [time, day] = [new Date(text), TIME.exec(text)?.[1]];
+  // `Date` would move February 30 into March.
+  if (day === undefined || Number.isNaN(time.getTime()) || !new Date(day).toISOString().startsWith(day)) {
+    throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');
+  }
+  return time;
+}
+
+function parsePosition(text: string): number {
+  if (!/^\d+$/.test(text)) {
+    throw new InvalidArgumentError('Expected a non-negative integer.');
+  }
+  return Number(text);
+}
+
+function describe({ time, position }: BackupPoint): string {
+  return `${time.toISOString()} (position ${position})`;
+}

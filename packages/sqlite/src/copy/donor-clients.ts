@@ -1,0 +1,22 @@
+/** How a node of `openDatabase` reaches its donors: with clients, because a node that is starting has no network yet. */
+import { type CommonNodeOptions, type Membership, resolveConfig } from 'zlayer-consensus';
+import { ConsensusClient } from 'zlayer-consensus/client';
+import type { DonorConnection } from './fetcher.ts';
+
+export function connectToDonors(options: CommonNodeOptions, { nodes }: Membership): DonorConnection[] {
+  const { clusterName } = resolveConfig(options.config);
+  const token = 'authToken' in options && { authToken: options.authToken };
+  const addresses = new Set([...options.peers, ...[...nodes.values()].map(({ addr }) => addr)]);
+  addresses.delete(options.address);
+  return [...addresses].map((address) => {
+    let client: ConsensusClient | null = null;
+    return {
+      name: address,
+      call(request, limit) {
+        client ??= new ConsensusClient({ endpoints: [address], ...token, tls: options.tls, clusterName });
+        return client.call(request, { ...limit, address });
+      },
+      close: async () => await client?.close(),
+    };
+  });
+}

@@ -1,0 +1,110 @@
+/**
+ * Who has a tenant's database file open: its replica while that is awake, and otherwise nobody. `Database.get` and the
+ * other synchronous reads cannot wait for a replica to wake, so they open the file of a hibernating one for a moment.
+ */
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { type CallOptions, type LogIndex, NoReplicaError, StoppedError } from 'zlayer-consensus';
+import { FileMarkers } from '../copy/file-markers.ts';
+import type { Migrations } from '../database/migrations.ts';
+import { ReadTransaction } from '../file/connections.ts';
+import { BUSY_TIMEOUT_MS } from '../file/replica-file.ts';
+import { readPosition } from '../replica/position.ts';
+import type { Connection } from '../sql/connection.ts';
+import type { UserCode } from '../sql/user-code.ts';
+import { NodeMetadata } from '../state-machine/node-metadata.ts';
+import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
+import { after } from '../system/pause.ts';
+import type { DatabaseNode } from '../thread/database-node.ts';
+
+/** A replica that has opened its file. */
+export interface FileOwner {
+  readonly state: SqliteStateMachine;
+  /** @throws StoppedError until the replica has started */
+  readonly node: DatabaseNode;
+  /** Waits until the file is up to date and has all migrations. */
+  prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void>;
+}
+
+/** The state that a hibernating replica has left in its file. */
+export interface HibernatedState {
+  readonly connection: Connection;
+  readonly appliedIndex: LogIndex;
+}
+
+// By path, and for the whole process, as are SQLite's locks.
+const owners = new Map<string, FileOwner>();
+const readers = new Map<string, HibernatedState & { readonly close: () => void }>();
+
+/** Holds only the path, so any number of these can refer to one file. */
+export class TenantFile {
+  readonly directory: string;
+  readonly path: string;
+  readonly code: UserCode;
+
+  constructor(directory: string | undefined, code: UserCode) {
+    if (directory === undefined) {
+      throw new TypeError('sqliteKind requires a host with the option `directory`');
+    }
+    this.directory = resolve(directory);
+    this.path = join(this.directory, 'db');
+    this.code = code;
+  }
+
+  /** Null while the replica hibernates. */
+  get owner(): FileOwner | null {
+    return owners.get(this.path) ?? null;
+  }
+
+  /** @throws StoppedError if the replica is not awake */
+  awakeReplica({ hostId }: { readonly hostId: number }): FileOwner {
+    const { owner } = this;
+    if (owner === null) {
+      throw new StoppedError(hostId);
+    }
+    return owner;
+  }
+
+  /** Call it directly before the replica opens the file. It owns the file until its state is closed. */
+  claim(owner: FileOwner): void {
+    readers.get(this.path)?.close();
+    owners.set(this.path, owner);
+    owner.state.closed.addEventListener('abort', () => this.owner === owner && owners.delete(this.path));
+  }
+
+  /**
+   * Opens the file of a hibernating replica until the next timer tick.
+   * @throws NoReplicaError unless the replica has left the file in a state that is known to be committed
+   */
+  readHibernated(): HibernatedState {
+    const { path } = this;
+    const known = readers.get(path);
+    if (known !== undefined) {
+      return known;
+    }
+    // SQLite would create a missing file.
+    if (!existsSync(path) || new FileMarkers(path).load() === 'corrupt') {
+      throw this.#unreadableError();
+    }
+    const { batchId, applied } = NodeMetadata.readPosition(path);
+    const { connection, database } = new ReadTransaction(path, BUSY_TIMEOUT_MS, this.code);
+    const close = (): void => {
+      cancelTimer();
+      readers.delete(path);
+      connection.release();
+      database.close();
+    };
+    const cancelTimer = after(0, close);
+    if (readPosition(connection).batchId !== batchId) {
+      close();
+      throw this.#unreadableError();
+    }
+    const reader = { connection, appliedIndex: applied.lastApplied.index, close };
+    readers.set(path, reader);
+    return reader;
+  }
+
+  #unreadableError(): NoReplicaError {
+    return new NoReplicaError(`${this.path} is missing or needs repair: a call of \`read\` wakes and repairs it`);
+  }
+}

@@ -1,0 +1,196 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { parseSnapshotKey } from '../../src/backup/format.ts';
+import { type Database, listBackups, recoverDatabase } from '../../src/index.ts';
+import { CONFIG, newCluster, SILENT } from '../support/databases.ts';
+import { newPath } from '../support/replica.ts';
+import { backingUpTo, insert, MemoryStore, recoverIds, until, untilStored } from './support.ts';
+
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
+const isFailing = async ({ node }: Database): Promise<boolean> =>
+  (await node.health()).reasons.some(({ code }) => code === 'BACKUP_FAILS');
+const fail = (): never => {
+  throw new Error('the store is down');
+};
+
+async function lead(database: Database, id: number): Promise<void> {
+  if ((await database.node.metrics()).state !== 'leader') {
+    await database.node.transferLeadership(id);
+  }
+}
+
+test('restores every position, with competing writers, a large batch and changes of leader', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 3, backingUpTo(store));
+  const nodes = await Promise.all([open(1), open(2), open(3)]);
+  await untilStored(store, 1);
+  const positions: number[] = [];
+  for (const [at, node] of nodes.entries()) {
+    await lead(node, at + 1);
+    const bytes = at === 1 ? 1_500_000 : 10;
+    positions.push(Math.max(...(await Promise.all(nodes.map((each, n) => insert(each, 3 * at + n + 1, bytes))))));
+  }
+  await untilStored(store, Math.max(...positions));
+  for (const [at, position] of positions.entries()) {
+    assert.deepEqual(await recoverIds(t, { store, position }), upTo(3 * at + 3));
+  }
+  assert.equal((await listBackups(store)).length, 1);
+});
+
+test('a new leader stores what its predecessor could not, and the late write of that one does no harm', async (t) => {
+  const [store, slow] = [new MemoryStore(), new MemoryStore()];
+  Object.assign(slow, { objects: store.objects });
+  const open = await newCluster(t, 2);
+  const config = { ...CONFIG, snapshotLogsSinceLast: 4 };
+  const [first, second] = await Promise.all([
+    open(1, { ...backingUpTo(slow), config }),
+    open(2, { ...backingUpTo(store), config }),
+  ]);
+  await untilStored(store, 1);
+  await lead(first, 1);
+  await untilStored(store, await insert(first, 1));
+  const [held, released] = [Promise.withResolvers<string>(), Promise.withResolvers<void>()];
+  slow.before = async (method, key) => {
+    if (method === 'put') {
+      held.resolve(key);
+      await released.promise;
+    }
+  };
+  for (const id of upTo(12).slice(1)) {
+    await insert(first, id);
+  }
+  const lateKey = await held.promise;
+  await lead(second, 2);
+  await untilStored(store, await insert(second, 13));
+  const before = new Map(store.objects);
+  released.resolve();
+  await until(() => store.objects.has(lateKey));
+  for (const [key, bytes] of before) {
+    assert.deepEqual(store.objects.get(key), bytes, key);
+  }
+  assert.deepEqual(await recoverIds(t, { store }), upTo(13));
+  assert.equal((await listBackups(store)).length, 1);
+});
+
+test('a follower stores the entries that a new leader lacks because it has copied the database', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 3, backingUpTo(store));
+  const config = { ...CONFIG, snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 };
+  const [first, , third] = await Promise.all([open(1, { config }), open(2), open(3)]);
+  await lead(first, 1);
+  await untilStored(store, await insert(first, 1));
+  await third.close();
+  store.before = fail;
+  const unstored = await insert(first, 2);
+  let count = 2;
+  while ((await first.node.metrics()).purged.index <= unstored) {
+    await insert(first, ++count);
+  }
+  const back = await open(3);
+  await insert(back, ++count);
+  await lead(back, 3);
+  const last = await insert(back, ++count);
+  store.before = () => undefined;
+  await until(async () => ((await listBackups(store))[0]?.to.position ?? 0) >= last);
+  assert.deepEqual(await recoverIds(t, { store, position: unstored }), [1, 2]);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+});
+
+test('writes continue while the store is down, which is reported, and the backup then catches up', async (t) => {
+  const store = new MemoryStore();
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1, { thread: 'worker' });
+  await untilStored(store, database.position);
+  store.before = fail;
+  const [first, second] = [await insert(database, 1), await insert(database, 2)];
+  await until(async () => (await isFailing(database)) && ((await database.node.metrics()).backupLagMs ?? 0) > 200);
+  assert.equal((await database.node.health()).ready, true);
+  store.before = () => undefined;
+  await untilStored(store, second);
+  await until(async () => !(await isFailing(database)) && ((await database.node.metrics()).backupLagMs ?? 0) < 200);
+  assert.deepEqual(await recoverIds(t, { store, position: first }), [1]);
+});
+
+test('an outage does not keep the log from being compacted, and leaves a gap that is reported', async (t) => {
+  const store = new MemoryStore();
+  const warnings: string[] = [];
+  const logger = { ...SILENT, warn: (_: object, message: string) => warnings.push(message) };
+  const config = { ...CONFIG, snapshotLogBytesSinceLast: 50_000 };
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1, { config, logger });
+  await untilStored(store, 1);
+  const stored = await insert(database, 1);
+  await untilStored(store, stored);
+  store.before = fail;
+  const lost = await insert(database, 2);
+  let count = 2;
+  while ((await database.node.metrics()).purged.index <= lost) {
+    await insert(database, ++count, 30_000);
+  }
+  store.before = () => undefined;
+  await untilStored(store, database.position);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+  assert.deepEqual(await recoverIds(t, { store, position: stored }), [1]);
+  await assert.rejects(recoverIds(t, { store, position: lost }), { name: 'RangeError', message: /has a gap/ });
+  assert.match(warnings.join('\n'), /cannot be restored/);
+});
+
+test('close stores the last transactions, a restart continues, and a store that hangs cannot prevent closing', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 1, backingUpTo(store, { intervalMs: 3_600_000 }));
+  for (const id of [1, 2]) {
+    const database = await open(1);
+    await insert(database, id);
+    await database.close();
+    assert.deepEqual(await recoverIds(t, { store }), upTo(id));
+  }
+  assert.equal(store.keysIn('snapshots/').length, 1);
+  store.before = () => new Promise(() => undefined);
+  const warnings: string[] = [];
+  const logger = { ...SILENT, warn: (_: object, message: string) => warnings.push(message) };
+  const database = await open(1, { logger, config: { ...CONFIG, handoverTimeoutMs: 10 } });
+  await insert(database, 3);
+  await database.close();
+  assert.match(warnings.join('\n'), /may lack the latest transactions/);
+});
+
+test('takes snapshots and deletes what has expired, also after a failed snapshot or deletion', async (t) => {
+  const store = new MemoryStore();
+  const failing = new Set(['put pages', 'put snapshots', 'delete snapshots', 'delete pages']);
+  store.before = (method, key) => failing.delete(`${method} ${key.split('/')[0]}`) && fail();
+  const database = await (await newCluster(t, 1, backingUpTo(store, { snapshotIntervalMs: 1, retentionMs: 1 })))(1);
+  await untilStored(store, await insert(database, 1));
+  const early = [...store.objects.keys()];
+  let count = 1;
+  while (failing.size > 0 || early.some((key) => store.objects.has(key))) {
+    await untilStored(store, await insert(database, ++count));
+  }
+  await database.close();
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+  const position = Math.min(...store.keysIn('snapshots/').map((key) => parseSnapshotKey(key)?.point.index ?? 0));
+  assert.notDeepEqual(await recoverIds(t, { store, position }), []);
+});
+
+test('a cluster that starts from a backup shares the store, and leaves the earlier backup intact', async (t) => {
+  const store = new MemoryStore();
+  const old = await (await newCluster(t, 1, backingUpTo(store)))(1);
+  await untilStored(store, 1);
+  const position = await insert(old, 1);
+  await insert(old, 2);
+  await old.close();
+  const from = `${newPath(t)}-recovered`;
+  const { clusterId } = await recoverDatabase({ store, to: from, position });
+  const next = await (await newCluster(t, 1, backingUpTo(store, { retentionMs: 1 })))(1, { from });
+  await untilStored(store, next.position);
+  const later = await insert(next, 3);
+  await insert(next, 4);
+  await next.close();
+  assert.deepEqual(await recoverIds(t, { store, position: later }), [1, 3]);
+  assert.deepEqual(await recoverIds(t, { store, clusterId }), [1, 2]);
+  await assert.rejects(recoverIds(t, { store }), { name: 'RangeError', message: /several clusters/ });
+});
+
+test('rejects invalid options', async (t) => {
+  const open = await newCluster(t, 1);
+  for (const backup of [{ store: 's3://bucket' }, { store: {} }, { store: '' }, { intervalMs: 0 }, { retention: 1 }]) {
+    await assert.rejects(open(1, backingUpTo('unused', backup)), TypeError);
+  }
+});

@@ -1,0 +1,42 @@
+import assert from 'node:assert/strict';
+import { copyFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { GroupClient } from 'zlayer-groups';
+import { insert, Shops, textsOf, until } from './support.ts';
+
+/** Needs several parts. */
+const LARGE = 'x'.repeat(600_000);
+
+test("a tenant's backup is a SQLite file, from which every replica is restored", async (t) => {
+  const shops = await Shops.start(3);
+  t.after(() => shops.close());
+  await insert(await shops.open(1, 'a'), LARGE);
+  const client = new GroupClient({ endpoints: shops.host(1).locate('shop', 'a') });
+  t.after(() => client.close());
+  const directory = join(shops.root, 'backup');
+  await shops.untilHibernated('a');
+  await client.backup({ directory });
+  copyFileSync(join(directory, '0.snapshot'), join(shops.root, 'copy.db'));
+  const copy = new DatabaseSync(join(shops.root, 'copy.db'));
+  assert.equal(copy.prepare('SELECT text FROM item').get()?.['text'], LARGE);
+  copy.close();
+
+  const replaced = await shops.open(1, 'a');
+  await insert(replaced, 'mistake');
+  const { position } = replaced;
+  assert.deepEqual(await client.restore({ directory, replace: true }), { restoredCount: 1, skippedCount: 0 });
+  const group = shops.groupOf('a');
+  await until(() => shops.running.every(({ parts }) => parts.catalogue.state.groups.has(group)), 'the catalogue');
+  for (const id of [1, 2, 3]) {
+    await insert(await shops.open(id, 'a'), String(id));
+  }
+  await Promise.all(shops.running.map((host) => host.shutdown()));
+  await Promise.all([1, 2, 3].map((id) => shops.start(id)));
+  for (const id of [1, 2, 3]) {
+    const database = await shops.open(id, 'a');
+    assert.deepEqual(await database.read(textsOf), [LARGE, '1', '2', '3']);
+    assert.ok(database.position > position);
+  }
+});

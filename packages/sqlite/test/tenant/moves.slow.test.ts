@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { test } from 'node:test';
+import { sql } from '../../src/index.ts';
+import { insert, SHORT_LOG, Shops, textsOf, until } from './support.ts';
+
+const TEXTS = Array.from({ length: 8 }, (_, index) => String(index).repeat(5000));
+
+for (const [how, options] of [
+  ['its log', {}],
+  ['a copy of its file', SHORT_LOG],
+] as const) {
+  test(`the only replica of a database moves to another host through ${how}, while it is written to`, async (t) => {
+    const shops = await Shops.start(2, { ...options, replicationFactor: 1 });
+    t.after(() => shops.close());
+    const { from, database } = await shops.openAnywhere('a');
+    const to = 3 - from;
+    for (const text of TEXTS) {
+      await insert(database, text);
+    }
+    const directory = shops.directoryOf(from, 'a');
+    await shops.untilHibernated('a');
+
+    const acknowledged = [...TEXTS];
+    const writing = (async () => {
+      for (let count = 0; ; count += 1) {
+        await insert(database, `during ${count}`);
+        acknowledged.push(`during ${count}`);
+      }
+    })().catch((error) => error);
+    await shops.host(to).drain(from);
+    const { code } = await writing;
+    assert.match(code, /^(?:NO_REPLICA|INDETERMINATE)$/);
+    await until(() => !existsSync(directory), 'the old replica to be erased');
+
+    const addresses = shops.host(to).locate('shop', 'a');
+    assert.throws(() => textsOf(database), { code: 'NO_REPLICA', addresses });
+    await assert.rejects(insert(database, 'late'), { code: 'NO_REPLICA', addresses });
+    await assert.rejects(shops.open(from, 'a'), { code: 'NO_REPLICA', addresses });
+    const moved = await shops.open(to, 'a');
+    assert.deepEqual(textsOf(moved).slice(0, code === 'INDETERMINATE' ? acknowledged.length : undefined), acknowledged);
+    assert.equal(moved.prepare('PRAGMA integrity_check').pluck().get(), 'ok');
+    assert.equal(
+      shops.logLines.some((line) => line.includes('copied the database')),
+      options === SHORT_LOG,
+    );
+    await moved.run(sql`DELETE FROM item`);
+  });
+}

@@ -1,0 +1,130 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { sql } from '../../src/index.ts';
+import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
+import { CONFIG, insert, MIGRATIONS, SHORT_LOG, type ShopOptions, Shops, textsOf, until } from './support.ts';
+
+const TEXTS = Array.from({ length: 20 }, (_, index) => String(index));
+
+async function start(t: TestContext, hostCount: number, options: ShopOptions = {}): Promise<Shops> {
+  const shops = await Shops.start(hostCount, options);
+  t.after(() => shops.close());
+  return shops;
+}
+
+async function fill(shops: Shops, tenant: string): Promise<void> {
+  const database = await shops.open(1, tenant);
+  for (const text of TEXTS) {
+    await insert(database, text);
+  }
+}
+
+test("a new release's migration runs once, when a tenant is first opened", async (t) => {
+  const shops = await start(t, 3);
+  await insert(await shops.open(1, 'a'), 'old');
+  const migrations = { ...MIGRATIONS, '002': "INSERT INTO item (text) VALUES ('migrated')" };
+  for (const id of [1, 2]) {
+    await shops.host(id).shutdown();
+    await shops.start(id, { kinds: { shop: sqliteKind({ migrations }) } });
+  }
+  assert.deepEqual(await (await shops.open(3, 'a')).read(textsOf), ['old']);
+  await shops.untilHibernated('a');
+  for (const database of await Promise.all([1, 2, 1, 2].map((id) => shops.open(id, 'a')))) {
+    assert.deepEqual(textsOf(database), ['old', 'migrated']);
+  }
+  await shops.untilHibernated('a');
+  for (const id of [1, 3]) {
+    assert.deepEqual(textsOf(await shops.open(id, 'a')), ['old', 'migrated']);
+  }
+});
+
+test('a migration that fails for one tenant affects no other, and a shutdown ends the handles', async (t) => {
+  const shops = await start(t, 1);
+  const database = await shops.open(1, 'bad');
+  await Promise.all([insert(database, 'same'), insert(database, 'same')]);
+  const next = database.watch(['item']).next();
+  await shops.host(1).shutdown();
+  assert.equal((await next).done, true);
+  assert.throws(() => textsOf(database), { code: 'STOPPED' });
+  await assert.rejects(insert(database, 'a'), { code: 'STOPPED' });
+
+  const migrations = { ...MIGRATIONS, '002': 'CREATE UNIQUE INDEX one ON item (text)' };
+  await shops.start(1, { kinds: { shop: sqliteKind({ migrations }) } });
+  await assert.rejects(shops.open(1, 'bad'), { code: 'SQLITE_CONSTRAINT_UNIQUE' });
+  await assert.rejects(shops.open(1, 'bad'), { code: 'SQLITE_CONSTRAINT_UNIQUE' });
+  await insert(await shops.open(1, 'good'), 'a');
+  await shops.untilHibernated('bad');
+});
+
+test('with too little disk space, writes and new tenants fail with NO_SPACE, and reads and deletions work', async (t) => {
+  const shops = await start(t, 1);
+  await insert(await shops.open(1, 'a'), 'old');
+  await shops.host(1).shutdown();
+  const host = await shops.start(1, { config: { ...CONFIG, minFreeDiskBytes: Number.MAX_SAFE_INTEGER } });
+  await until(() => !host.parts.replicas.shared.hasDiskSpace(), 'the measurement');
+  const database = await shops.open(1, 'a');
+  await assert.rejects(insert(database, 'new'), { code: 'NO_SPACE' });
+  await assert.rejects(shops.open(1, 'b'), { code: 'NO_SPACE' });
+  assert.deepEqual(await database.read(textsOf), ['old']);
+  assert.equal(await host.delete('shop', 'a'), true);
+});
+
+test('a replica copies the file from another host if it is behind the log, or has lost the file', async (t) => {
+  const shops = await start(t, 3, SHORT_LOG);
+  const copyCount = (): number => shops.logLines.filter((line) => /^host 3: .*copied the database/.test(line)).length;
+  await shops.open(3, 'a');
+  await shops.host(3).shutdown();
+  await fill(shops, 'a');
+  await shops.untilHibernated('a');
+  await shops.start(3);
+  const database = await shops.open(3, 'a');
+  assert.deepEqual(textsOf(database), TEXTS);
+  const before = copyCount();
+  assert.ok(before > 0);
+
+  // This time the copy is needed before the replica has started, and the donors hibernate.
+  await shops.untilHibernated('a');
+  rmSync(shops.directoryOf(3, 'a'), { recursive: true });
+  assert.throws(() => textsOf(database), { code: 'NO_REPLICA' });
+  assert.deepEqual(await database.read(textsOf), TEXTS);
+  assert.ok(copyCount() > before);
+});
+
+test('replicas that all want a copy in order to start do not wait for each other', async (t) => {
+  const shops = await start(t, 3, { config: { ...CONFIG, rpcTimeoutMs: 600_000 } });
+  await fill(shops, 'a');
+  for (const { id } of shops.running) {
+    await shops.open(id, 'a');
+  }
+  await shops.untilHibernated('a');
+  // As after a power failure directly after the hibernation.
+  for (const { id } of shops.running) {
+    writeFileSync(join(shops.directoryOf(id, 'a'), 'db-status'), '');
+  }
+  const database = await shops.open(1, 'a');
+  assert.deepEqual(textsOf(database), TEXTS);
+  assert.deepEqual({ ...database.get(sql`PRAGMA integrity_check`) }, { integrity_check: 'ok' });
+});
+
+test('kill -9 of all hosts loses no acknowledged transaction', async (t) => {
+  const root = mkdtempSync(join(tmpdir(), 'zlayer-tenants-'));
+  t.after(() => rmSync(root, { recursive: true }));
+  const peers = await freeAddresses(3);
+  const acknowledged = new Map<string, number>();
+  for (const messageCount of [23, 41, 0]) {
+    const hosts = new NodeProcess(t, [new URL('writing-process.ts', import.meta.url), root, ...peers]);
+    for (const [tenant, count, max] of await hosts.nextMessage<[string, number, number][]>()) {
+      assert.ok(count >= (acknowledged.get(tenant) ?? 0), `${tenant}: ${count} of ${acknowledged.get(tenant)}`);
+      assert.equal(max, count);
+    }
+    for (let index = 0; index < messageCount; index += 1) {
+      acknowledged.set(...(await hosts.nextMessage<[string, number]>()));
+    }
+    await hosts.kill();
+  }
+});

@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { insert, SHORT_LOG, type ShopOptions, Shops, textsOf, until } from './support.ts';
+
+/** The rows fill several chunks of the file. */
+const TEXTS = [...Array.from({ length: 6 }, (_, index) => String(index).repeat(100_000)), 'the last row'];
+
+async function start(t: TestContext, hostCount: number, options: ShopOptions): Promise<Shops> {
+  const shops = await Shops.start(hostCount, options);
+  t.after(() => shops.close());
+  return shops;
+}
+
+async function fill(shops: Shops): Promise<void> {
+  const database = await shops.open(1, 'a');
+  for (const text of TEXTS) {
+    await insert(database, text);
+  }
+  await shops.untilHibernated('a');
+}
+
+function pathOf(shops: Shops, id: number): string {
+  return join(shops.directoryOf(id, 'a'), 'db');
+}
+
+/** Waits until the host has its own hibernating copy of the file on host 1. */
+async function untilCopied(shops: Shops, id: number): Promise<void> {
+  const group = shops.groupOf('a');
+  const isCopied = (): boolean =>
+    shops.running.every(({ parts }) => !parts.replicas.isActive(group) && !parts.catalogue.state.moves.has(group)) &&
+    statSync(pathOf(shops, id), { throwIfNoEntry: false }) !== undefined &&
+    readFileSync(pathOf(shops, id)).equals(readFileSync(pathOf(shops, 1)));
+  await until(isCopied, `the file on host ${id}`);
+}
+
+/** Changes one byte of a value, which SQLite cannot detect. As after a fault of the disk, the file seems untouched. */
+function corruptValue(path: string, text: string): void {
+  const bytes = readFileSync(path);
+  const { mtime } = statSync(path);
+  bytes.write('?', bytes.indexOf(text));
+  writeFileSync(path, bytes);
+  utimesSync(path, mtime, mtime);
+  writeFileSync(`${path}-status`, `${bytes.length} ${statSync(path, { bigint: true }).mtimeNs} 0`);
+}
+
+function countOf(shops: Shops, id: number, name: string): number {
+  return shops.host(id).parts.node.raft.runtime.context.observer.counts.get(name) ?? 0;
+}
+
+test('a host that returns gets the file of a tenant that has hibernated meanwhile, without any call', async (t) => {
+  const shops = await start(t, 3, SHORT_LOG);
+  await shops.open(3, 'a');
+  await shops.host(3).shutdown();
+  await fill(shops);
+  await shops.start(3);
+  await untilCopied(shops, 3);
+});
+
+test('the scrub wakes no intact database, and replaces one that has a changed value or is missing', async (t) => {
+  const shops = await start(t, 3, { scrubIntervalMs: 1 });
+  await fill(shops);
+  await untilCopied(shops, 2);
+  await untilCopied(shops, 3);
+  const [wokenCount, passedCount] = [countOf(shops, 3, 'replica.woken'), countOf(shops, 3, 'scrub.passed')];
+  await until(() => countOf(shops, 3, 'scrub.passed') >= passedCount + 2, 'the scrub');
+  assert.equal(countOf(shops, 3, 'replica.woken'), wokenCount);
+
+  const faults = [
+    [3, (path: string) => corruptValue(path, 'the last row'), /differ from those on host \d and \d/],
+    [2, (path: string) => rmSync(path), /is missing/],
+  ] as const;
+  for (const [id, damage, message] of faults) {
+    const { catalogue } = shops.host(id).parts;
+    const group = shops.groupOf('a');
+    const isReplaced = (): boolean =>
+      catalogue.state.groups.get(group)?.replicas.some(({ host, generation }) => host === id && generation > group) ===
+      true;
+    await shops.untilHibernated('a');
+    damage(pathOf(shops, id));
+    await until(isReplaced, 'a new replica');
+    await untilCopied(shops, id);
+    assert.match(
+      shops.logLines.find((line) => line.startsWith(`host ${id}: the replica of group shop/"a" is corrupt`)) ?? '',
+      message,
+    );
+  }
+  assert.ok(!shops.logLines.some((line) => /^host 1: .* is corrupt, and/.test(line)));
+  for (const { id } of shops.running) {
+    assert.deepEqual(textsOf(await shops.open(id, 'a')), TEXTS);
+  }
+});
+
+test('the scrub reports two databases that differ, and replaces neither without a majority', async (t) => {
+  const shops = await start(t, 2, { scrubIntervalMs: 1 });
+  await fill(shops);
+  await untilCopied(shops, 2);
+  corruptValue(pathOf(shops, 2), 'the last row');
+  await until(() => countOf(shops, 1, 'scrub.failed') > 0 && countOf(shops, 2, 'scrub.failed') > 0, 'the scrub');
+  await until(() => shops.logLines.some((line) => line.includes('no majority shows which are intact')), 'the error');
+  assert.equal(shops.host(1).parts.catalogue.state.corruptionIndex, 0);
+});

@@ -1,0 +1,133 @@
+/** Hosts with a database for each tenant, in one process, on real files and sockets. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Logger, NoReplicaError } from 'zlayer-consensus';
+import { type Host, type HostOptions, type OpenableKind, startHost } from 'zlayer-groups';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { type Database, type Migrations, sql } from '../../src/index.ts';
+import { pause } from '../../src/system/pause.ts';
+import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
+
+export type ShopKinds = { readonly shop: OpenableKind<Database> };
+export type ShopOptions = Partial<HostOptions<ShopKinds>>;
+
+export const MIGRATIONS: Migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
+
+/** Short election timeouts, because no test depends on who leads, and a restart waits for one. */
+export const CONFIG = {
+  heartbeatIntervalMs: 25,
+  electionTimeoutMinMs: 300,
+  electionTimeoutMaxMs: 600,
+  proposeTimeoutMs: 60_000,
+} as const;
+
+/** A replica that has missed a few entries needs a copy of the file. */
+export const SHORT_LOG: ShopOptions = { config: { ...CONFIG, snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 } };
+
+export async function until(condition: () => boolean, what: string): Promise<void> {
+  for (let attempts = 0; !condition(); attempts += 1) {
+    assert.ok(attempts < 12_000, `waited for ${what}`);
+    await pause(5);
+  }
+}
+
+export function insert(database: Database, text: string): Promise<unknown> {
+  return database.run(sql`INSERT INTO item (text) VALUES (${text})`);
+}
+
+export function textsOf(view: Pick<Database, 'all'>): string[] {
+  return view.all<{ text: string }>(sql`SELECT text FROM item ORDER BY id`).map(({ text }) => text);
+}
+
+export class Shops {
+  readonly root: string = mkdtempSync(join(tmpdir(), 'zlayer-tenants-'));
+  /** The lines of level `info` and above. */
+  readonly logLines: string[] = [];
+  readonly #peers: readonly string[];
+  readonly #options: ShopOptions;
+  readonly #hosts = new Map<number, Host<ShopKinds>>();
+
+  static async start(hostCount: number, options: ShopOptions = {}): Promise<Shops> {
+    const shops = new Shops(await freeAddresses(hostCount), options);
+    await Promise.all(shops.#peers.map((_, index) => shops.start(index + 1)));
+    return shops;
+  }
+
+  private constructor(peers: readonly string[], options: ShopOptions) {
+    this.#peers = peers;
+    this.#options = options;
+  }
+
+  get running(): Host<ShopKinds>[] {
+    return [...this.#hosts.values()].filter(({ signal }) => !signal.aborted);
+  }
+
+  host(id: number): Host<ShopKinds> {
+    return this.#hosts.get(id) ?? assert.fail(`host ${id} was never started`);
+  }
+
+  async start(id: number, options: ShopOptions = {}): Promise<Host<ShopKinds>> {
+    const record = (_fields: object, message: string): void => void this.logLines.push(`host ${id}: ${message}`);
+    const logger: Logger = { debug: () => undefined, info: record, warn: record, error: record };
+    const host = await startHost({
+      id,
+      address: this.#peers[id - 1] ?? '',
+      peers: this.#peers,
+      directory: join(this.root, String(id)),
+      kinds: { shop: sqliteKind({ migrations: MIGRATIONS }) },
+      hibernateAfterMs: 25,
+      config: CONFIG,
+      logger,
+      ...this.#options,
+      ...options,
+    });
+    this.#hosts.set(id, host);
+    return host;
+  }
+
+  open(id: number, tenant: string): Promise<Database> {
+    return this.host(id).open('shop', tenant);
+  }
+
+  /** Creates the database through host 1, and opens it on a host that has a replica. */
+  async openAnywhere(tenant: string): Promise<{ readonly from: number; readonly database: Database }> {
+    try {
+      return { from: 1, database: await this.open(1, tenant) };
+    } catch (error) {
+      assert.ok(error instanceof NoReplicaError, String(error));
+      const from = 1 + this.#peers.indexOf(error.addresses[0] ?? '');
+      return { from, database: await this.open(from, tenant) };
+    }
+  }
+
+  groupOf(tenant: string): number {
+    const ids = this.running.flatMap(({ parts }) => parts.catalogue.find({ kind: 'shop', key: tenant })?.id ?? []);
+    return ids.length > 0 ? Math.max(...ids) : assert.fail(`${tenant} does not exist`);
+  }
+
+  directoryOf(id: number, tenant: string): string {
+    return join(this.root, String(id), 'groups', 'state', String(this.groupOf(tenant)));
+  }
+
+  isAwake(id: number, tenant: string): boolean {
+    return this.host(id).parts.replicas.awake.has(this.groupOf(tenant));
+  }
+
+  untilHibernated(tenant: string): Promise<void> {
+    const group = this.groupOf(tenant);
+    return until(() => !this.running.some(({ parts }) => parts.replicas.isActive(group)), `${tenant} to hibernate`);
+  }
+
+  /** Lets at least the time pass in which an unused database hibernates. */
+  async outlastIdleTenant(): Promise<void> {
+    await insert(await this.open(1, 'idle'), 'a');
+    await this.untilHibernated('idle');
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#hosts.values()].map((host) => host.shutdown()));
+    rmSync(this.root, { recursive: true });
+  }
+}
