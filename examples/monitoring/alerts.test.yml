@@ -105,6 +105,21 @@ tests:
             exp_annotations:
               summary: Requests to orders fail with BUSY, 2 each second.
               action: docs/reference/errors.md says what the code means.
+  - name: a backup that falls behind, continues to do so on another leader, and catches up
+    interval: 1m
+    input_series:
+      - { series: 'zlayer_consensus_backup_lag_seconds{cluster="orders",node="1"}', values: '0.4 60 120 0x5' }
+      - { series: 'zlayer_consensus_backup_lag_seconds{cluster="orders",node="2"}', values: '0 0 0 50 110 0.4x3' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: ConsensusBackupBehind, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: ConsensusBackupBehind
+        exp_alerts:
+          - exp_labels: { cluster: orders, severity: warning }
+            exp_annotations:
+              summary: The continuous backup of orders is more than 30 seconds behind.
+              action: Check the store. The leader's log and /readyz have the error, unless the store is only slow.
+      - { eval_time: 6m, alertname: ConsensusBackupBehind, exp_alerts: [] }
   - name: a certificate that expires soon, and a short-lived one that is renewed in time
     interval: 1m
     input_series:
@@ -122,3 +137,42 @@ tests:
               action: Renew the certificate or its authority. The node loads the new files without a restart.
       - { eval_time: 3m, alertname: ConsensusNodeNeedsHelp, exp_alerts: [] }
       - { eval_time: 8m, alertname: ConsensusCertificateExpiring, exp_alerts: [] }
+  - name: a host restarts, and later stays down; a replica fails on another one
+    interval: 1m
+    input_series:
+      - { series: 'zlayer_consensus_groups_under_replicated{cluster="shops",node="1"}', values: '0 40x3 0 40x12 0x3' }
+      - { series: 'zlayer_consensus_groups_under_replicated{cluster="shops",node="2"}', values: '0 70x3 0 70x12 0x3' }
+      - { series: 'zlayer_consensus_replicas_failed{cluster="shops",node="1"}', values: '0x22' }
+      - { series: 'zlayer_consensus_replicas_failed{cluster="shops",node="2"}', values: '0 0 2x3 0x16' }
+    alert_rule_test:
+      - { eval_time: 12m, alertname: ConsensusGroupsUnderReplicated, exp_alerts: [] }
+      - eval_time: 17m
+        alertname: ConsensusGroupsUnderReplicated
+        exp_alerts:
+          - exp_labels: { cluster: shops, severity: warning }
+            exp_annotations:
+              summary: At least 70 groups of shops have lacked a replica for 10 minutes.
+              action: Run zlayer-groups status. Start the hosts that are down, or drain them.
+      - { eval_time: 20m, alertname: ConsensusGroupsUnderReplicated, exp_alerts: [] }
+      - eval_time: 4m
+        alertname: ConsensusReplicasFailed
+        exp_alerts:
+          - exp_labels: { cluster: shops, node: 2, severity: warning }
+            exp_annotations:
+              summary: On host 2 of shops, 2 replicas have failed.
+              action: The host's log and zlayer-groups status have the groups and their errors.
+      - { eval_time: 7m, alertname: ConsensusReplicasFailed, exp_alerts: [] }
+  - name: the scrub finds one corrupt replica
+    interval: 1m
+    input_series:
+      - { series: 'zlayer_consensus_scrub_failures_total{cluster="shops",node="2"}', values: '0x5 1x70' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: ConsensusScrubFailed, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: ConsensusScrubFailed
+        exp_alerts:
+          - exp_labels: { cluster: shops, node: 2, severity: warning }
+            exp_annotations:
+              summary: The scrub on host 2 of shops has found a corrupt or unreadable replica.
+              action: The host's log names the group. Check its disk, and replace the host if this recurs.
+      - { eval_time: 70m, alertname: ConsensusScrubFailed, exp_alerts: [] }

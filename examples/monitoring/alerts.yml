@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: The certificate of node {{ $labels.node }} in {{ $labels.cluster }} expires soon.
           action: Renew the certificate or its authority. The node loads the new files without a restart.
+      - alert: ConsensusBackupBehind
+        expr: max by (cluster) (zlayer_consensus_backup_lag_seconds) > 30
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The continuous backup of {{ $labels.cluster }} is more than 30 seconds behind.
+          action: Check the store. The leader's log and /readyz have the error, unless the store is only slow.
       - alert: ConsensusNodeNeedsHelp
         expr: zlayer_consensus_health_reason{code!~"NO_LEADER|NO_CLUSTER|NOT_MEMBER|STOPPED|CATCHING_UP|CERTIFICATE_EXPIRING"} == 1
         for: 1m
@@ -65,3 +72,23 @@ groups:
         annotations:
           summary: Requests to {{ $labels.cluster }} fail with {{ $labels.code }}, {{ $value | humanize }} each second.
           action: docs/reference/errors.md says what the code means.
+      - alert: ConsensusGroupsUnderReplicated
+        expr: max by (cluster) (zlayer_consensus_groups_under_replicated) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: At least {{ $value }} groups of {{ $labels.cluster }} have lacked a replica for 10 minutes.
+          action: Run zlayer-groups status. Start the hosts that are down, or drain them.
+      - alert: ConsensusReplicasFailed
+        expr: zlayer_consensus_replicas_failed > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: On host {{ $labels.node }} of {{ $labels.cluster }}, {{ $value }} replicas have failed.
+          action: The host's log and zlayer-groups status have the groups and their errors.
+      - alert: ConsensusScrubFailed
+        expr: increase(zlayer_consensus_scrub_failures_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The scrub on host {{ $labels.node }} of {{ $labels.cluster }} has found a corrupt or unreadable replica.
+          action: The host's log names the group. Check its disk, and replace the host if this recurs.

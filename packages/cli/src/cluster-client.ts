@@ -65,11 +65,8 @@ export class ClusterClient {
    * @throws UsageError if the options are inconsistent
    */
   static async open(options: ConnectionOptions, signal: AbortSignal): Promise<ClusterClient> {
-    const url = URL.parse(/^https?:\/\//.test(options.url) ? options.url : `http://${options.url}`);
-    if (url === null) {
-      throw new UsageError(`--url must be a URL such as http://10.0.0.1:9000, not '${options.url}'`);
-    }
-    const credentials = { ...(await readToken(options)), ...(await readCertificates(options, url)) };
+    const { url, token, certificates } = await readConnection(options);
+    const credentials = { ...(token !== null && { headers: { authorization: `Bearer ${token}` } }), ...certificates };
     return new ClusterClient(url, credentials, signal);
   }
 
@@ -172,18 +169,35 @@ function authorizationHint(statusCode: number, hasToken: boolean): string {
   return '';
 }
 
-async function readToken({ tokenFile }: ConnectionOptions): Promise<RequestOptions> {
+/** The contents of the files `--ca`, `--cert` and `--key`. */
+type Certificates = Partial<Record<'ca' | 'cert' | 'key', string>>;
+
+/**
+ * Parses the URL and reads the credential files.
+ * @throws UsageError if the options are inconsistent
+ */
+export async function readConnection(
+  options: ConnectionOptions,
+): Promise<{ url: URL; token: string | null; certificates: Certificates }> {
+  const url = URL.parse(/^https?:\/\//.test(options.url) ? options.url : `http://${options.url}`);
+  if (url === null) {
+    throw new UsageError(`--url must be a URL such as http://10.0.0.1:9000, not '${options.url}'`);
+  }
+  return { url, token: await readToken(options), certificates: await readCertificates(options, url) };
+}
+
+async function readToken({ tokenFile }: ConnectionOptions): Promise<string | null> {
   if (tokenFile === undefined) {
-    return {};
+    return null;
   }
   const token = (await readFile(tokenFile, 'utf8')).split('\n')[0]?.trim() ?? '';
   if (token === '') {
     throw new UsageError(`--token-file ${tokenFile} has no token on its first line`);
   }
-  return { headers: { authorization: `Bearer ${token}` } };
+  return token;
 }
 
-async function readCertificates(options: ConnectionOptions, url: URL): Promise<RequestOptions> {
+async function readCertificates(options: ConnectionOptions, url: URL): Promise<Certificates> {
   const names = (['ca', 'cert', 'key'] as const).filter((name) => options[name] !== undefined);
   if (names.length > 0 && url.protocol !== 'https:') {
     throw new UsageError(`--${names[0]} requires a --url that starts with https://`);

@@ -8,7 +8,12 @@ import { formatCount, formatSize, toJson } from './format.ts';
 export const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64, interrupted: 130, terminated: 143 } as const;
 
 /** Steps up to this size finish too quickly to need a progress bar. */
-const PROGRESS_THRESHOLDS = { bytes: 32 * 1024 * 1024, entries: 500_000 };
+const PROGRESS_THRESHOLDS: Record<Progress['unit'], number> = { bytes: 32 * 2 ** 20, entries: 500_000, groups: 100 };
+
+interface Progress extends Pick<OfflineProgress, 'done' | 'total'> {
+  readonly step: string;
+  readonly unit: OfflineProgress['unit'] | 'groups';
+}
 
 /** The standard streams. `process` implements this. */
 export interface Terminal {
@@ -31,14 +36,14 @@ export class Context {
     this.terminal = terminal;
     this.signal = signal;
     this.json = json;
-    this.offline = { signal, onProgress: (progress) => this.#showProgress(progress), openStateReader };
+    this.offline = { signal, onProgress: (progress) => this.showProgress(progress), openStateReader };
     this.#bar = new SingleBar({
       stream: terminal.stderr,
       format: '{step} [{bar}] {percentage} % of {amount}',
       clearOnComplete: true,
       // If stderr is not a terminal, print a line every two seconds instead of redrawing.
       noTTYOutput: true,
-      // `main.ts` handles signals.
+      // `runAsProcess` handles signals.
       gracefulExit: false,
     });
   }
@@ -81,11 +86,11 @@ export class Context {
     this.#bar.stop();
   }
 
-  #showProgress({ step, done, total, unit }: OfflineProgress): void {
+  showProgress({ step, done, total, unit }: Progress): void {
     if (total <= PROGRESS_THRESHOLDS[unit]) {
       return;
     }
-    const labels = { step, amount: unit === 'bytes' ? formatSize(total) : formatCount(total, 'entry', 'entries') };
+    const labels = { step, amount: unit === 'bytes' ? formatSize(total) : formatCount(total, unit, unit) };
     if (this.#bar.isActive) {
       this.#bar.setTotal(total);
       this.#bar.update(done, labels);

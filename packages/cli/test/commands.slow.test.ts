@@ -3,7 +3,8 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
 import { addressOf } from '../../consensus/test/support/cluster.ts';
-import { InterruptedError, runCli } from '../src/run-cli.ts';
+import { runCli } from '../src/run-cli.ts';
+import { InterruptedError } from '../src/run-program.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
 import { runProgram } from './program.ts';
 

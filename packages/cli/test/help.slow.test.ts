@@ -68,7 +68,9 @@ test('--version prints the version of the package', async () => {
   assert.deepEqual([code, stdout], [0, `${manifest.version}\n`]);
 });
 
-test('the package installs the command as zlayer-consensus', () => {
-  assert.deepEqual(manifest.bin, { 'zlayer-consensus': './dist/main.js' });
-  assert.ok(readRepositoryFile('packages/cli/src/main.ts').startsWith('#!/usr/bin/env node\n'));
+test('the package installs the command as zlayer-consensus, beside zlayer-groups', () => {
+  assert.deepEqual(manifest.bin, { 'zlayer-consensus': './dist/main.js', 'zlayer-groups': './dist/groups/main.js' });
+  for (const file of ['main.ts', 'groups/main.ts']) {
+    assert.ok(readRepositoryFile(`packages/cli/src/${file}`).startsWith('#!/usr/bin/env node\n'));
+  }
 });

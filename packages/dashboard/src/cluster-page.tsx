@@ -3,6 +3,7 @@ import { useEffect } from 'preact/hooks';
 import type { ClusterStatus } from 'zlayer-consensus/operations';
 import { Charts } from './charts.tsx';
 import { formatCount, formatDuration } from './format.ts';
+import { Groups } from './groups.tsx';
 import { Members, Reason } from './members.tsx';
 import { spareVoters, summarize } from './summary.ts';
 import { Timeline } from './timeline.tsx';
@@ -18,7 +19,7 @@ interface ClusterPageProps {
 }
 
 export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPageProps) {
-  const { status: own, leader, leaderError, mayAct } = watched.latest;
+  const { status: own, leader, leaderError, mayAct, hasGroups } = watched.latest;
   const status = leader?.status ?? own;
   // Nothing may be shown as healthy on the basis of an old status.
   const isCurrent = silentMs === null && leaderError === null;
@@ -41,6 +42,7 @@ export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPage
           </button>
         )}
       </header>
+      {hasGroups && <Groups token={token} />}
       <section class={`summary ${summary.level}`}>
         <div class="verdict">
           <div aria-live="polite">

@@ -1,5 +1,6 @@
 /** The HTTP client for the node that served this page. The token is sent in a header, never in a URL. */
 import type { StatusUpdate } from 'zlayer-consensus/operations';
+import type { GroupsStatus } from 'zlayer-groups';
 
 /** The token is missing, wrong, or not allowed to watch. */
 export class Rejected extends Error {}
@@ -28,6 +29,14 @@ export async function* readUpdates(token: string | null, signal: AbortSignal): A
       yield JSON.parse(line) as StatusUpdate;
     }
   }
+}
+
+export async function readGroups(token: string | null, signal: AbortSignal): Promise<GroupsStatus> {
+  const response = await fetch(`${BASE}groups`, { headers: headersOf(token), signal });
+  if (!response.ok) {
+    throw new Error(`status ${response.status}`);
+  }
+  return await response.json();
 }
 
 /** Resolves with `null` on success, or with an error message. */

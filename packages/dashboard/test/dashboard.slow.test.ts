@@ -7,6 +7,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { type Browser, chromium, type Page } from 'playwright-core';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { operationsService } from 'zlayer-consensus/operations';
+import { memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { clusterStatus } from '../../consensus/src/telemetry/cluster-status.ts';
 import { closeServer, listen } from '../../consensus/test/network/http/http-fixture.ts';
@@ -56,7 +57,7 @@ async function openBrowser(t: TestContext): Promise<Browser | null> {
   return browser;
 }
 
-async function logIn(page: Page, node: Node): Promise<void> {
+async function logIn(page: Page, node: Pick<Node, 'address'>): Promise<void> {
   await page.goto(`http://${node.address}/raft/ui`);
   await page.getByLabel('Token').fill('the-cluster-secret');
   await page.getByRole('button', { name: 'Show' }).click();
@@ -143,6 +144,30 @@ describe('the dashboard', () => {
   test('is built from the current sources', async () => {
     const built = await buildPage();
     assert.ok(readFileSync(TARGET, 'utf8') === built, 'run: npm run page -w zlayer-consensus-dashboard');
+  });
+
+  test('shows the hosts and their groups, and the groups that a stopped host leaves under-replicated', async (t) => {
+    const browser = await openBrowser(t);
+    if (browser === null) {
+      return;
+    }
+    const peers = await freeAddresses(3);
+    const kinds = {
+      list: memoryKind({ initialState: (): string[] => [], apply: (all, one: string) => all.push(one) }),
+    };
+    const options = { peers, authToken: 'the-cluster-secret', logger: SILENT, kinds };
+    const hosts = await Promise.all(peers.map((address, index) => startHost({ ...options, id: index + 1, address })));
+    t.after(() => Promise.all(hosts.map((host) => host.shutdown())));
+    await hosts[0]?.group('list', MARKUP).propose('x', { timeoutMs: 60_000 });
+    const page = await browser.newPage();
+    await logIn(page, { address: peers[0] ?? '' });
+    await page.getByRole('heading', { name: 'Groups: healthy' }).waitFor();
+    await page.getByRole('region', { name: 'Largest groups' }).getByText(MARKUP).waitFor();
+    await hosts[2]?.shutdown();
+    await page.getByRole('row', { name: /^Host 3 .* Unreachable/ }).waitFor();
+    await page.getByRole('region', { name: 'Unhealthy groups' }).getByText('host 3: unreachable').waitFor();
+    await hosts[0]?.shutdown();
+    await page.getByRole('heading', { name: 'Groups: unknown' }).waitFor();
   });
 
   test('guides an operator through a failover, on a follower', async (t) => {

@@ -1,0 +1,53 @@
+/** Connects a command to a cluster of hosts. */
+
+import type { Command } from 'commander';
+import type { CallOptions } from 'zlayer-consensus';
+import type { GroupClient } from 'zlayer-groups';
+import { addConnectionOptions, type ConnectionOptions, readConnection } from '../cluster-client.ts';
+import type { Context } from '../context.ts';
+import { parsePositive, parseText } from '../options.ts';
+
+/** The values of the options that `groupsCommand` defines. */
+export interface GroupsOptions extends ConnectionOptions {
+  readonly clusterName?: string;
+  readonly timeoutMs?: number;
+}
+
+/** Adds a command that calls a host. */
+export function groupsCommand(program: Command, name: string, defaultTimeout: string = '10000'): Command {
+  return addConnectionOptions(program.command(name))
+    .option('--cluster-name <name>', "for https: the hosts' clusterName (default: zlayer)", parseText)
+    .option('--timeout-ms <ms>', `the time limit (default: ${defaultTimeout})`, parsePositive);
+}
+
+/** Runs `use` with a client, and closes that afterwards. `limit` holds `--timeout-ms` and the abort signal. */
+export async function withClient<T>(
+  { signal }: Context,
+  options: GroupsOptions,
+  use: (client: GroupClient, limit: CallOptions) => Promise<T>,
+): Promise<T> {
+  const { url, token, certificates } = await readConnection(options);
+  const { GroupClient } = await loadGroups();
+  const isTls = url.protocol === 'https:';
+  const client = new GroupClient({
+    // `URL` drops the port if it is the default one.
+    endpoints: [`${url.hostname}:${url.port || (isTls ? 443 : 80)}`],
+    clusterName: options.clusterName,
+    ...(token !== null && { authToken: token }),
+    ...(isTls && { tls: certificates }),
+  });
+  try {
+    return await use(client, { signal, timeoutMs: options.timeoutMs });
+  } finally {
+    await client.close();
+  }
+}
+
+/** `zlayer-groups` is an optional dependency, because the users of the other command do not need it. */
+async function loadGroups(): Promise<typeof import('zlayer-groups')> {
+  return await import('zlayer-groups').catch((error: NodeJS.ErrnoException) => {
+    throw error.code === 'ERR_MODULE_NOT_FOUND'
+      ? new Error('install the package zlayer-groups', { cause: error })
+      : error;
+  });
+}

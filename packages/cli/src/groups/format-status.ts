@@ -1,0 +1,65 @@
+/** Formats the status of a cluster of hosts. */
+
+import type { GroupName, GroupsStatus, HostStatus, NotableGroups } from 'zlayer-groups';
+import { formatCount, formatNumber, formatSize, formatTable, type Row } from '../format.ts';
+
+const HOST_HEADINGS = ['host', 'address', 'zone', 'state', 'replicas', 'awake', 'leaders', 'calls/s', 'size'];
+
+/** Returns `kind/key`. Keys come from the application's users, so a terminal must not interpret them. */
+export function formatName({ kind, key }: GroupName): string {
+  return `${kind}/${/^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key) && !key.includes('"') ? key : escapeControls(JSON.stringify(key))}`;
+}
+
+function escapeControls(text: string): string {
+  return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) => `\\u{${found.codePointAt(0)?.toString(16)}}`);
+}
+
+export function formatStatus(status: GroupsStatus): string {
+  const { hosts, groups } = status;
+  const errors = hosts.flatMap(({ id, error }) => (error === null ? [] : `Host ${id}: ${escapeControls(error)}`));
+  const sections = [formatSummary(status), formatTable(hosts.map(hostRow), HOST_HEADINGS), errors.join('\n')];
+  return [...sections, ...(groups === null ? [] : formatGroups(groups))].filter((text) => text !== '').join('\n\n');
+}
+
+function formatSummary(status: GroupsStatus): string {
+  const { health, hostId, groupCount, hosts, underReplicatedCount, unavailableCount, moveCount } = status;
+  const findings = [
+    `${health}: ${formatCount(groupCount, 'group')} on ${formatCount(hosts.length, 'host')}, as seen by host ${hostId}`,
+    !status.hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
+    unavailableCount > 0 && `Groups without a quorum: ${formatNumber(unavailableCount)}`,
+    underReplicatedCount > 0 && `Under-replicated groups: at least ${formatNumber(underReplicatedCount)}`,
+    moveCount > 0 && `Replicas being moved: ${formatNumber(moveCount)}`,
+  ];
+  return findings.filter((finding) => finding !== false).join('\n');
+}
+
+function hostRow(host: HostStatus): Row {
+  const { id, address, zone, replicaCount, load } = host;
+  const counts = load && [load.awakeCount, load.leaderCount, Math.round(load.callsPerSecond)].map(formatNumber);
+  const measured =
+    load && counts ? [...counts, load.bytes === null ? '?' : formatSize(load.bytes)] : ['?', '?', '?', '?'];
+  return [String(id), address ?? '-', zone ?? '-', formatState(host), formatNumber(replicaCount), ...measured];
+}
+
+function formatState({ address, isReachable, isDraining, replicaCount, load }: HostStatus): string {
+  const failedCount = load?.failedCount ?? 0;
+  const states = [
+    !isReachable && (address === null ? 'removed' : 'unreachable'),
+    isDraining && (replicaCount === 0 ? 'drained' : 'draining'),
+    failedCount > 0 && `${formatNumber(failedCount)} failed`,
+  ];
+  return states.filter((state) => state !== false).join(', ') || 'ok';
+}
+
+function formatGroups({ unhealthy, largest, busiest }: NotableGroups): string[] {
+  const section = (title: string, rows: readonly Row[]): string =>
+    rows.length === 0 ? '' : `${title}\n${formatTable(rows)}`;
+  const problems = unhealthy.map(({ reason, host, message, ...name }) => [
+    formatName(name),
+    reason,
+    escapeControls(message ?? (host === null ? '' : `host ${host}`)),
+  ]);
+  const sizes = largest.map((group) => [formatName(group), formatSize(group.bytes)]);
+  const rates = busiest.map((group) => [formatName(group), `${group.callsPerSecond.toFixed(1)} calls/s`]);
+  return [section('Unhealthy groups', problems), section('Largest groups', sizes), section('Busiest groups', rates)];
+}

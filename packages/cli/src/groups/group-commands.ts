@@ -1,0 +1,93 @@
+/** The commands that find and delete groups. */
+
+import type { Command } from 'commander';
+import { ConsensusError } from 'zlayer-consensus';
+import type { GroupName, ListedGroup } from 'zlayer-groups';
+import type { Context } from '../context.ts';
+import { formatTable } from '../format.ts';
+import { parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
+import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
+import { formatName } from './format-status.ts';
+
+interface ListOptions extends GroupsOptions {
+  readonly kind?: string;
+  readonly after?: number;
+  readonly limit: number;
+}
+
+interface DeleteOptions extends GroupsOptions {
+  readonly yes?: boolean;
+  readonly force?: boolean;
+}
+
+/** The largest page that a host serves. */
+const PAGE_GROUPS_MAX = 1000;
+
+export function addGroupCommands(program: Command, context: Context): void {
+  groupsCommand(program, 'list')
+    .summary('list the groups, the oldest first')
+    .description('Lists the groups, the oldest first, with the hosts of their replicas. It wakes none of them.')
+    .option('--kind <kind>', 'list only groups of this kind', parseText)
+    .option('--after <id>', 'continue after the group with this ID', parseNonNegative)
+    .option('--limit <count>', 'the maximum number of groups', parsePositive, PAGE_GROUPS_MAX)
+    .action((options: ListOptions) => list(context, options));
+  withName(groupsCommand(program, 'locate'))
+    .summary('print the addresses of the hosts that have a group')
+    .description('Prints one address per line. Fails if the group does not exist.')
+    .action((kind: string, key: string, options: GroupsOptions) => locate(context, { kind, key }, options));
+  withName(groupsCommand(program, 'delete'))
+    .summary('delete a group and its data')
+    .description('Asks for confirmation. A later write creates a new, empty group. Fails if the group does not exist.')
+    .option('--yes', 'do not ask for confirmation')
+    .option('--force', 'delete a group that has lost its quorum; needs the role admin')
+    .action((kind: string, key: string, options: DeleteOptions) => deleteGroup(context, { kind, key }, options));
+}
+
+function withName(command: Command): Command {
+  return command.argument('<kind>', 'the kind of the group').argument('<key>', 'the key of the group');
+}
+
+async function list(context: Context, options: ListOptions): Promise<void> {
+  const groups: ListedGroup[] = [];
+  let next: number | null = options.after ?? 0;
+  await withClient(context, options, async (client, callOptions) => {
+    while (next !== null && groups.length < options.limit) {
+      const limit = Math.min(PAGE_GROUPS_MAX, options.limit - groups.length);
+      const page = await client.list({ ...callOptions, kind: options.kind, after: next, limit });
+      groups.push(...page.groups);
+      next = page.next;
+    }
+  });
+  context.finish({ groups, next }, () => {
+    const rows = groups.map((group) => [String(group.id), formatName(group), group.hosts.join(', ')]);
+    const table = formatTable(rows, ['ID', 'group', 'hosts']) || 'no groups';
+    return next === null ? table : `${table}\n\nFor more groups, pass --after ${next}.`;
+  });
+}
+
+async function locate(context: Context, name: GroupName, options: GroupsOptions): Promise<void> {
+  const addresses = await withClient(context, options, (client, limit) => client.locate(name.kind, name.key, limit));
+  if (addresses.length === 0) {
+    throw new ConsensusError('NO_GROUP', `${formatName(name)} does not exist, or all its replicas are lost`);
+  }
+  context.finish({ ...name, addresses }, () => addresses.join('\n'));
+}
+
+async function deleteGroup(context: Context, name: GroupName, options: DeleteOptions): Promise<void> {
+  if (options.yes !== true) {
+    if (!context.isInteractive) {
+      throw new UsageError('there is no terminal to ask for confirmation: pass --yes');
+    }
+    const answer = await context.prompt(`Delete ${formatName(name)} and all its data? Type "yes" to continue: `);
+    if (answer.trim() !== 'yes') {
+      throw new Error('not confirmed; nothing was deleted');
+    }
+  }
+  const force = options.force === true;
+  if (
+    !(await withClient(context, options, (client, limit) => client.delete(name.kind, name.key, { ...limit, force })))
+  ) {
+    throw new ConsensusError('NO_GROUP', `${formatName(name)} does not exist`);
+  }
+  context.finish(name, () => `${formatName(name)} was deleted`);
+}

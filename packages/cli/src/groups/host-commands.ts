@@ -1,0 +1,87 @@
+/** The commands that show, add and remove the hosts of a cluster. */
+
+import type { Command } from 'commander';
+import { ClusterClient } from '../cluster-client.ts';
+import { type Context, EXIT_CODES } from '../context.ts';
+import { formatCount } from '../format.ts';
+import { parseAddress, parsePositive } from '../options.ts';
+import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
+import { formatStatus } from './format-status.ts';
+
+interface HostOptions extends GroupsOptions {
+  readonly id: number;
+}
+
+export function addHostCommands(program: Command, context: Context): void {
+  groupsCommand(program, 'status')
+    .summary('show the hosts, and the largest, busiest and unhealthy groups')
+    .description('Works with any host, also without a quorum. It wakes no group.')
+    .option('--check', 'exit with 1 unless the cluster is healthy')
+    .action(async (options: GroupsOptions & { check?: boolean }) => {
+      const status = await withClient(context, options, (client, limit) => client.status(limit));
+      const hasFailed = options.check === true && status.health !== 'healthy';
+      context.finish(status, () => formatStatus(status), hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok);
+    });
+  withId(groupsCommand(program, 'add'))
+    .summary('add a host')
+    .description('The host must be running with an empty directory. Its share of the replicas then moves to it.')
+    .requiredOption('--address <host:port>', 'the address at which other hosts reach it', parseAddress)
+    .option('--voter', 'let it vote in the catalogue, which should have three or five voters')
+    .action(async (options: HostOptions & { address: string; voter?: boolean }) => {
+      const { id, address, voter: isVoter = false } = options;
+      await runAction(context, options, isVoter ? 'addVoter' : 'addLearner', { id, address });
+      finish(context, `host ${id} was added`);
+    });
+  withId(groupsCommand(program, 'drain', 'none'))
+    .summary('move all replicas off a host')
+    .description(
+      'The host may be running or not. It takes no new replicas from then on. The moves continue if the command is interrupted or times out.',
+    )
+    .action(async (options: HostOptions) => {
+      await drain(context, options);
+      finish(context, `host ${options.id} has no replicas`);
+    });
+  withId(groupsCommand(program, 'undrain'))
+    .summary('let a host take replicas again')
+    .description('Ends a drain. The share of the host then moves back to it.')
+    .action(async (options: HostOptions) => {
+      await withClient(context, options, (client, limit) => client.undrain(options.id, limit));
+      finish(context, `host ${options.id} takes replicas again`);
+    });
+  withId(groupsCommand(program, 'remove', 'none'))
+    .summary('drain a host, and remove it from the cluster')
+    .description('The host may be running or not. Stop it afterwards. To replace a host, add the new one first.')
+    .option('--no-drain', 'remove it at once; a group that then has no quorum never recovers')
+    .action(async (options: HostOptions & { drain: boolean }) => {
+      if (options.drain) {
+        await drain(context, options);
+      }
+      await runAction(context, options, 'removeMember', { id: options.id });
+      finish(context, `host ${options.id} was removed`);
+    });
+}
+
+function withId(command: Command): Command {
+  return command.requiredOption('--id <id>', 'the ID of the host', parsePositive);
+}
+
+function finish(context: Context, done: string): void {
+  context.finish({ done }, () => done);
+}
+
+/** Changes the membership of the catalogue. */
+async function runAction(context: Context, options: GroupsOptions, name: string, request: object): Promise<void> {
+  const client = await ClusterClient.open(options, context.signal);
+  await client.runAction(name, request, options.timeoutMs);
+}
+
+async function drain(context: Context, options: HostOptions): Promise<void> {
+  let shownCount = 0;
+  const onProgress = (count: number): void => {
+    if (count !== shownCount && count > 0) {
+      context.terminal.stderr.write(`host ${options.id} has ${formatCount(count, 'replica')} left\n`);
+    }
+    shownCount = count;
+  };
+  await withClient(context, options, (client, limit) => client.drain(options.id, { ...limit, onProgress }));
+}

@@ -1,0 +1,192 @@
+/** Runs `zlayer-groups` against real hosts. */
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
+import { findCodeBlocks, readRepositoryFile } from '../../../test/docs/markdown.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { Context } from '../src/context.ts';
+import { formatName } from '../src/groups/format-status.ts';
+import { createGroupsProgram } from '../src/groups/program.ts';
+import { type CommandResult, type FakeTerminalOptions, fakeTerminal, runCommand } from './fake-terminal.ts';
+
+const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+const ROLES = { operator: 'admin', alice: 'read', prometheus: 'monitor' } as const;
+
+const counter = memoryKind({ initialState: () => ({ n: 0 }), apply: (state, by: number) => state.n + by });
+
+/** Stores a file of its own, like a database. */
+const filed: typeof counter = {
+  instantiate(host, replica) {
+    mkdirSync(replica.directory ?? '', { recursive: true });
+    writeFileSync(join(replica.directory ?? '', 'data'), Buffer.alloc(100 * 1024));
+    return counter.instantiate(host, replica);
+  },
+};
+
+const kinds = { counter, filed };
+
+describe('zlayer-groups', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'groups-cli-'));
+  const tokenOf = (name: string): string => `the-long-secret-of-${name}`;
+  let peers: readonly string[] = [];
+  let hosts: Host<typeof kinds>[] = [];
+
+  function run(name: keyof typeof ROLES, line: string, terminal: FakeTerminalOptions = {}): Promise<CommandResult> {
+    const connection = ['--url', peers[0] ?? '', '--token-file', join(directory, name)];
+    return runCommand([...line.split(' '), ...connection], terminal, createGroupsProgram);
+  }
+
+  async function fetchStatus(name: keyof typeof ROLES): Promise<GroupsStatus> {
+    const headers = { authorization: `Bearer ${tokenOf(name)}` };
+    // Safe: the host serializes this type.
+    return (await (await fetch(`http://${peers[0]}/raft/groups`, { headers })).json()) as GroupsStatus;
+  }
+
+  before(async () => {
+    peers = await freeAddresses(2);
+    const credentials = Object.entries(ROLES).map(([name, role]) => [name, { role, token: tokenOf(name) }] as const);
+    for (const [name, { token }] of credentials) {
+      writeFileSync(join(directory, name), token);
+    }
+    hosts = await Promise.all(
+      peers.map((address, index) =>
+        startHost({
+          id: index + 1,
+          address,
+          peers,
+          directory: join(directory, `host-${index + 1}`),
+          authToken: tokenOf('cluster'),
+          credentials: Object.fromEntries(credentials),
+          authorize: ({ name }, { group }) => name !== 'alice' || (group?.key ?? name) === name,
+          logger: SILENT,
+          replicationFactor: 1,
+          kinds,
+        }),
+      ),
+    );
+    for (const [kind, key] of [
+      ['filed', 'bob'],
+      ['counter', 'alice'],
+      ['counter', 'carol'],
+    ] as const) {
+      await hosts[0]?.group(kind, key).propose(1, { timeoutMs: 60_000 });
+    }
+  });
+
+  after(async () => {
+    await Promise.all(hosts.map((host) => host.shutdown()));
+    rmSync(directory, { recursive: true });
+  });
+
+  test('status shows the hosts, and counts the files of a group in its size', async () => {
+    const { code, output } = await run('operator', 'status');
+    assert.equal(code, 0);
+    assert.match(output, /^\w+: 3 groups on 2 hosts, as seen by host \d\n/);
+    assert.match(output, /\n {2}host +address +zone +state +replicas +awake +leaders +calls\/s +size\n {2}1 +127/);
+    assert.match(output, /\nLargest groups\n {2}filed\/bob +100\.\d KiB\n/);
+  });
+
+  test('list continues where --limit has ended it', async () => {
+    const first = JSON.parse((await run('operator', 'list --limit 2 --json')).output);
+    assert.equal(first.groups.length, 2);
+    assert.match((await run('operator', `list --after ${first.next}`)).output, /hosts\n +\d+ +counter\/carol +\d\n$/);
+  });
+
+  test('a caller sees only the keys that authorize allows, and the role monitor sees none', async () => {
+    for (const line of ['list', 'status']) {
+      const { output } = await run('alice', line);
+      assert.match(output, /counter\/alice/);
+      assert.doesNotMatch(output, /bob|carol/);
+      assert.equal(JSON.parse((await run('prometheus', `${line} --json`)).output).error.code, 'PERMISSION_DENIED');
+    }
+    assert.deepEqual(
+      (await fetchStatus('alice')).groups?.largest.map(({ key }) => key),
+      ['alice'],
+    );
+    const { groupCount, groups } = await fetchStatus('prometheus');
+    assert.deepEqual([groupCount, groups], [3, null]);
+  });
+
+  test('delete needs a confirmation and the role write, and locate then fails', async () => {
+    assert.equal((await run('operator', 'delete counter carol')).code, 64);
+    assert.equal((await run('operator', 'delete counter carol', { input: 'no\n' })).code, 1);
+    assert.equal((await run('alice', 'delete counter alice --yes')).code, 1);
+    assert.equal((await run('operator', 'locate counter carol')).output, `${hosts[0]?.locate('counter', 'carol')}\n`);
+    const { output } = await run('operator', 'delete counter carol', { input: 'yes\n' });
+    assert.equal(output, 'counter/carol was deleted\n');
+    for (const line of ['locate counter carol --json', 'delete counter carol --yes --json']) {
+      assert.equal(JSON.parse((await run('operator', line)).output).error.code, 'NO_GROUP');
+    }
+  });
+
+  test('drain needs the role admin, empties a host and keeps the data, and undrain ends it', async () => {
+    assert.equal(JSON.parse((await run('alice', 'drain --id 1 --json')).output).error.code, 'PERMISSION_DENIED');
+    assert.match((await run('operator', 'drain --id 9')).errors, /there is no host 9/);
+    assert.equal((await run('operator', 'drain --id 1')).output, 'host 1 has no replicas\n');
+    assert.match((await run('operator', 'status')).output, /\n {2}1 .* drained +0 /);
+    assert.match((await run('operator', 'remove --id 2')).errors, /cannot drain host 2.*add a host first/);
+    assert.equal((await run('operator', 'undrain --id 1')).code, 0);
+    assert.equal(await hosts[0]?.group('counter', 'alice').propose(1, { timeoutMs: 60_000 }), 1);
+  });
+
+  test('backup and restore need the role admin, and name the groups that fail', async () => {
+    const backup = join(directory, 'backup');
+    assert.match((await run('alice', `backup ${backup} counter alice`)).errors, /admin/);
+    assert.match((await run('operator', `backup ${backup}`)).output, /^backed up \d groups, /);
+    assert.match((await run('alice', `restore ${backup} counter alice --replace`)).errors, /admin/);
+    assert.equal((await run('operator', `restore ${backup} counter alice --to-key copy`)).output, 'restored 1 group\n');
+    assert.equal((await run('operator', 'delete counter copy --yes')).code, 0);
+    assert.equal((await run('operator', `restore ${backup} --force`)).code, 64);
+    const existing = await run('operator', `restore ${backup}`);
+    assert.equal(existing.code, 1);
+    assert.match(existing.output, /groups could not be restored:\n.*counter\/"alice" exists/s);
+    writeFileSync(join(backup, '0.snapshot'), 'corrupt');
+    const corrupt = await run('operator', `restore ${backup} --replace`);
+    assert.equal(corrupt.code, 2);
+    assert.match(corrupt.output, /^1 of \d groups could not be restored:\n.*does not match its size and checksum/);
+  });
+
+  test('add admits a host, and remove takes it out again', async () => {
+    const [address = ''] = await freeAddresses(1);
+    const options = { id: 3, address, peers: [...peers, address], authToken: tokenOf('cluster'), logger: SILENT };
+    const starting = startHost({ ...options, directory: join(directory, 'host-3'), replicationFactor: 1, kinds });
+    const isListening = () => fetch(`http://${address}/livez`).then(Boolean, () => false);
+    while (!(await isListening())) {
+      await Promise.race([starting, setImmediate()]);
+    }
+    const { output, errors } = await run('operator', `add --id 3 --address ${address}`);
+    assert.equal(output, 'host 3 was added\n', errors);
+    hosts.push(await starting);
+    assert.equal((await run('operator', 'remove --id 3')).output, 'host 3 was removed\n');
+  });
+
+  test('status --check fails while a host is down', async () => {
+    await hosts[1]?.shutdown();
+    const { code, output } = await run('operator', 'status --check');
+    assert.equal(code, 1);
+    assert.match(output, /\n {2}2 .* unreachable.* \? +\? +\? +\?\n/);
+  });
+});
+
+test('a key is quoted if a terminal would interpret or hide a part of it', () => {
+  const keys = ['müller@example.com', 'a b', 'a\n\u009b\u202e'];
+  assert.deepEqual(
+    keys.map((key) => formatName({ kind: 'k', key })),
+    ['k/müller@example.com', 'k/"a b"', 'k/"a\\n\\u{9b}\\u{202e}"'],
+  );
+});
+
+test('docs/reference/groups-cli.md contains the help of the program and of every command', async () => {
+  const context = new Context({ terminal: fakeTerminal(), signal: new AbortController().signal, json: false });
+  const words = [[], ...createGroupsProgram(context).commands.map((command) => [command.name()])];
+  const results = await Promise.all(words.map((each) => runCommand([...each, '--help'], {}, createGroupsProgram)));
+  const blocks = findCodeBlocks(readRepositoryFile('docs/reference/groups-cli.md')).map(({ code }) => code);
+  assert.deepEqual(
+    blocks.filter((code) => code.startsWith('Usage: ')).sort(),
+    results.map(({ output }) => output).sort(),
+  );
+});

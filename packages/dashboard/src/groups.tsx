@@ -1,0 +1,219 @@
+/** On a host of many groups: all hosts, and the largest, busiest and unhealthy groups. */
+import { useEffect, useState } from 'preact/hooks';
+import type { GroupName, GroupsStatus, HostStatus, NotableGroups } from 'zlayer-groups';
+import { formatBytes, formatCount, plural } from './format.ts';
+import type { Level, Summary } from './summary.ts';
+import { readGroups } from './updates.ts';
+
+/** Each request makes the host ask all others. */
+const POLL_MS = 2000;
+
+/** A host waits 3 s for the others. */
+const TIMEOUT_MS = 6000;
+
+const COLUMNS = ['Host', 'State', 'Replicas', 'Awake', 'Leading', 'Calls per second', 'Size'];
+
+const REASONS = {
+  'no-quorum': 'no quorum',
+  failed: 'failed',
+  unreachable: 'unreachable',
+  lost: 'lost',
+  corrupt: 'corrupt',
+  'too-few': 'too few replicas',
+  behind: 'waiting for repair',
+};
+
+/** Polls the status. It is `null` before the first response and after a failure, so that none is shown when old. */
+function useGroupsStatus(token: string | null): GroupsStatus | null {
+  const [status, setStatus] = useState<GroupsStatus | null>(null);
+  useEffect(() => {
+    const leaving = new AbortController();
+    const poll = async (): Promise<void> => {
+      while (!leaving.signal.aborted) {
+        const signal = AbortSignal.any([leaving.signal, AbortSignal.timeout(TIMEOUT_MS)]);
+        setStatus(await readGroups(token, signal).catch(() => null));
+        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+      }
+    };
+    void poll();
+    return () => leaving.abort();
+  }, [token]);
+  return status;
+}
+
+export function Groups({ token }: { readonly token: string | null }) {
+  const status = useGroupsStatus(token);
+  const { level, title, advice } = summarizeGroups(status);
+  return (
+    <>
+      <section class={`summary ${level}`}>
+        <div class="verdict">
+          <div aria-live="polite">
+            <h2>{title}</h2>
+            <p>{advice}</p>
+          </div>
+        </div>
+        {status !== null && <Figures status={status} />}
+      </section>
+      {status !== null && <Hosts hosts={status.hosts} />}
+      {status?.groups && <Notable groups={status.groups} />}
+      {status?.groups === null && <p class="quiet">To see the names of groups, use a token with the role read.</p>}
+      <h2 class="part">The catalogue, which records the hosts and groups</h2>
+    </>
+  );
+}
+
+function summarizeGroups(status: GroupsStatus | null): Summary {
+  if (status === null) {
+    return { level: 'unknown', title: 'Groups: unknown', advice: 'Waiting for this host to report.' };
+  }
+  const { health, hosts, unavailableCount, underReplicatedCount, hasCatalogueLeader } = status;
+  const down = hosts.filter(({ isReachable }) => !isReachable).map(({ id }) => id);
+  const findings = [
+    unavailableCount > 0 && `Calls to ${plural(unavailableCount, 'group')} fail without a quorum.`,
+    underReplicatedCount > 0 && `Replicas are missing in ${plural(underReplicatedCount, 'group')}.`,
+    down.length > 0 && `No response from host ${down.join(', ')}: restart or drain it.`,
+    hosts.some(({ load }) => load !== null && load.failedCount > 0) && "Replicas have failed: see their host's log.",
+    !hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
+  ].filter((finding) => finding !== false);
+  const level = ({ healthy: 'good', degraded: 'risk', unavailable: 'bad' } as const)[health];
+  return { level, title: `Groups: ${health}`, advice: findings.join(' ') || 'Every host responds.' };
+}
+
+function Figures({ status }: { readonly status: GroupsStatus }) {
+  const figures = [
+    ['Groups', status.groupCount],
+    ['Awake', status.hosts.reduce((sum, { load }) => sum + (load?.leaderCount ?? 0), 0)],
+    ['Hosts', status.hosts.length],
+    ['Under-replicated', status.underReplicatedCount],
+    ['Without a quorum', status.unavailableCount],
+    ['Moving', status.moveCount],
+  ] as const;
+  return (
+    <dl class="figures">
+      {figures.map(([name, count]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{formatCount(count)}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function Hosts({ hosts }: Pick<GroupsStatus, 'hosts'>) {
+  const maxCount = Math.max(1, ...hosts.map(({ replicaCount }) => replicaCount));
+  return (
+    <section aria-labelledby="hosts">
+      <h2 id="hosts">Hosts</h2>
+      <div class="scroll">
+        <table class="members">
+          <thead>
+            <tr>
+              {COLUMNS.map((name) => (
+                <th key={name} scope="col">
+                  {name}
+                </th>
+              ))}
+            </tr>
+          </thead>
+          {hosts.map((host) => (
+            <Host key={host.id} host={host} maxCount={maxCount} />
+          ))}
+        </table>
+      </div>
+    </section>
+  );
+}
+
+function stateOf({ address, isDraining, replicaCount, load }: HostStatus): readonly [Level, string] {
+  if (load === null) {
+    return ['bad', `${address === null ? 'Removed' : 'Unreachable'}${isDraining ? ', draining' : ''}`];
+  }
+  if (load.failedCount > 0) {
+    return ['bad', `${plural(load.failedCount, 'replica')} failed`];
+  }
+  return isDraining ? ['risk', replicaCount === 0 ? 'Drained' : 'Draining'] : ['good', 'Healthy'];
+}
+
+function Host({ host, maxCount }: { readonly host: HostStatus; readonly maxCount: number }) {
+  const { id, address, zone, error, replicaCount, load } = host;
+  const [level, label] = stateOf(host);
+  const facts = [
+    ['Awake', load && formatCount(load.awakeCount)],
+    ['Leading', load && formatCount(load.leaderCount)],
+    ['Calls per second', load && formatCount(Math.round(load.callsPerSecond))],
+    ['Size', typeof load?.bytes === 'number' ? formatBytes(load.bytes) : null],
+  ];
+  return (
+    <tbody>
+      <tr>
+        <th scope="row">
+          Host {id} <span class="role">{zone}</span>
+          {address !== null && <a href={`//${address}${location.pathname}`}>{address}</a>}
+        </th>
+        <td class="state">
+          <span class={`pill ${level}`} title={error ?? ''}>
+            {label}
+          </span>
+        </td>
+        <td data-label="Replicas">
+          {formatCount(replicaCount)}
+          <div class="share" style={{ width: `${(140 * replicaCount) / maxCount}px` }} />
+        </td>
+        {facts.map(([name, value]) => (
+          <td key={name} data-label={name}>
+            {value ?? <span class="quiet">–</span>}
+          </td>
+        ))}
+      </tr>
+    </tbody>
+  );
+}
+
+function Notable({ groups: { unhealthy, largest, busiest } }: { readonly groups: NotableGroups }) {
+  const problems = unhealthy.map((group) => {
+    const { reason, host, message } = group;
+    const text = `${host === null || reason === 'no-quorum' ? '' : `host ${host}: `}${REASONS[reason]}`;
+    return { ...group, text: message === null ? text : `${text} (${message})` };
+  });
+  return (
+    <div class="notable">
+      <GroupList title="Unhealthy groups" groups={problems} />
+      <GroupList
+        title="Largest groups"
+        groups={largest.map((group) => ({ ...group, text: formatBytes(group.bytes) }))}
+      />
+      <GroupList
+        title="Busiest groups"
+        groups={busiest.map((group) => ({ ...group, text: `${group.callsPerSecond.toFixed(1)} calls/s` }))}
+      />
+    </div>
+  );
+}
+
+interface GroupListProps {
+  readonly title: string;
+  readonly groups: readonly (GroupName & { readonly text: string })[];
+}
+
+function GroupList({ title, groups }: GroupListProps) {
+  return (
+    <section aria-label={title}>
+      <h2>{title}</h2>
+      {groups.length === 0 && <p class="quiet">None</p>}
+      <table class="effects">
+        {groups.map(({ kind, key, text }) => (
+          <tbody key={`${kind}/${key}`}>
+            <tr>
+              <th scope="row">
+                {kind}/<bdi>{key}</bdi>
+              </th>
+              <td>{text}</td>
+            </tr>
+          </tbody>
+        ))}
+      </table>
+    </section>
+  );
+}
