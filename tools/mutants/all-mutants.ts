@@ -3,6 +3,7 @@
 import type { Mutant } from './mutant.ts';
 import { APPLICATION_MUTANTS } from './table/applications.ts';
 import { ELECTION_MUTANTS } from './table/elections.ts';
+import { GROUP_MUTANTS } from './table/groups.ts';
 import { LOG_FILES_MUTANTS } from './table/log-files.ts';
 import { MEMBERSHIP_MUTANTS } from './table/membership.ts';
 import { PROPOSAL_MUTANTS } from './table/proposals.ts';
@@ -21,4 +22,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...PROPOSAL_MUTANTS,
   ...SESSION_MUTANTS,
   ...APPLICATION_MUTANTS,
+  ...GROUP_MUTANTS,
 ];

@@ -19,6 +19,7 @@ class Session {
   readonly #args: SimArguments;
   readonly #startedMs = performance.now();
   readonly #failures: SeedSummary[] = [];
+  readonly #events = new Map<string, number>();
   #count = 0;
   #virtualMs = 0;
   #undecided = 0;
@@ -55,6 +56,9 @@ class Session {
   #onSeed(summary: SeedSummary): boolean {
     this.#count += 1;
     this.#virtualMs += summary.atMs;
+    for (const [name, count] of Object.entries(summary.events ?? {})) {
+      this.#events.set(name, (this.#events.get(name) ?? 0) + count);
+    }
     if (summary.isUndecided) {
       this.#undecided += 1;
     }
@@ -75,8 +79,9 @@ class Session {
     const hours = this.#virtualMs / 3_600_000;
     const rate = this.#count / seconds;
     const undecided = this.#undecided === 0 ? '' : `, ${this.#undecided} undecided`;
+    const events = [...this.#events].map(([name, count]) => `, ${count} ${name}`).join('');
     print(
-      `${this.#count} of ${this.#args.seeds} seeds, ${rate.toFixed(1)} seeds/s, ${hours.toFixed(2)} virtual hours, ${this.#failures.length} failed${undecided}`,
+      `${this.#count} of ${this.#args.seeds} seeds, ${rate.toFixed(1)} seeds/s, ${hours.toFixed(2)} virtual hours, ${this.#failures.length} failed${undecided}${events}`,
     );
   }
 

@@ -82,6 +82,20 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     pinned: [5],
   },
   {
+    name: 'truncation-within-batch',
+    bug: 'A follower that truncates a batch of several requests keeps the first of them in its log store.',
+    origin: 'an entry is truncated whole',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/role/append.ts',
+        search: 'state.sizes.truncateFrom(fromIndex);\n  out.truncate(fromIndex);',
+        replace:
+          'out.truncate(state.sizes.isWithinEntry(fromIndex + 1) ? fromIndex + 1 : fromIndex);\n  state.sizes.truncateFrom(fromIndex);',
+      },
+    ],
+    pinned: [34],
+  },
+  {
     name: 'commit-by-earlier-leader',
     bug: 'A follower adopts the commit index of a leader from an earlier term.',
     origin: '§5.1: a request from an earlier term is rejected',

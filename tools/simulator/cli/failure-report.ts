@@ -85,7 +85,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
   const { workload, nodes, durationMs, faults, intensity, checksLinearizability } = args.options;
   const parts = [
     `npm run sim -- --seeds 1 --from ${seed}`,
-    ...(workload === 'app' ? ['--app'] : []),
+    ...(workload === undefined || workload === 'kv' ? [] : [`--${workload}`]),
     ...(nodes === undefined ? [] : [`--nodes ${nodes}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults.join(',')}`]),
@@ -100,6 +100,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
 export function shrinkCommand({ options, isShrinking }: SimArguments, scheduleFile: string): string {
   const parts = [
     `npm run sim -- --schedule ${scheduleFile}`,
+    ...(options.workload === 'groups' ? ['--groups'] : []),
     ...(options.checksLinearizability === true ? ['--linearizability'] : []),
     ...(isShrinking ? [] : ['--shrink']),
   ];

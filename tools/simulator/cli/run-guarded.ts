@@ -38,6 +38,7 @@ export interface SeedSummary {
   readonly nodes: number;
   readonly faults: number;
   readonly counts: SimCounts;
+  readonly events?: SimResult['events'];
   /** True if the linearizability check ran and reached its limits. */
   readonly isUndecided?: boolean;
 }
@@ -55,6 +56,7 @@ export function summaryOf(result: SimResult): SeedSummary {
     nodes: settings.nodes,
     faults: schedule.length,
     counts,
+    events: result.events,
     isUndecided: result.linearizability?.verdict === 'undecided',
   };
 }

@@ -15,7 +15,7 @@ converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. T
 type Options = Partial<
   Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
-    Record<'app' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+    Record<'app' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
 >;
 
 export interface SimArguments {
@@ -56,6 +56,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       integer({ min: 1, max: 1e9 }),
     )
     .option('--app', 'run timers and effects, under faults of their own, instead of the key-value workload')
+    .option('--groups', 'run hosts with several groups that hibernate, move and are deleted')
     .option('--faults <list>', `comma-separated faults (default: drawn from the seed): ${FAULT_KINDS.join(', ')}`)
     .option('--intensity <x>', 'frequency of faults, 0 (none) to 10 (default: 1)', decimal({ min: 0, max: 10 }))
     .option('--schedule <file>', 'run the faults, seed, node count and duration from a schedule file')
@@ -69,12 +70,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Options>();
-  if (
-    values.app &&
-    (values.faults ?? values.intensity ?? values.schedule ?? values.linearizability ?? values.shrink) !== undefined
-  ) {
-    throw new UsageError('--app excludes --faults, --intensity, --schedule, --linearizability and --shrink');
-  }
+  checkAppOptions(values);
   const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
   const schedule = file === null ? undefined : parseSchedule(file.items);
@@ -84,6 +80,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   return {
     options: {
       ...(values.app && { workload: 'app' }),
+      ...(values.groups && { workload: 'groups' }),
       nodes,
       durationMs: values.durationMs ?? file?.durationMs,
       faults: values.faults === undefined ? undefined : faultsOf(values.faults, nodes),
@@ -101,6 +98,12 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
     keepGoing: values.keepGoing ?? false,
     isJson: values.json ?? false,
   };
+}
+
+function checkAppOptions({ app, groups, faults, intensity, schedule, linearizability, shrink }: Options): void {
+  if (app && (groups ?? faults ?? intensity ?? schedule ?? linearizability ?? shrink) !== undefined) {
+    throw new UsageError('--app excludes --groups, --faults, --intensity, --schedule, --linearizability and --shrink');
+  }
 }
 
 function faultsOf(list: string, nodes: number | undefined): readonly FaultKind[] {

@@ -9,6 +9,7 @@ import { ClientCalls } from '../clients/client-calls.ts';
 import { SimClient } from '../clients/sim-client.ts';
 import { Operator } from '../cluster/operator.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
+import { runGroupsSeed } from '../groups/run-groups-seed.ts';
 import { checkCalls } from '../kv/kv-model.ts';
 import { checkQuorumLeft } from '../schedule/check-schedule.ts';
 import { Director } from '../schedule/director.ts';
@@ -45,6 +46,9 @@ const SIM_OPTIONS: OptionRules<SimOptions> = {
  */
 export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptions('runSeed', options, SIM_OPTIONS);
+  if (options.workload === 'groups') {
+    return await runGroupsSeed(options);
+  }
   return await (options.workload === 'app' ? runAppSeed(options) : new SeedRun(options).run());
 }
 

@@ -1,6 +1,5 @@
 /** The options and the result of a simulation run. */
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
-import type { KvInput, KvOutput } from '../kv/kv-model.ts';
 import type { SettledCall } from '../observation/client-call.ts';
 import type { FaultItem, FaultKind } from '../schedule/fault-item.ts';
 import type { SimSettings } from '../settings.ts';
@@ -10,11 +9,14 @@ import type { TraceSink } from '../trace.ts';
 export interface SimOptions {
   /** A non-negative safe integer, which determines everything that the other options leave open. */
   readonly seed: number;
-  /** `app` runs timers and effects, and takes only `seed`, `nodes`, `durationMs` and `trace`. Default `kv`. */
-  readonly workload?: 'kv' | 'app' | undefined;
+  /**
+   * `app` runs timers and effects, and takes only `seed`, `nodes`, `durationMs` and `trace`. `groups` runs hosts with
+   * several groups, and always checks linearizability. Default `kv`.
+   */
+  readonly workload?: 'kv' | 'app' | 'groups' | undefined;
   /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
-  /** Duration of the fault phase, in virtual time. Default 20,000. */
+  /** Duration of the fault phase, in virtual time. Default 20,000, or 600 to 2,000 for `groups`. */
   readonly durationMs?: number | undefined;
   /** The kinds of faults that may occur. By default, each seed draws a subset of all kinds. */
   readonly faults?: readonly FaultKind[] | undefined;
@@ -60,8 +62,10 @@ export interface SimResult {
   /** Every call of every client. */
   readonly history: readonly SettledCall[];
   readonly counts: SimCounts;
+  /** Counts that show what the workload has exercised, by name. */
+  readonly events?: Readonly<Record<string, number>> | undefined;
   /** The result of the linearizability check, or `null` if it was not run. */
-  readonly linearizability: CheckResult<KvInput, KvOutput> | null;
+  readonly linearizability: CheckResult<unknown, unknown> | null;
 }
 
 /** Counts of calls by outcome, and of cluster events. */

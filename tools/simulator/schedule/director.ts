@@ -1,9 +1,5 @@
 /** Injects each fault of a schedule at its time, and ends it again. */
-import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { LinkRule } from '../../../packages/testing/src/simulated/network/link.ts';
-import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import { callNode } from '../cluster/call-node.ts';
 import { HostilePeer } from '../cluster/hostile-peer.ts';
@@ -12,40 +8,10 @@ import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimNode } from '../cluster/sim-node.ts';
 import { timeUnitMs } from '../settings.ts';
 import type { FaultAction, FaultItem, Target } from './fault-item.ts';
+import { startLinkFault } from './link-faults.ts';
 import { Overloads } from './overload.ts';
 import { rollBack } from './rollback.ts';
-import { findTarget, findTargets, selectLinks } from './targets.ts';
-
-export interface FlapDeps {
-  readonly network: VirtualNetwork;
-  readonly timeline: Timeline;
-  readonly rule: LinkRule;
-  /** Draws the time until the links next change state. */
-  readonly nextMs: () => number;
-}
-
-/** Alternately applies and removes the rule, starting now. Returns a function that stops this and removes the rule. */
-function flapLinks({ network, timeline, rule, nextMs }: FlapDeps): () => void {
-  let restore: (() => void) | null = null;
-  let isOver = false;
-  const toggle = (): void => {
-    if (isOver) {
-      return;
-    }
-    if (restore === null) {
-      restore = network.add(rule);
-    } else {
-      restore();
-      restore = null;
-    }
-    timeline.after(nextMs(), toggle);
-  };
-  toggle();
-  return () => {
-    isOver = true;
-    restore?.();
-  };
-}
+import { findTarget, findTargets } from './targets.ts';
 
 export interface DirectorDeps {
   readonly cluster: SimCluster;
@@ -165,17 +131,10 @@ export class Director {
 
   #act(action: FaultAction, random: SeededRandom): void {
     switch (action.type) {
-      case 'link': {
-        const { condition, forMs } = action;
-        const applies = selectLinks(this.#deps.cluster, action.links, random);
-        this.#during(forMs, () => this.#deps.cluster.network.add({ applies, condition }));
-        break;
-      }
+      case 'link':
       case 'partition':
-        this.#partition(action, random);
-        break;
       case 'flap':
-        this.#flap(action, random);
+        this.#during(action.forMs, () => startLinkFault(this.#deps.cluster, action, random));
         break;
       case 'move':
         this.#move(action, random);
@@ -398,20 +357,6 @@ export class Director {
         this.#during(ROLLBACK_TIMEOUTS * timeUnitMs(cluster.settings), () => rollBack(cluster, node, copy));
       }
     });
-  }
-
-  #partition({ side, isOneWay, forMs }: ActionOf<'partition'>, random: SeededRandom): void {
-    const ids = findTargets(this.#deps.cluster, side, random);
-    const applies = (from: NodeId, to: NodeId): boolean => (ids.has(from) ? !ids.has(to) : ids.has(to) && !isOneWay);
-    this.#during(forMs, () => this.#deps.cluster.network.add({ applies, condition: { isCut: true } }));
-  }
-
-  #flap({ links, periodMs, forMs }: ActionOf<'flap'>, random: SeededRandom): void {
-    const { network, timeline } = this.#deps.cluster;
-    const rule: LinkRule = { applies: selectLinks(this.#deps.cluster, links, random), condition: { isCut: true } };
-    this.#during(forMs, () =>
-      flapLinks({ network, timeline, rule, nextMs: () => random.between(0.5, 1.5) * periodMs }),
-    );
   }
 
   /** Moves only members, because bootstrapping nodes are given each other's addresses only once. */

@@ -2,11 +2,17 @@
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { LinkRule } from '../../../packages/testing/src/simulated/network/link.ts';
-import type { SimCluster } from '../cluster/sim-cluster.ts';
-import type { SimNode } from '../cluster/sim-node.ts';
 import type { LinkSelection, Target } from './fault-item.ts';
 
-export function selectLinks(cluster: SimCluster, links: LinkSelection, random: SeededRandom): LinkRule['applies'] {
+/** The nodes or hosts among which a fault chooses. */
+export interface Targets<Node extends { readonly id: NodeId } = { readonly id: NodeId }> {
+  has(id: NodeId): boolean;
+  node(id: NodeId): Node;
+  leader(): Node | null;
+  upNodes(): readonly Node[];
+}
+
+export function selectLinks(cluster: Targets, links: LinkSelection, random: SeededRandom): LinkRule['applies'] {
   if (links.type === 'all') {
     return () => true;
   }
@@ -25,15 +31,15 @@ export function selectLinks(cluster: SimCluster, links: LinkSelection, random: S
   return (from, to) => ids.has(from) || ids.has(to);
 }
 
-export function findTargets(
-  cluster: SimCluster,
-  targets: readonly Target[],
-  random: SeededRandom,
-): ReadonlySet<NodeId> {
+export function findTargets(cluster: Targets, targets: readonly Target[], random: SeededRandom): ReadonlySet<NodeId> {
   return new Set(targets.flatMap((target) => findTarget(cluster, target, random)?.id ?? []));
 }
 
-export function findTarget(cluster: SimCluster, target: Target, random: SeededRandom): SimNode | null {
+export function findTarget<Node extends { readonly id: NodeId }>(
+  cluster: Targets<Node>,
+  target: Target,
+  random: SeededRandom,
+): Node | null {
   if (typeof target === 'number') {
     return cluster.has(target) ? cluster.node(target) : null;
   }

@@ -1,0 +1,126 @@
+/** Bugs in the hibernation, creation and deletion of groups. */
+import { type Mutant, repeatedFaults } from '../mutant.ts';
+
+const HIBERNATE = 'packages/consensus/src/core/handler/hibernate.ts';
+
+const options = { workload: 'groups' } as const;
+
+export const GROUP_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'hibernate-sent-while-leading',
+    bug: 'A leader tells its followers to hibernate, which releases them from their promises, and keeps its lease.',
+    origin: 'thesis §6.4.1: a lease relies on voters withholding their votes',
+    patches: [{ file: HIBERNATE, search: 'role.leader;\n  enterHibernation(core);', replace: 'role.leader;' }],
+    options,
+    pinned: [2],
+  },
+  {
+    name: 'hibernate-from-earlier-term',
+    bug: 'A follower obeys a delayed hibernate message of an earlier term, and drops its promise to the current leader.',
+    origin: '§5.1: a request from an earlier term is rejected',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/message.ts',
+        search: 'if (message.term < term ||',
+        replace: "if ((message.term < term && message.type !== 'hibernate') ||",
+      },
+      {
+        file: HIBERNATE,
+        search: 'isSameLogId(log.lastLogId(), last)',
+        replace: 'isSameLogId(log.lastLogId(), log.lastLogId())',
+      },
+      { file: HIBERNATE, search: 'leaderId === from && isComplete', replace: '(leaderId ?? from) > 0 && isComplete' },
+      {
+        file: HIBERNATE,
+        search: 'commitTo(core, last.index);',
+        replace: 'commitTo(core, Math.min(last.index, core.state.commitIndex));',
+      },
+    ],
+    options: { ...options, faults: ['duplicate'], intensity: 8 },
+    pinned: [5],
+  },
+  {
+    name: 'promise-dropped-without-hibernation',
+    bug: 'A replica that stopped without hibernating starts without its promise not to vote.',
+    origin: 'thesis §6.4.1; only a hibernate message proves that no lease is left',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/state.ts',
+        search: 'promisedUntilMs: mayHavePromised(',
+        replace: 'promisedUntilMs: !options.isReplica && mayHavePromised(',
+      },
+    ],
+    options: {
+      ...options,
+      nodes: 3,
+      durationMs: 1000,
+      schedule: repeatedFaults({
+        everyMs: 90,
+        times: 11,
+        faults: [
+          [0, { type: 'crash', target: 'follower', afterCalls: 0, downMs: 0 }],
+          [0, { type: 'crash', target: 'follower', afterCalls: 0, downMs: 0 }],
+        ],
+      }),
+    },
+    pinned: [4],
+  },
+  {
+    name: 'group-id-reused',
+    bug: 'A new group gets the ID of a deleted one, and with it the messages and data of that group.',
+    origin: 'nats-server issues 7510 and 8413, where a name that was used again got old data',
+    patches: [
+      {
+        file: 'packages/groups/src/catalogue-state.ts',
+        search: 'const id = state.index;\n  const founders',
+        replace:
+          'const id: number = Object(state).freeId ?? state.index;\n  Object(state).freeId = null;\n  const founders',
+      },
+      {
+        file: 'packages/groups/src/catalogue-state.ts',
+        search: 'state.groups.delete(id);',
+        replace: 'state.groups.delete(id);\n    Object(state).freeId = id;',
+      },
+    ],
+    options,
+    pinned: [1],
+  },
+  {
+    name: 'erased-before-durable',
+    bug: 'A host that has erased a replica restarts with an older catalogue, and creates the replica again, empty.',
+    origin: 'the survey drmingdrmer/raft-rejoin-bug: a voter that comes back empty votes twice',
+    patches: [
+      {
+        file: 'packages/groups/src/catalogue.ts',
+        search: '(isStored || this.#isRegistered)',
+        replace: '(isStored || this.hasOwnRecord)',
+      },
+    ],
+    options: {
+      ...options,
+      nodes: 4,
+      durationMs: 1000,
+      settings: { registers: 1, thinkMs: 5 },
+      schedule: repeatedFaults({
+        everyMs: 100,
+        times: 10,
+        faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
+      }),
+    },
+    pinned: [4],
+  },
+  {
+    name: 'deleted-without-seal',
+    bug: 'A deletion changes only the catalogue, so hosts with an old copy acknowledge calls to the deleted group.',
+    origin: 'the hazard of any cached route',
+    patches: [
+      {
+        file: 'packages/groups/src/deletion.ts',
+        search: 'await router.maintain(record, SEAL, NO_BYTES, deadline);',
+        replace: 'void router;',
+      },
+    ],
+    options,
+    pinned: [22],
+  },
+];

@@ -1,0 +1,126 @@
+/** What must hold once the faults have ended. */
+
+import { isLost } from '../../../packages/groups/src/catalogue-state.ts';
+import { LivenessFailure } from '../run/healed-phase.ts';
+import { ALARM_KEYS, type GroupCalls } from './group-calls.ts';
+import type { HostCluster, UpHost } from './host-cluster.ts';
+import type { HostOperator } from './host-operator.ts';
+
+/** The limit for each step, in election timeouts. */
+const LIMIT_TIMEOUTS = 100;
+
+/** A write may fail once after the faults, since a connection or a lease from before may still have to time out. */
+const WRITE_ATTEMPTS = 2;
+
+/** @throws LivenessFailure */
+export async function checkHealed(cluster: HostCluster, calls: GroupCalls, operator: HostOperator): Promise<void> {
+  const starting = (): string[] =>
+    cluster.ids.flatMap((id) => (cluster.upNodes().some((up) => up.id === id) ? [] : `host ${id} is starting`));
+  await settle(cluster, 'calls settle', () => [...starting(), ...calls.pending]);
+  const unfinished = (): string[] => [
+    ...starting(),
+    ...operator.pending,
+    ...misplaced(cluster),
+    ...cluster.upNodes().flatMap(unfinishedWork),
+  ];
+  await settle(cluster, 'moves end and groups hibernate', unfinished);
+  await settle(cluster, 'replicas converge', () => {
+    const problems = unfinished();
+    return problems.length > 0 ? problems : [...differences(cluster), ...cluster.upNodes().flatMap(unrepaired)];
+  });
+  await checkAlarms(cluster);
+  await Promise.all(calls.keys.map((key, position) => checkWrite(cluster, calls, key, position)));
+}
+
+/** Waits until there are no problems. */
+async function settle({ network, unitMs }: HostCluster, property: string, problems: () => string[]): Promise<void> {
+  for (let waitedMs = 0; problems().length > 0; waitedMs += unitMs / 8) {
+    if (waitedMs > LIMIT_TIMEOUTS * unitMs) {
+      throw new LivenessFailure(property, problems().join('; '));
+    }
+    await new Promise<void>((resolve) => network.timeline.after(unitMs / 8, resolve));
+  }
+}
+
+/** Every group must have all its replicas, on hosts that are not being drained. */
+function misplaced(cluster: HostCluster): string[] {
+  return cluster.upNodes().flatMap(({ id, host }) => {
+    const { state } = host.parts.catalogue;
+    return [...state.groups.values()].flatMap(({ id: group, replicas }) => {
+      const placed = replicas.filter(
+        (replica) => !isLost(state, replica) && !state.hosts.get(replica.host)?.isDraining,
+      );
+      const isSettled = !state.moves.has(group) && placed.length === replicas.length;
+      return isSettled && placed.length === cluster.replicationFactor
+        ? []
+        : `host ${id} lists group ${group} on ${replicas.map((replica) => replica.host).join(', ')}`;
+    });
+  });
+}
+
+function unfinishedWork({ id, host }: UpHost): string[] {
+  const { log, replicas, catalogue } = host.parts;
+  const problems = catalogue.isRegistered ? [] : ['has not registered'];
+  if (!replicas.shared.hasDiskSpace() || [...catalogue.state.hosts.values()].some(({ hasSpace }) => !hasSpace)) {
+    problems.push('has not noticed that all disks have space');
+  }
+  problems.push(...[...catalogue.state.deleting].map((group) => `is deleting group ${group}`));
+  for (const group of new Set([...log.groups(), ...replicas.starting])) {
+    const record = catalogue.state.groups.get(group);
+    if (record === undefined || catalogue.ownReplica(record) === undefined) {
+      problems.push(`has not erased group ${group}`);
+    } else if (replicas.isActive(group)) {
+      problems.push(`has group ${group} awake`);
+    } else if (log.summary(group)?.wakeAtMs !== null) {
+      problems.push(`has a wake time for group ${group}`);
+    }
+  }
+  return problems.map((problem) => `host ${id} ${problem}`);
+}
+
+function unrepaired({ id, host }: UpHost): string[] {
+  const { log, repair } = host.parts;
+  const marked = [...log.groups()].filter((group) => log.isSuspect(group) || log.summary(group)?.hasLossMark);
+  return [
+    ...repair.unrepaired().map((group) => `host ${id} has not repaired group ${group}`),
+    ...marked.map((group) => `host ${id} may have lost entries of group ${group}`),
+    ...(log.mayHaveLostWrites ? [`host ${id} has not cleared its loss mark`] : []),
+  ];
+}
+
+/** No call has woken these groups since the faults ended, so only their stored wake times can have done so. */
+async function checkAlarms(cluster: HostCluster): Promise<void> {
+  for (const key of ALARM_KEYS) {
+    const up = cluster.upNodes().find(({ host: { parts } }) => {
+      const record = parts.catalogue.find({ kind: 'alarm', key });
+      return record !== undefined && parts.catalogue.ownReplica(record) !== undefined;
+    });
+    const openCount = await up?.host.group('alarm', key).read(({ armed, open }) => armed.size + open.size);
+    if (openCount !== undefined && openCount > 0) {
+      throw new LivenessFailure('timers fire and effects complete', `group ${key} hibernates with ${openCount} left`);
+    }
+  }
+}
+
+async function checkWrite(cluster: HostCluster, calls: GroupCalls, key: string, position: number): Promise<void> {
+  for (let attempt = 0; attempt < WRITE_ATTEMPTS; attempt += 1) {
+    const hosts = cluster.upNodes();
+    const caller = hosts[position % hosts.length];
+    if (caller !== undefined && (await calls.append(caller, key))) {
+      return;
+    }
+  }
+  throw new LivenessFailure('groups take writes', `the writes to group ${key} failed`);
+}
+
+/** Logs that end with the same entry are equal, and the state machines have checked the states after each entry. */
+function differences(cluster: HostCluster): string[] {
+  const groups = cluster.upNodes()[0]?.host.parts.catalogue.state.groups.values() ?? [];
+  return [...groups].flatMap(({ id, replicas }) => {
+    const ends = replicas.map(({ host }) => {
+      const last = cluster.hosts.host(host).parts.log.summary(id)?.lastLogId;
+      return last === undefined ? 'nothing' : `${last.term}:${last.index}`;
+    });
+    return new Set(ends).size > 1 ? `the logs of group ${id} end at ${ends.join(', ')}` : [];
+  });
+}

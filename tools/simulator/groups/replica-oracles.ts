@@ -1,0 +1,150 @@
+/** Checks the properties of all replicas after every callback of a host. */
+
+import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import { Status } from '../../../packages/consensus/src/core/status.ts';
+import type { Replica } from '../../../packages/consensus/src/host/replica.ts';
+import type { CatalogueState } from '../../../packages/groups/src/catalogue-state.ts';
+import type { Trace } from '../trace.ts';
+
+/** The latest start of a replica. It may have stopped, or its host may have crashed. */
+interface Seen {
+  readonly replica: Replica;
+  /** False once the host's process has ended. */
+  readonly isAlive: () => boolean;
+  traced: string;
+}
+
+export class ReplicaOracles {
+  readonly counts = { hibernations: 0, creations: 0, deletions: 0, moves: 0 };
+  readonly #trace: Trace;
+  readonly #onViolation: (property: string, message: string) => void;
+  /** By group and host. */
+  readonly #seen = new Map<number, Map<NodeId, Seen>>();
+  /** The host that leads each term, by group. */
+  readonly #leaders = new Map<number, NodeId[]>();
+  /** The latest term in which a replica has hibernated, by group. */
+  readonly #hibernatedTerms = new Map<number, number>();
+  readonly #erased = new Set<string>();
+  /** The latest generation in each group's last settled replicas, as of `#catalogueIndex`. */
+  readonly #generations = new Map<number, number>();
+  readonly #deleted = new Set<number>();
+  #catalogueIndex = 0;
+
+  constructor(trace: Trace, onViolation: (property: string, message: string) => void) {
+    this.#trace = trace;
+    this.#onViolation = onViolation;
+  }
+
+  /** The number of elections that were won, in all groups. */
+  get termCount(): number {
+    return [...this.#leaders.values()].flat().length;
+  }
+
+  /** The erasure of a replica is durable. */
+  erased(host: NodeId, group: number, generation: number): void {
+    this.#trace.line(host, `g${group} ERASED generation ${generation}`);
+    this.#erased.add(`${host}/${group}/${generation}`);
+  }
+
+  /** Call it for every host's copy of the catalogue. */
+  observeCatalogue({ index, groups, moves }: CatalogueState): void {
+    if (index <= this.#catalogueIndex) {
+      return;
+    }
+    this.#catalogueIndex = index;
+    for (const { id, key, replicas } of groups.values()) {
+      if (this.#deleted.has(id)) {
+        this.#onViolation('IDs are never reused', `group ${key} has the ID ${id} of a deleted group`);
+      }
+      const known = this.#generations.get(id);
+      const generation = Math.max(...replicas.map((replica) => replica.generation));
+      this.#trace.line(null, `catalogue ${index}: g${id} ${key} ${JSON.stringify([replicas, moves.get(id)])}`);
+      if (known === undefined || (generation > known && !moves.has(id))) {
+        this.counts[known === undefined ? 'creations' : 'moves'] += 1;
+        this.#generations.set(id, generation);
+      }
+    }
+    for (const id of this.#generations.keys()) {
+      if (!groups.has(id)) {
+        this.counts.deletions = this.#deleted.add(id).size;
+      }
+    }
+  }
+
+  /** Call it for every awake replica, and then call `checkLease` for each. */
+  observe(host: NodeId, replica: Replica, isAlive: () => boolean): void {
+    const { group, generation, runtime } = replica;
+    const ofGroup = this.#seen.get(group) ?? new Map<NodeId, Seen>();
+    let seen = ofGroup.get(host);
+    if (seen?.replica !== replica) {
+      seen = { replica, isAlive, traced: '' };
+      this.#seen.set(group, ofGroup.set(host, seen));
+      this.#trace.note(1, host, group, generation);
+      runtime.context.stopSignal.addEventListener('abort', () => {
+        if (runtime.hasHibernated) {
+          this.counts.hibernations += 1;
+          this.#hibernatedTerms.set(group, Math.max(runtime.group.core.term, this.#hibernatedTerms.get(group) ?? 0));
+        }
+        this.#trace.line(host, `g${group} ${runtime.hasHibernated ? 'hibernated' : 'stopped'}`);
+      });
+      if (this.#erased.has(`${host}/${group}/${generation}`)) {
+        this.#onViolation('no replica comes back empty', `host ${host} has erased group ${group}, and starts it again`);
+      }
+    }
+    const { isLeader, term } = runtime.group.core;
+    if (isLeader) {
+      const leaders = this.#leaders.get(group) ?? [];
+      leaders[term] ??= host;
+      this.#leaders.set(group, leaders);
+      if (leaders[term] !== host) {
+        this.#onViolation('election safety', `hosts ${leaders[term]} and ${host} lead group ${group} in term ${term}`);
+      }
+    }
+    if (this.#trace.isOn) {
+      this.#traceState(host, seen);
+    }
+  }
+
+  /**
+   * While a leader has a lease, no replica may have hibernated in its term or a later one, and the replicas that could
+   * vote for another leader must not be a majority.
+   */
+  checkLease(host: NodeId, { group, runtime }: Replica): void {
+    const { core } = runtime.group;
+    if (!core.isLeader || core.leaseUntilMs() <= runtime.context.clock.nowMs()) {
+      return;
+    }
+    if (core.term <= (this.#hibernatedTerms.get(group) ?? 0)) {
+      this.#onViolation('leases are protected', `host ${host} has a lease of group ${group}, which has hibernated`);
+    }
+    const ofGroup = this.#seen.get(group);
+    const { configs, nodes } = runtime.status.membership.membership;
+    const isFree = (voter: NodeId): boolean => {
+      const seen = voter === host ? undefined : ofGroup?.get(voter);
+      return seen !== undefined && String(seen.replica.generation) === nodes.get(voter)?.instanceId && mayVote(seen);
+    };
+    if (configs.every((voters) => 2 * [...voters].filter(isFree).length > [...voters].length)) {
+      this.#onViolation('leases are protected', `host ${host} has a lease of group ${group}, but a majority may vote`);
+    }
+  }
+
+  #traceState(host: NodeId, seen: Seen): void {
+    const { group, generation, runtime, isSealed } = seen.replica;
+    const { role, term, last, committed, membership } = runtime.status;
+    const voters = membership.membership.configs.map((config) => [...config].join(',')).join('+');
+    const log = `last ${last.term}:${last.index} commit ${committed.index} voters ${voters}`;
+    const text = `g${group}/${generation} ${role} term ${term} ${log}${isSealed ? ' sealed' : ''}`;
+    if (text !== seen.traced) {
+      seen.traced = text;
+      this.#trace.line(host, text);
+    }
+  }
+}
+
+/** A replica that stopped without hibernating is judged after its next start, which reads its stored promise. */
+function mayVote({ replica: { runtime }, isAlive }: Seen): boolean {
+  if (runtime.stopped !== null || !isAlive()) {
+    return runtime.hasHibernated;
+  }
+  return Status.stateOf(runtime.status).promisedUntilMs <= runtime.context.clock.nowMs();
+}

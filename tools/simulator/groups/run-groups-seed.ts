@@ -1,0 +1,179 @@
+/** Runs one seed of the workload `groups`: hosts whose groups are created, hibernate, move and are deleted under faults. */
+
+import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
+import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
+import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import { LivenessFailure } from '../run/healed-phase.ts';
+import type { SimOptions, SimResult } from '../run/sim-options.ts';
+import { drawSchedule } from '../schedule/draw-schedule.ts';
+import type { FaultItem } from '../schedule/fault-item.ts';
+import { drawSettings, type SimSettings } from '../settings.ts';
+import { Trace } from '../trace.ts';
+import { GroupCalls } from './group-calls.ts';
+import { GroupKinds } from './group-kinds.ts';
+import { checkHealed } from './healed-hosts.ts';
+import { HostCluster } from './host-cluster.ts';
+import { HOST_FAULT_KINDS, HostDirector } from './host-director.ts';
+import { HostOperator } from './host-operator.ts';
+import { listModel, resolveAppends } from './list-model.ts';
+import { ReplicaOracles } from './replica-oracles.ts';
+
+type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
+
+/** Most runs are short, because more seeds find more than longer ones. */
+const DURATIONS_MS = [600, 600, 1000, 2000];
+
+/** Faults are more frequent than in a run of a single group, which is much longer. */
+const INTENSITY = 2;
+
+/** Exceeds the sum of all limits of the healed phase. */
+const HEALED_MAX_MS = 600_000;
+
+export async function runGroupsSeed(options: SimOptions): Promise<SimResult> {
+  return await new GroupsRun(options).run();
+}
+
+class GroupsRun {
+  readonly #seed: number;
+  readonly #random: SeededRandom;
+  readonly #settings: SimSettings;
+  readonly #durationMs: number;
+  readonly #schedule: readonly FaultItem[];
+  readonly #trace: Trace;
+  #nowMs: () => number = () => 0;
+  #verdict: Verdict | null = null;
+
+  constructor(options: SimOptions) {
+    const random = new SeededRandom(`groups-seed-${options.seed}`);
+    const { seed, durationMs = random.fork('duration').pick(DURATIONS_MS), intensity = 1 } = options;
+    const settings = drawHostSettings(random.fork('settings'), options);
+    const drawnKinds = random.subset(HOST_FAULT_KINDS, random.pick([0.15, 0.3, 0.6, 0.9]));
+    const draw = { settings, durationMs, kinds: options.faults ?? drawnKinds, intensity: INTENSITY * intensity };
+    this.#seed = seed;
+    this.#random = random;
+    this.#settings = settings;
+    this.#durationMs = durationMs;
+    this.#schedule = options.schedule ?? drawSchedule(random.fork('schedule'), draw);
+    this.#trace = new Trace(() => this.#nowMs(), options.trace ?? null);
+  }
+
+  async run(): Promise<SimResult> {
+    const [seed, random, settings, trace] = [this.#seed, this.#random, this.#settings, this.#trace];
+    const onViolation = (property: string, message: string): void =>
+      this.#end({ outcome: 'safety', property, message });
+    const onCrash = (message: string): void => this.#end({ outcome: 'crash', property: 'no crash', message });
+    const kinds = new GroupKinds(random.fork('kinds'), onViolation);
+    const oracles = new ReplicaOracles(trace, onViolation);
+    const own = {
+      hibernateAfterMs: random.pick([5, 5, 5, 100]),
+      maxAwakeGroups: random.pick([2, 2000, 2000, 2000]),
+      replicationFactor: Math.min(settings.nodes, random.pick([1, 3, 3, 3, 3, 3, 3, 5])),
+    };
+    trace.line(null, `seed ${seed} ${JSON.stringify({ ...own, ...settings })}`);
+    const { nodes: hostCount, config } = settings;
+    const hardware = { ...settings, checkpointBytes: random.pick([1024, 16_384]) };
+    const hosts = await TestHosts.start({ ...own, kinds: kinds.kinds, seed, hostCount, config, hardware });
+    this.#nowMs = () => hosts.nowMs;
+    const cluster = new HostCluster({ ...own, hosts, settings, random: random.fork('hosts'), trace, oracles, onCrash });
+    const calls = new GroupCalls({ cluster, settings, random: random.fork('calls'), trace, onCrash });
+    await this.#runPhases(cluster, calls, new HostOperator({ cluster, trace, onCrash }));
+    const linearizability = this.#checkHistory(calls, kinds);
+    const verdict = this.#verdict ?? { outcome: 'liveness', property: 'calls settle', message: 'the run did not end' };
+    return {
+      ...verdict,
+      seed,
+      atMs: hosts.nowMs,
+      hash: trace.hash,
+      steps: hosts.time.timeline.steps,
+      settings,
+      durationMs: this.#durationMs,
+      schedule: this.#schedule,
+      history: [],
+      counts: { ...calls.counts, committed: 0, starts: cluster.startCount, terms: oracles.termCount, memberships: 1 },
+      events: { faults: this.#schedule.length, calls: calls.counts.ok, ...oracles.counts },
+      linearizability,
+    };
+  }
+
+  async #runPhases(cluster: HostCluster, calls: GroupCalls, operator: HostOperator): Promise<void> {
+    const { time } = cluster.hosts;
+    const director = new HostDirector({ cluster, operator, random: this.#random.fork('director'), trace: this.#trace });
+    const onError = (error: unknown): void => this.#end(verdictOf(error));
+    director.start(this.#schedule);
+    operator.start();
+    calls.start();
+    time.timeline.after(this.#durationMs, () => {
+      director.heal();
+      calls.stop();
+      checkHealed(cluster, calls, operator).then(
+        () => this.#end({ outcome: 'ok', property: null, message: null }),
+        onError,
+      );
+    });
+    const isOver = (): boolean => {
+      cluster.observe();
+      return this.#verdict !== null;
+    };
+    await time.wait(this.#durationMs + HEALED_MAX_MS, isOver).catch(onError);
+  }
+
+  #checkHistory({ history }: GroupCalls, kinds: GroupKinds): SimResult['linearizability'] {
+    if (this.#verdict?.outcome === 'safety') {
+      return null;
+    }
+    const operations = history.operations();
+    const result = checkLinearizability(resolveAppends(operations), listModel());
+    if (result.verdict === 'violation') {
+      this.#verdict = { outcome: 'safety', property: 'linearizability', message: formatViolation(result.violation) };
+    }
+    for (const { type, input } of operations) {
+      if (type === 'failed' && input.type === 'append' && kinds.wasApplied(input.item)) {
+        const message = `${input.item} was applied, although its error said that it had no effect`;
+        this.#verdict = { outcome: 'safety', property: 'call results are accurate', message };
+      }
+    }
+    return result;
+  }
+
+  #end(verdict: Verdict): void {
+    if (this.#verdict === null) {
+      this.#verdict = verdict;
+      this.#trace.line(null, `END ${verdict.outcome} ${verdict.message ?? ''}`);
+    }
+  }
+}
+
+/** Timeouts are short, so that a short run has many of them. The number of groups with lists is `registers`. */
+function drawHostSettings(random: SeededRandom, { nodes, settings }: SimOptions): SimSettings {
+  const drawnNodes = random.pick([3, 4, 4, 4, 5]);
+  const drawn = drawSettings(random, nodes ?? drawnNodes);
+  const config = {
+    ...drawn.config,
+    electionTimeoutMinMs: 120,
+    electionTimeoutMaxMs: 240,
+    heartbeatIntervalMs: 40,
+    rpcTimeoutMs: random.pick([120, 600]),
+    snapshotTimeoutMs: 600,
+    snapshotChunkBytes: random.pick([100, 262_144]),
+    proposeTimeoutMs: 800,
+    handoverTimeoutMs: 200,
+    leaseReads: true,
+    ...settings?.config,
+  };
+  const speeds = {
+    latencyMaxMs: random.pick([1, 2, 5]),
+    syncMaxMs: random.pick([0.5, 2, 5]),
+    detectionMaxMs: random.pick([40, 120, 480]),
+  };
+  return { ...drawn, ...speeds, timeoutFactors: [1], thinkMs: random.pick([15, 30]), ...settings, config };
+}
+
+function verdictOf(error: unknown): Verdict {
+  if (error instanceof LivenessFailure || error instanceof LivelockError) {
+    const property = error instanceof LivenessFailure ? error.property : 'time advances';
+    return { outcome: 'liveness', property, message: error.message };
+  }
+  return { outcome: 'crash', property: 'nothing is thrown', message: Object(error).stack ?? String(error) };
+}
