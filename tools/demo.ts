@@ -1,6 +1,10 @@
-/** `npm run demo` runs the key-value demo, and `npm run demo -- sqlite` the SQLite demo. Other arguments are passed on. */
-const isSqlite = process.argv[2] === 'sqlite';
-if (isSqlite) {
+/** `npm run demo` runs the key-value demo, and `npm run demo -- NAME` one of these. Other arguments are passed on. */
+const DEMOS = new Map([
+  ['sqlite', () => import('../packages/sqlite/examples/demo/main.ts')],
+  ['groups', () => import('../examples/groups-demo/main.ts')],
+]);
+const demo = DEMOS.get(process.argv[2] ?? '');
+if (demo !== undefined) {
   process.argv.splice(2, 1);
 }
-await import(isSqlite ? '../packages/sqlite/examples/demo/main.ts' : '../examples/kv/demo.ts');
+await (demo?.() ?? import('../examples/kv/demo.ts'));
