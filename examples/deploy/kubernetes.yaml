@@ -39,6 +39,8 @@ spec:
     spec:
       # Longer than the program takes to hand over.
       terminationGracePeriodSeconds: 40
+      # Lets the image's user write to the volume.
+      securityContext: { fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch }
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -9,7 +9,7 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { stopOnSignals } from 'zlayer-consensus';
 import { Command, killAllCommands, Project } from './project.ts';
-import { ALL_PACKAGES, SETUPS } from './setups.ts';
+import { SETUPS } from './setups.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const { COMPAT_ALL, COMPAT_TARBALLS } = process.env;
@@ -23,8 +23,7 @@ describe('the packed packages work with', { concurrency: 2 }, () => {
     // Other process groups receive neither Ctrl-C nor the signal of the test runner.
     stopOnSignals(killAllCommands);
     if (COMPAT_TARBALLS === undefined) {
-      const workspaces = ALL_PACKAGES.map((name) => `-w ${name}`).join(' ');
-      await new Command(`npm pack --silent --pack-destination ${folder} ${workspaces}`, ROOT).succeeded();
+      await new Command(`npm run pack -- --to ${folder}`, ROOT).succeeded();
     }
   });
   after(() => rmSync(folder, { recursive: true }));

@@ -1,6 +1,6 @@
 /** Checks with programs that write once and print the result: the README, runtimes, compilers, bundlers and test runners. */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, globSync, renameSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, globSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import library from '../../packages/consensus/package.json' with { type: 'json' };
@@ -70,7 +70,7 @@ export async function runReadmeProgram(project: Project, runtime: string): Promi
 }
 
 /** Returns a text that becomes a free address when any of `IDS` is appended. */
-async function freeAddressPrefix(): Promise<string> {
+export async function freeAddressPrefix(): Promise<string> {
   for (;;) {
     const addresses = await freeAddresses(12);
     const prefixes = addresses.map((address) => address.slice(0, -1));
@@ -90,14 +90,21 @@ export async function checkReadme(project: Project): Promise<void> {
   const asReadmeSays = `--module nodenext --types node --typeRoots ${MODULES}@types`;
   const strict = '--strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --erasableSyntaxOnly';
   await project.run(`node ${MODULES}typescript/bin/tsc --noEmit --skipDefaultLibCheck ${asReadmeSays} ${strict} *.mts`);
+  assert.ok(existsSync(join(project.folder, 'node_modules', library.name, 'docs/operations/running.md')));
+  checkDocuments(project, library.name);
+}
 
-  const installed = join('node_modules', library.name);
+/** Checks that an installed package has its licence and changelog, and that the links of its documents work. */
+export function checkDocuments(project: Project, name: string): void {
+  const installed = join('node_modules', name);
+  assert.equal(project.read(join(installed, 'LICENSE')), readRepositoryFile('LICENSE'));
   const documents = globSync([`${installed}/*.md`, `${installed}/docs/**/*.md`], { cwd: project.folder });
-  assert.ok(documents.includes(join(installed, 'docs/operations/running.md')));
+  assert.ok(['README.md', 'CHANGELOG.md'].every((file) => documents.includes(join(installed, file))));
   const broken = documents.flatMap((path) => {
     const links = findLinks(project.read(path)).filter((link) => !/^(#|https?:)/.test(link));
-    const targets = links.map((link) => join(dirname(path), link.replace(/#.*/, '')));
-    return targets.filter((target) => !existsSync(join(project.folder, target))).map((target) => `${path}: ${target}`);
+    // pnpm installs a link to the package, and puts its peers next to the link's target.
+    const folder = realpathSync(join(project.folder, dirname(path)));
+    return links.filter((link) => !existsSync(join(folder, link.replace(/#.*/, '')))).map((link) => `${path}: ${link}`);
   });
   assert.deepEqual(broken, []);
 }

@@ -8,8 +8,8 @@ import { delimiter, dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
 import manifest from '../../package.json' with { type: 'json' };
+import { NPM_ELSEWHERE } from '../../tools/shared/npm-elsewhere.ts';
 import { findCodeBlocks, readRepositoryFile } from '../docs/markdown.ts';
-import { NPM_ELSEWHERE } from '../support/npm-elsewhere.ts';
 
 const RECIPES = findCodeBlocks(readRepositoryFile('docs/guide/frameworks.md'));
 

@@ -1,8 +1,10 @@
 /** The setups of the compatibility suite. Each is a test, and a row of the table in docs/reference/platforms.md. */
 import assert from 'node:assert/strict';
+import { publishedWorkspaces } from '../../tools/package/workspaces.ts';
 import * as programs from './programs.ts';
 import { documentedCommand, type Project } from './project.ts';
 import * as services from './services.ts';
+import { checkTutorial } from './tutorial.ts';
 
 export interface Setup {
   readonly name: string;
@@ -22,8 +24,9 @@ export interface Setup {
 const LIBRARY = ['zlayer-consensus'];
 const STORES = [...LIBRARY, 'zlayer-sqlite', 'zlayer-consensus-lmdb', 'zlayer-coordination'];
 const WITH_TESTING = [...STORES, 'zlayer-consensus-testing'];
-export const ALL_PACKAGES: readonly string[] = [...WITH_TESTING, 'zlayer-consensus-cli', 'zlayer-etcd'];
+const ALL_PACKAGES = publishedWorkspaces().map(({ manifest }) => manifest.name);
 
+export const PNPM = 'pnpm@12.30.1';
 const NODE_TYPES = '@types/node@22.20.5';
 const EACH_STORE = 'the library, SQLite and coordination each write';
 
@@ -32,6 +35,11 @@ export const SETUPS: readonly Setup[] = [
     name: '`npm init -y` and the README',
     summary: 'three nodes write, `kill -9`, restart; the program compiles strictly',
     check: programs.checkReadme,
+  },
+  {
+    name: '`npm run create` and the tutorial',
+    summary: 'its commands print what it shows: `kill -9` of the leader and of all nodes, a rolling upgrade',
+    check: checkTutorial,
   },
   {
     name: 'CommonJS with TypeScript',
@@ -147,7 +155,7 @@ export const SETUPS: readonly Setup[] = [
     name: 'pnpm',
     summary: `installs all tarballs, and none of our packages from a registry; ${EACH_STORE}, \`kill -9\`, restart`,
     isHeavy: true,
-    tools: ['pnpm@12.30.1'],
+    tools: [PNPM],
     allowedScripts: ['pnpm'],
     async check(project) {
       await project.run('mv node_modules tools');

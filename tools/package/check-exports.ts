@@ -1,13 +1,14 @@
 /** Checks that the entry points and type declarations of each published package resolve. Run `npm run build` first. */
 import { execFile } from 'node:child_process';
-import { globSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { publishedWorkspaces } from './workspaces.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'exports-'));
 try {
-  await Promise.all(globSync('packages/{cli,consensus,coordination,etcd,lmdb,sqlite,testing}').map(checkPackage));
+  await Promise.all(publishedWorkspaces().map((workspace) => checkPackage(workspace.folder)));
 } finally {
   rmSync(folder, { recursive: true });
 }

@@ -1,4 +1,4 @@
-/** The environment for running npm in another project, from tests that npm itself may have started. */
+/** The environment for running npm in another project, from a process that npm itself may have started. */
 
 /** The npm settings that are kept, because they determine how the registry is reached. */
 const KEPT = /^npm_config_(registry|userconfig|globalconfig|cafile|cache|.*proxy)$/i;

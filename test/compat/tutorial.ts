@@ -1,0 +1,60 @@
+/**
+ * Follows docs/guide/tutorial.md in one shell. It runs the `sh` blocks, compares their output with the `text` block that
+ * follows, and applies the `diff` blocks. Only the leading digits of the ports are changed.
+ */
+import assert from 'node:assert/strict';
+import { ROOT } from '../../tools/package/workspaces.ts';
+import { type CodeBlock, findCodeBlocks, readRepositoryFile } from '../docs/markdown.ts';
+import { freeAddressPrefix } from './programs.ts';
+import type { Project } from './project.ts';
+
+const PROGRAM = 'seats/server.ts';
+
+export async function checkTutorial(project: Project): Promise<void> {
+  const [creation, listing, ...steps] = findCodeBlocks(readRepositoryFile('docs/guide/tutorial.md'));
+  // The clone is already installed, and is shared with other tests, so the packages are not built again.
+  assert.equal(creation?.code, 'npm ci\nnpm run create -- ../seats\ncd ../seats\n');
+  await project.run(`npm --prefix ${ROOT} run create -- seats --tarballs ${project.tarballs}`);
+  assert.equal(project.read(PROGRAM), listing?.code);
+
+  const ports = { '800': await freeAddressPrefix(), '900': await freeAddressPrefix() };
+  const withFreePorts = (code: string): string =>
+    code.replaceAll(/\b[89]00(?=\d\b|\$)/g, (digits) => Reflect.get(ports, digits).split(':')[1]);
+  let program = withFreePorts(project.read(PROGRAM));
+  project.write(PROGRAM, program);
+  const script = ['set -e', 'cd seats', "trap 'tail -n 20 node-*.log; kill -9 $(jobs -p) 2>/dev/null || true' EXIT"];
+  for (const { language, code, line } of steps) {
+    if (language === 'diff') {
+      program = withDiff(program, code);
+      project.write(`edit-${line}`, program);
+      script.push(`cp ../edit-${line} server.ts`);
+    } else if (language === 'sh') {
+      script.push(`{\n${withFreePorts(code)}} > ../output-${line}`, `cat ../output-${line}`);
+    } else {
+      assert.equal(language, 'text', `the block at line ${line} would not be tested`);
+    }
+  }
+  project.write('tutorial.sh', script.join('\n'));
+  const log = await project.run('bash tutorial.sh');
+  compareOutputs(project, steps, log);
+}
+
+function compareOutputs(project: Project, steps: readonly CodeBlock[], log: string): void {
+  for (const [position, { language, code }] of steps.entries()) {
+    if (language === 'text') {
+      // curl prints an empty line for each attempt that it retries.
+      const output = project.read(`output-${steps[position - 1]?.line}`).replaceAll(/^\n/gm, '');
+      assert.equal(output, code, `expected:\n${code}but got:\n${output}\n${log}`);
+    }
+  }
+}
+
+function withDiff(program: string, diff: string): string {
+  const side = (omitted: string): string =>
+    diff
+      .split(/(?<=\n)/)
+      .flatMap((line) => (line.startsWith(omitted) ? [] : line.slice(1)))
+      .join('');
+  assert.ok(program.includes(side('+')), `the program lacks the lines that this edit changes:\n${diff}`);
+  return program.replace(side('+'), () => side('-'));
+}

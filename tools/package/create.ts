@@ -1,0 +1,77 @@
+/** `npm run create`: creates a three-node project from examples/starter, which installs our packages from tarballs. */
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { createCommand, EXIT_CODES, repeatable, runCommand, UsageError } from '../shared/command.ts';
+import { NPM_ELSEWHERE } from '../shared/npm-elsewhere.ts';
+import { packWorkspaces } from './tarballs.ts';
+import { LIBRARY, ROOT, readManifest, tarballName, type Workspace, withRequiredPackages } from './workspaces.ts';
+
+const DEFAULT_PACKAGES = [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'];
+const TARBALL_FOLDER = 'vendor';
+const COMPILER_OPTIONS = {
+  module: 'nodenext',
+  types: ['node'],
+  strict: true,
+  noEmit: true,
+  allowImportingTsExtensions: true,
+  erasableSyntaxOnly: true,
+  verbatimModuleSyntax: true,
+  skipLibCheck: true,
+};
+
+await runCommand(async (argv) => {
+  const command = createCommand('create', 'Creates a project with three nodes, and installs its dependencies.')
+    .argument('<folder>', 'a new or empty folder')
+    .addOption(repeatable('--with <package>', 'also install this package of ours', String).default([], 'none'))
+    .option('--tarballs <folder>', 'use the tarballs of an earlier npm run pack')
+    .parse(argv, { from: 'user' });
+  const options = command.opts<{ with: string[]; tarballs?: string }>();
+  // npm runs scripts in the repository root, and passes the directory of the user's shell.
+  const fromShell = (path = ''): string => resolve(process.env['INIT_CWD'] ?? '', path);
+  const folder = fromShell(command.args[0]);
+  if (existsSync(folder) && !(statSync(folder).isDirectory() && readdirSync(folder).length === 0)) {
+    throw new UsageError(`${folder} exists and is not an empty folder`);
+  }
+  const workspaces = withRequiredPackages([...DEFAULT_PACKAGES, ...options.with]);
+  if (options.tarballs === undefined) {
+    packWorkspaces(workspaces, join(folder, TARBALL_FOLDER));
+  } else {
+    copyTarballs(workspaces, fromShell(options.tarballs), join(folder, TARBALL_FOLDER));
+  }
+  writeProject(folder, workspaces);
+  execFileSync('npm', ['install', '--ignore-scripts'], { cwd: folder, env: NPM_ELSEWHERE, stdio: 'inherit' });
+  console.log(`\nCreated ${folder}. With Node.js 22.18 or newer, run "npm start" there to start three nodes.`);
+  return EXIT_CODES.ok;
+});
+
+function copyTarballs(workspaces: readonly Workspace[], from: string, to: string): void {
+  const names = workspaces.map(({ manifest }) => tarballName(manifest));
+  const missing = names.filter((name) => !existsSync(join(from, name)));
+  if (missing.length > 0) {
+    throw new UsageError(`${from} lacks ${missing.join(', ')}`);
+  }
+  for (const name of names) {
+    cpSync(join(from, name), join(to, name));
+  }
+}
+
+function writeProject(folder: string, workspaces: readonly Workspace[]): void {
+  const tested = readManifest(ROOT).devDependencies ?? {};
+  const ours = workspaces.map(({ manifest }) => [manifest.name, `file:${TARBALL_FOLDER}/${tarballName(manifest)}`]);
+  const manifest = {
+    private: true,
+    type: 'module',
+    engines: { node: '>=22.18' },
+    scripts: { start: 'node server.ts 1 & node server.ts 2 & node server.ts 3 & wait', check: 'tsc' },
+    dependencies: { fastify: tested['fastify'], ...Object.fromEntries(ours), zod: tested['zod'] },
+    devDependencies: {
+      '@types/node': tested['@types/node'],
+      typescript: tested['typescript-native']?.split('@').at(-1),
+    },
+  };
+  cpSync(join(ROOT, 'examples/starter'), folder, { recursive: true });
+  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  writeFileSync(join(folder, 'tsconfig.json'), `${JSON.stringify({ compilerOptions: COMPILER_OPTIONS }, null, 2)}\n`);
+  writeFileSync(join(folder, '.gitignore'), 'node_modules/\ndata/\n*.log\n*.pid\n');
+}

@@ -1,0 +1,35 @@
+/** `npm run release`: versions and packs all packages, and rehearses their release. See docs/internals/releasing.md. */
+import { spawnSync } from 'node:child_process';
+import { rmSync } from 'node:fs';
+import { createCommand, EXIT_CODES, runCommand } from '../shared/command.ts';
+import { packWorkspaces, RELEASE_FOLDER } from './tarballs.ts';
+import { setVersion } from './version.ts';
+import { publishedWorkspaces, ROOT } from './workspaces.ts';
+
+const REHEARSAL_FAILED = 2;
+
+await runCommand(async (argv) => {
+  const description = 'Packs all packages, publishes them to a temporary local registry, and tests them from there.';
+  const [version] = createCommand('release', description)
+    .argument('[version]', 'first set this version in the working tree; by default no source file changes')
+    .parse(argv, { from: 'user' }).args;
+  if (version !== undefined) {
+    setVersion(ROOT, version);
+  }
+  rmSync(RELEASE_FOLDER, { recursive: true, force: true });
+  packWorkspaces(publishedWorkspaces(), RELEASE_FOLDER);
+  const { status } = spawnSync(
+    process.execPath,
+    ['tools/test.ts', '--test-timeout=900000', 'test/compat/rehearsal.ts'],
+    {
+      cwd: ROOT,
+      stdio: 'inherit',
+    },
+  );
+  if (status !== 0) {
+    console.error(`the rehearsal failed; do not publish the tarballs in ${RELEASE_FOLDER}`);
+    return REHEARSAL_FAILED;
+  }
+  console.log(`the rehearsal passed; the tarballs are in ${RELEASE_FOLDER}`);
+  return EXIT_CODES.ok;
+});
