@@ -20,7 +20,7 @@ describe('the API reference', () => {
 
   test('has only examples that compile against the public entry points', () => {
     const examples = new Map(
-      globSync('packages/{consensus,lmdb,testing}/src/**/*.ts', { cwd: root }).flatMap(examplesIn),
+      globSync('packages/{consensus,groups,lmdb,testing}/src/**/*.ts', { cwd: root }).flatMap(examplesIn),
     );
     assert.ok(examples.size > 10);
     assert.deepEqual(problemsOf(examples, { noUnusedLocals: false, verbatimModuleSyntax: false }), []);

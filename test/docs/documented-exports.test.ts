@@ -31,11 +31,11 @@ test('every export of every package has a docstring', () => {
   assert.deepEqual(undocumented, []);
 });
 
-/** Returns the source files of the entry points that a manifest exports, except `internal`. */
+/** Returns the source files of the entry points that a manifest exports, except the internal ones. */
 function publicSourcesOf(manifest: string): readonly string[] {
   const exported: Record<string, { 'zlayer-source'?: string }> =
     JSON.parse(readFileSync(manifest, 'utf8')).exports ?? {};
   return Object.entries(exported).flatMap(([name, { 'zlayer-source': source }]) =>
-    source === undefined || name === './internal' ? [] : [join(dirname(manifest), source)],
+    source === undefined || name.startsWith('./internal') ? [] : [join(dirname(manifest), source)],
   );
 }

@@ -1,5 +1,6 @@
 /** The modules that applications can import, with their source files, read from the package manifests. */
 import consensus from '../../packages/consensus/package.json' with { type: 'json' };
+import groups from '../../packages/groups/package.json' with { type: 'json' };
 import lmdb from '../../packages/lmdb/package.json' with { type: 'json' };
 import testing from '../../packages/testing/package.json' with { type: 'json' };
 
@@ -10,12 +11,13 @@ export interface EntryPoint {
   readonly path: string;
 }
 
-/** The entry points of the library, the LMDB package and the testing package, except `internal`. */
+/** The entry points of the library and of the groups, LMDB and testing packages, except `internal`. */
 export const ENTRY_POINTS: readonly EntryPoint[] = [
   ...entryPointsOf('consensus', consensus),
+  ...entryPointsOf('groups', groups),
   ...entryPointsOf('lmdb', lmdb),
   ...entryPointsOf('testing', testing),
-].filter(({ name }) => !name.endsWith('/internal'));
+].filter(({ name }) => !name.includes('/internal'));
 
 interface Manifest {
   readonly name: string;

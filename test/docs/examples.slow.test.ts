@@ -2,21 +2,24 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { problemsOf } from './compile.ts';
-import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
+import { fileNameOf, findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
 /** Its blocks are files that import each other. packages/coordination/test/guide.slow.test.ts compares and runs them. */
 const COORDINATION_GUIDE = 'docs/guide/coordination.md';
 
-/** Every other TypeScript block in the documents, keyed by a virtual file path. */
+/** Every other TypeScript block in the documents, keyed by a virtual file path. Named blocks can import each other. */
 const examples = new Map(
   readDocuments()
     .filter(({ path }) => path !== COORDINATION_GUIDE)
     .flatMap(({ path, text }) =>
       findCodeBlocks(text)
         .filter(({ language }) => language === 'ts')
-        .map(({ code, line }) => [`${root}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const),
+        .map(({ code, line }) => {
+          const name = fileNameOf(code) ?? `${path.replaceAll('/', '-')}-line-${line}.ts`;
+          return [`${root}${name}`, code] as const;
+        }),
     ),
 );
 
@@ -32,7 +35,7 @@ describe('the examples in the documents', () => {
       `{ ${[...named.matchAll(/`([^`]+)`/g)].map(([, o]) => o).join()} }`,
     );
     assert.deepEqual(Object.keys(options), ['module', 'types']);
-    const programs = new Map([...examples].filter(([name]) => name.includes('README')));
+    const programs = new Map([...examples].filter(([name]) => name.startsWith(`${root}README`)));
     assert.deepEqual(problemsOf(programs, { types: options.types }), []);
     // The compiler does not pick up installed `@types` packages by itself.
     assert.match(problemsOf(programs, { types: [] }).join('\n'), /@types\/node/);
@@ -48,7 +51,11 @@ describe('the examples in the documents', () => {
   test('import the package as its users do', () => {
     for (const [name, code] of examples) {
       for (const [, from] of code.matchAll(/from '([^']+)'/g)) {
-        assert.match(from ?? '', /^(zlayer-consensus(-lmdb|-testing)?(\/|$)|node:|\.\/tools\/simulator\/)/, name);
+        assert.match(
+          from ?? '',
+          /^(zlayer-[\w-]+(\/|$)|node:|(fastify|zod|croner)$|\.\/([\w-]+\.ts$|tools\/simulator\/))/,
+          name,
+        );
       }
     }
   });

@@ -29,9 +29,17 @@ describe('docs/reference/limits.md', () => {
     });
   }
 
+  test('gives the defaults of a host as they are in the code', () => {
+    const code = sourceOf('packages/groups/src/**/*.ts');
+    const rows = rowsOf('A host');
+    assert.ok(rows.length > 0);
+    for (const [name, value] of rows) {
+      assert.equal(new RegExp(`\\b${name} = ([\\d_]+)`).exec(code)?.[1]?.replaceAll('_', ''), value, name);
+    }
+  });
+
   test('gives the values of the fixed limits as they are in the code', () => {
-    const root = fileURLToPath(new URL('../../', import.meta.url));
-    const code = globSync('packages/{consensus,lmdb}/src/**/*.ts', { cwd: root }).map(readRepositoryFile).join('\n');
+    const code = sourceOf('packages/{consensus/src/**/*,lmdb/src/**/*,groups/src/names}.ts');
     const rows = rowsOf('Fixed');
     assert.ok(rows.length > 0);
     for (const [name, value] of rows) {
@@ -52,6 +60,11 @@ describe('docs/reference/limits.md', () => {
     }
   });
 });
+
+function sourceOf(pattern: string): string {
+  const root = fileURLToPath(new URL('../../', import.meta.url));
+  return globSync(pattern, { cwd: root }).map(readRepositoryFile).join('\n');
+}
 
 /** The cells of a table: name, value, unit, effect. */
 function rowsOf(heading: string): readonly (readonly string[])[] {

@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { describe, test } from 'node:test';
-import { findAnchors, findCodeBlocks, findLinks, findSections, readDocuments, readRepositoryFile } from './markdown.ts';
+import {
+  anchorOf,
+  findAnchors,
+  findCodeBlocks,
+  findLinks,
+  findSections,
+  readDocuments,
+  readRepositoryFile,
+} from './markdown.ts';
 
 const LINE_WIDTH = 120;
 const root = new URL('../../', import.meta.url);
@@ -43,7 +51,7 @@ describe('the documents', () => {
     const links = [...findLinks(readRepositoryFile('README.md')), ...inIndex];
     const paths = readDocuments().map(({ path }) => path);
     assert.deepEqual(
-      paths.filter((path) => path !== 'README.md' && !links.includes(path)),
+      paths.filter((path) => !path.endsWith('README.md') && !links.includes(path)),
       [],
     );
   });
@@ -63,6 +71,10 @@ describe('the Markdown reader', () => {
       { heading: 'B', text: 'b\n' },
       { heading: 'D', text: '' },
     ]);
+  });
+
+  test('derives anchors as GitHub does, which the site relies on', () => {
+    assert.equal(anchorOf('4. `kill -9` and NO_LEADER'), '4-kill--9-and-no_leader');
   });
 
   test('finds code blocks with their language and line', () => {

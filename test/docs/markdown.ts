@@ -30,9 +30,9 @@ export function readRepositoryFile(path: string): string {
   return readFileSync(new URL(path, root), 'utf8');
 }
 
-/** Returns the documents in the repository root and in `docs/`. */
+/** Returns the documents in the repository root and in `docs/`, and the READMEs of the packages. */
 export function readDocuments(): readonly Document[] {
-  const paths = globSync(['*.md', 'docs/**/*.md'], { cwd: fileURLToPath(root) });
+  const paths = globSync(['*.md', 'docs/**/*.md', 'packages/*/README.md'], { cwd: fileURLToPath(root) });
   return paths.toSorted().map((path) => ({ path, text: readRepositoryFile(path) }));
 }
 
@@ -46,6 +46,11 @@ export function findCodeBlocks(text: string): readonly CodeBlock[] {
     }
     return { language: info.trim(), code: content, line: start + 1 };
   });
+}
+
+/** Returns the file name that a program states in its first line, as in `// server.ts`. */
+export function fileNameOf(code: string): string | undefined {
+  return /^\/\/ ([\w.-]+\.ts)\n/.exec(code)?.[1];
 }
 
 /** Returns the sections whose heading has the given level; 2 means `##`. */
@@ -64,8 +69,13 @@ export function findLinks(text: string): readonly string[] {
 
 /** Returns the anchors of all headings, as GitHub derives them. */
 export function findAnchors(text: string): ReadonlySet<string> {
-  const words = findHeadings(text).map(({ heading }) => heading.replaceAll(/[^\p{Letter}\p{Number}\- _]/gu, ''));
-  return new Set(words.map((heading) => heading.trim().toLowerCase().replaceAll(' ', '-')));
+  return new Set(findHeadings(text).map(({ heading }) => anchorOf(heading)));
+}
+
+/** Returns the anchor of a heading, as GitHub derives it. */
+export function anchorOf(heading: string): string {
+  const words = heading.replaceAll(/[^\p{Letter}\p{Number}\- _]/gu, '');
+  return words.trim().toLowerCase().replaceAll(' ', '-');
 }
 
 function findHeadings(text: string): readonly { tag: string; heading: string; line: number }[] {

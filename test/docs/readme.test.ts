@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import manifest from '../../package.json' with { type: 'json' };
+import { LIBRARY, publishedWorkspaces } from '../../tools/package/workspaces.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
-import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
+import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
 
 const PROGRAM_FILE = 'examples/first-program/first-program.ts';
+const MAX_LINES = 130;
 
 const readme = readRepositoryFile('README.md');
 const program = findCodeBlocks(readme).find(({ language }) => language === 'ts')?.code ?? '';
@@ -21,6 +23,10 @@ describe('the program of the README', () => {
 });
 
 describe('the README', () => {
+  test(`has at most ${MAX_LINES} lines`, () => {
+    assert.ok(readme.trimEnd().split('\n').length <= MAX_LINES);
+  });
+
   test('names only commands that the package has', () => {
     const commands = [...readme.matchAll(/npm (?:run )?(test|demo|bench|check|fix)\b/g)].flatMap(
       ([, name]) => name ?? [],
@@ -35,7 +41,7 @@ describe('the README', () => {
 
   test('has a reference page that lists every entry point', () => {
     const page = readRepositoryFile('docs/reference/entry-points.md');
-    const listed = [...page.matchAll(/^\| `(zlayer-consensus[\w/-]*)` \|/gm)].map(([, name]) => name);
+    const listed = [...page.matchAll(/^\| `(zlayer-(?:consensus|groups)[\w/-]*)` \|/gm)].map(([, name]) => name);
     assert.deepEqual(listed.toSorted(), ENTRY_POINTS.map(({ name }) => name).toSorted());
   });
 
@@ -45,4 +51,21 @@ describe('the README', () => {
       new RegExp(`Node\\.js ${manifest.engines.node.replace('>=', '').replace('.', '\\.')} or newer`),
     );
   });
+});
+
+describe('the README of a package', () => {
+  const sections = ['Installation', 'Quick start', 'Guarantees', 'When not to use it', 'Maturity'];
+
+  // The library is packed with the README of the repository.
+  for (const { folder } of publishedWorkspaces().filter((workspace) => workspace.manifest.name !== LIBRARY)) {
+    test(`${folder} has the common sections in order, and at most ${MAX_LINES} lines`, () => {
+      const text = readRepositoryFile(`${folder}/README.md`);
+      const headings = findSections(text, 2).map(({ heading }) => heading);
+      assert.deepEqual(
+        headings.filter((heading) => sections.includes(heading)),
+        sections,
+      );
+      assert.ok(text.trimEnd().split('\n').length <= MAX_LINES);
+    });
+  }
 });

@@ -1,0 +1,69 @@
+/** Generates the API reference from the docstrings: one Markdown page per entry point. */
+import { globSync } from 'node:fs';
+import { join, posix } from 'node:path';
+import { fileURLToPath } from 'node:url';
+// biome-ignore lint/correctness/noUndeclaredDependencies: the repository root installs it; see .npmrc.
+import { Application, Converter, ReflectionKind, TSConfigReader, TypeDocReader } from 'typedoc';
+import { readRepositoryFile } from '../../test/docs/markdown.ts';
+import { GENERATED, ROOT } from './pages.ts';
+
+interface Manifest {
+  readonly name: string;
+  readonly private?: boolean;
+  readonly exports?: Readonly<Record<string, { readonly 'zlayer-source'?: string }>>;
+}
+
+/** Uses the options of typedoc.json, and the entry points of all published packages. */
+export async function generateApiReference(): Promise<void> {
+  const names = new Map(globSync('packages/*/package.json', { cwd: ROOT }).toSorted().flatMap(entryPointsOf));
+  const options = {
+    options: join(ROOT, 'typedoc.json'),
+    name: 'API reference',
+    entryPoints: [...names.keys()],
+    plugin: [fileURLToPath(import.meta.resolve('typedoc-plugin-markdown'))],
+    router: 'module',
+    disableSources: true,
+    hidePageHeader: true,
+    hideBreadcrumbs: true,
+    // TypeDoc and VitePress number the anchors of equal names differently.
+    useHTMLAnchors: true,
+    anchorPrefix: 'api-',
+    useCodeBlocks: true,
+    expandParameters: true,
+    parametersFormat: 'table',
+    interfacePropertiesFormat: 'table',
+    classPropertiesFormat: 'table',
+    typeAliasPropertiesFormat: 'table',
+    typeDeclarationFormat: 'table',
+    propertyMembersFormat: 'table',
+    tableColumnSettings: { hideInherited: true, hideModifiers: true, hideOverrides: true },
+    excludeExternals: true,
+    sanitizeComments: true,
+    out: join(ROOT, GENERATED, 'api'),
+    logLevel: 'Warn' as const,
+  };
+  const app = await Application.bootstrapWithPlugins(options, [new TypeDocReader(), new TSConfigReader()]);
+  app.converter.on(Converter.EVENT_CREATE_DECLARATION, (context, reflection) => {
+    if (reflection.kindOf(ReflectionKind.Module)) {
+      const file = context.getSymbolFromReflection(reflection)?.valueDeclaration?.getSourceFile().fileName;
+      reflection.name = names.get(file ?? '') ?? reflection.name;
+    }
+  });
+  const project = await app.convert();
+  if (project !== undefined) {
+    await app.generateOutputs(project);
+  }
+  if (project === undefined || app.logger.hasErrors()) {
+    throw new Error('TypeDoc could not generate the API reference; see its errors above');
+  }
+}
+
+/** Returns the source file and the import name of each entry point of a package, except `internal`. */
+function entryPointsOf(path: string): readonly (readonly [string, string])[] {
+  const manifest: Manifest = JSON.parse(readRepositoryFile(path));
+  return Object.entries(manifest.exports ?? {}).flatMap(([key, { 'zlayer-source': source }]) =>
+    source === undefined || key.startsWith('./internal') || manifest.private === true
+      ? []
+      : [[join(ROOT, path, '..', source), posix.join(manifest.name, key)] as const],
+  );
+}
