@@ -128,7 +128,8 @@ export type CatalogueRequest =
   | { readonly type: 'finish-restore'; readonly id: number; readonly replace: boolean }
   | { readonly type: 'cancel-restore'; readonly id: number }
   | { readonly type: 'begin-delete' | 'delete'; readonly id: number }
-  | { readonly type: 'drain'; readonly host: NodeId; readonly isDraining: boolean }
+  /** `hostsIndex` is that of the state in which the sender has checked that enough hosts remain. */
+  | { readonly type: 'drain'; readonly host: NodeId; readonly isDraining: boolean; readonly hostsIndex: LogIndex }
   | { readonly type: 'contact'; readonly host: NodeId; readonly isDown: boolean }
   | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean }
   /** Removes the record of a host that has no replicas. */
@@ -196,7 +197,9 @@ export function applyToCatalogue(
     case 'delete':
       return remove(state, request.id);
     case 'drain':
-      return updateHost(state, request.host, { isDraining: request.isDraining });
+      return request.hostsIndex === state.hostsIndex
+        ? updateHost(state, request.host, { isDraining: request.isDraining })
+        : 'outdated';
     case 'contact':
       return updateHost(state, request.host, { isDown: request.isDown });
     case 'space':

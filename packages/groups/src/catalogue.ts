@@ -8,9 +8,10 @@ import {
   type LogIndex,
   MembershipError,
   type NodeId,
+  PeerRefusedError,
   TimeoutError,
 } from 'zlayer-consensus';
-import { Deadline, fixedPause, isTransient, retry } from 'zlayer-consensus/internal';
+import { Deadline, fixedPause, isTransient, retry, sleep } from 'zlayer-consensus/internal';
 import { type Runtime, waitUntil } from 'zlayer-consensus/internal/host';
 import {
   type CatalogueRequest,
@@ -171,11 +172,17 @@ export class Catalogue {
    */
   async setDraining(host: NodeId, isDraining: boolean, deadline: Deadline): Promise<void> {
     await this.sync(deadline);
-    if (isDraining) {
-      this.#checkDrain(host);
-    }
-    if ((await this.write({ type: 'drain', host, isDraining }, deadline)) !== 'done') {
-      throw new MembershipError(`there is no host ${host}; the hosts are ${[...this.state.hosts.keys()].join(', ')}`);
+    for (;;) {
+      const { hosts, hostsIndex } = this.state;
+      if (!hosts.has(host)) {
+        throw new MembershipError(`there is no host ${host}; the hosts are ${[...hosts.keys()].join(', ')}`);
+      }
+      if (isDraining) {
+        this.#checkDrain(host);
+      }
+      if ((await this.write({ type: 'drain', host, isDraining, hostsIndex }, deadline)) === 'done') {
+        return;
+      }
     }
   }
 
@@ -221,7 +228,12 @@ export class Catalogue {
         this.#isRegistered =
           (await this.write({ type: 'register', host: own, replaces, clusterId: this.#clusterId })) === 'done';
       } catch (error) {
-        if (!isTransient(error)) {
+        // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
+        if (error instanceof PeerRefusedError && error.reason === 'node') {
+          const { nodeId, timers, config, logger, stopSignal } = this.#runtime.context;
+          logger.warn({ nodeId, error }, `host ${nodeId} cannot register until it is added to the cluster`);
+          await sleep(timers, config.electionTimeoutMaxMs, stopSignal);
+        } else if (!isTransient(error)) {
           throw error;
         }
       }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
 import { schema as is } from 'zlayer-consensus/internal/host';
+import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
 import type { GroupRecord } from '../src/catalogue-state.ts';
 import { MOVE, type MoveInstruction, moveInstruction, moveResult } from '../src/maintenance.ts';
 import { list } from './support/kinds.ts';
@@ -72,6 +73,36 @@ test('a drained host is empty and takes no new group, until the drain is undone'
   await hosts.run(hosts.host(1).undrain(4));
   await settle(hosts, () => (catalogueOf(hosts).replicaCounts.get(4) ?? 0) >= 6);
   await assertIntact(hosts);
+});
+
+test('of two concurrent drains that would leave too few hosts, one is rejected', async () => {
+  const hosts = await startWithGroups(4, { hostCount: 4 });
+  const drains = [3, 4].map((id) =>
+    hosts
+      .host(1)
+      .drain(id)
+      .then(
+        () => 'drained',
+        ({ code }) => code,
+      ),
+  );
+  assert.deepEqual(await hosts.run(Promise.all(drains)), ['drained', 'MEMBERSHIP']);
+  await hosts.run(hosts.host(1).group('list', 'new').propose('new'));
+});
+
+test('a host that is removed before it has registered keeps running, and registers once it is added again', async () => {
+  const hosts = await startWithGroups(1);
+  await addHost(hosts, 4);
+  await hosts.run(hosts.host(4).shutdown());
+  hosts.crash(4);
+  const reconnect = hosts.isolate(4);
+  const host = await hosts.restart(4);
+  await hosts.run(leaderOf(hosts).node.removeMember(4));
+  reconnect();
+  await hosts.until(() => hosts.logLines.some((line) => line.includes('cannot register')), 'the refusal');
+  await hosts.run(leaderOf(hosts).node.addLearner(4, addressOf(4)));
+  await hosts.until(() => host.parts.catalogue.isRegistered, 'the registration');
+  assert.equal(host.signal.aborted, false);
 });
 
 test('a drain that cannot finish times out, and fails when it is undone', async () => {

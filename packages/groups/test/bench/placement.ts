@@ -106,5 +106,5 @@ console.log(
 report('nothing to do', move);
 register(hostCount + 1);
 report('add a host', move);
-apply({ type: 'drain', host: 1, isDraining: true });
+apply({ type: 'drain', host: 1, isDraining: true, hostsIndex: state.hostsIndex });
 report('drain a host', move);
