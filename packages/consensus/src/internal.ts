@@ -69,6 +69,7 @@ export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';
 export {
   BATCH_HEADER_BYTES,
+  batchAt,
   batchesFrom,
   putEndMarker,
   readSegmentHeader,

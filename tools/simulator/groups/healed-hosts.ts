@@ -59,8 +59,15 @@ function misplaced(cluster: HostCluster): string[] {
 }
 
 function unfinishedWork({ id, host }: UpHost): string[] {
-  const { log, replicas, catalogue } = host.parts;
+  const { node, log, replicas, catalogue } = host.parts;
   const problems = catalogue.isRegistered ? [] : ['has not registered'];
+  if (replicas.closing.aborted) {
+    problems.push('is shutting down');
+  }
+  const { clock, config } = node.raft.runtime.context;
+  if ([...replicas.failures.values()].some(({ atMs }) => clock.nowMs() < atMs + config.electionTimeoutMaxMs)) {
+    problems.push('waits before it starts a failed replica again');
+  }
   if (!replicas.shared.hasDiskSpace() || [...catalogue.state.hosts.values()].some(({ hasSpace }) => !hasSpace)) {
     problems.push('has not noticed that all disks have space');
   }

@@ -47,6 +47,8 @@ export class HostCluster implements Targets {
   onErasure: ((id: NodeId) => void) | null = null;
   /** The host that has lost its disks during the run. */
   lostId: NodeId | null = null;
+  /** The host whose shared log was corrupted. Its replicas may fail, and must then be replaced. */
+  corruptId: NodeId | null = null;
   /** The hosts that the operator removes from the cluster, or has removed. */
   readonly leaving: Set<NodeId> = new Set();
   readonly replicationFactor: number;
@@ -132,7 +134,9 @@ export class HostCluster implements Targets {
         oracles.checkLease(id, replica);
       }
       for (const { error } of failures.values()) {
-        this.#checkExplained(id, error);
+        if (id !== this.corruptId || !isCorruption(error)) {
+          this.#checkExplained(id, error);
+        }
       }
     }
     while (trace.isOn && this.hosts.logLines.length > 0) {
@@ -260,6 +264,11 @@ export class HostCluster implements Targets {
       this.#deps.onCrash(`host ${id}: ${String(error)}\n${Object(cause).stack}`);
     }
   }
+}
+
+function isCorruption(error: unknown): boolean {
+  const { code, cause } = Object(error);
+  return code === 'CORRUPTION' || (cause !== undefined && isCorruption(cause));
 }
 
 function* describeBatch(body: Uint8Array): Generator<string> {

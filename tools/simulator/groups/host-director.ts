@@ -200,6 +200,7 @@ export class HostDirector {
       this.#trigger(id, action.type, random);
     } else if (action.type === 'tail-loss' && mayDestroy) {
       this.#hasDestroyed = true;
+      cluster.corruptId = id;
       cluster.crash(id, action.downMs);
       cluster.hosts.machine(id).groupsDisk.corruptTail(action.fault, '/groups/journal');
     } else if ((action.type === 'disk-loss' || action.type === 'replace') && mayDestroy && this.#areLogsIntact()) {

@@ -2,6 +2,7 @@
 import { NO_LOG_ID } from 'zlayer-consensus/core';
 import {
   BATCH_HEADER_BYTES,
+  batchAt,
   batchesFrom,
   corruptionErrorIn,
   decodeHighWaterMark,
@@ -157,6 +158,10 @@ export class SimDisk<State = never> {
     const start = first.start - BATCH_HEADER_BYTES;
     const tail = new Uint8Array(last.end + BATCH_HEADER_BYTES - start);
     if (fault === 'flip') {
+      // If a torn batch follows, the flip would corrupt the middle of the log instead of its tail.
+      if (batchAt(bytes, last.end, crc) !== null) {
+        return false;
+      }
       this.#fileSystem.flipBit(path, 8 * start + this.#random.below(8 * tail.byteLength));
       return true;
     }
