@@ -45,10 +45,12 @@ export class HostCluster implements Targets {
   startCount = 0;
   /** Called once, when a host next completes the erasure of a replica. */
   onErasure: ((id: NodeId) => void) | null = null;
-  /** The host that has lost its disks during the run. */
+  /** The host that has lost its disks during the run, or may have to be replaced because of corruption. */
   lostId: NodeId | null = null;
   /** The host whose shared log was corrupted. Its replicas may fail, and must then be replaced. */
   corruptId: NodeId | null = null;
+  /** If set, the corruption may also stop that whole host, and this is then called. */
+  onCorruptHost: (() => void) | null = null;
   /** The hosts that the operator removes from the cluster, or has removed. */
   readonly leaving: Set<NodeId> = new Set();
   readonly replicationFactor: number;
@@ -252,6 +254,11 @@ export class HostCluster implements Targets {
 
   #onFailed(id: NodeId, error: unknown): void {
     this.#deps.trace.line(id, `FAILED ${String(error)}`);
+    if (id === this.corruptId && this.onCorruptHost !== null && isCorruption(error)) {
+      this.corruptId = null;
+      this.onCorruptHost();
+      return;
+    }
     this.#checkExplained(id, error);
     this.crash(id, this.#deps.random.between(0.2, 1) * this.unitMs);
   }

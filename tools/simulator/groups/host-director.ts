@@ -32,6 +32,7 @@ export const HOST_FAULT_KINDS: readonly FaultKind[] = [
   'disk-low',
   'disk-loss',
   'tail-loss',
+  'bit-flip',
   'membership',
   'transfer',
   'elect',
@@ -203,13 +204,20 @@ export class HostDirector {
       cluster.corruptId = id;
       cluster.crash(id, action.downMs);
       cluster.hosts.machine(id).groupsDisk.corruptTail(action.fault, '/groups/journal');
-    } else if ((action.type === 'disk-loss' || action.type === 'replace') && mayDestroy && this.#areLogsIntact()) {
+    } else if (['disk-loss', 'replace', 'bit-flip'].includes(action.type) && mayDestroy && this.#areLogsIntact()) {
       this.#hasDestroyed = true;
       cluster.lostId = id;
       for (const disk of cluster.ids.flatMap((each) => cluster.disksOf(each))) {
         disk.heal();
       }
-      operator.replace(id);
+      if (action.type === 'bit-flip') {
+        cluster.corruptId = id;
+        cluster.onCorruptHost = () => operator.replace(id);
+        cluster.crash(id, action.downMs);
+        cluster.hosts.machine(id).groupsDisk.flipBit();
+      } else {
+        operator.replace(id);
+      }
     }
   }
 

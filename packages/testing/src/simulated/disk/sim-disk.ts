@@ -190,7 +190,7 @@ export class SimDisk<State = never> {
    */
   #flippableBytes(path: string): number {
     const bytes = this.#fileSystem.fileBytes(path);
-    if (!path.startsWith(LOG_DIRECTORY)) {
+    if (path.includes(SNAPSHOT_DIRECTORY)) {
       return bytes.byteLength;
     }
     if (!path.endsWith('.log')) {
