@@ -145,7 +145,8 @@ function readOther(type: number, reader: ByteReader): Message {
       return {
         type: 'heartbeat-response',
         term,
-        ...readStream(reader),
+        epoch: reader.counter(),
+        round: reader.counter(),
         verifiedIndex: reader.counter(),
         promiseMs: reader.counter(),
         clockMs: reader.counter(),
@@ -192,17 +193,14 @@ function readHeartbeatRequest(reader: ByteReader, term: number): HeartbeatReques
   return {
     type: 'heartbeat-request',
     term,
-    ...readStream(reader),
+    epoch: reader.counter(),
+    round: reader.counter(),
     commitIndex: reader.counter(),
     leaderCommitIndex: reader.counter(),
     acknowledged: reader.logId(),
     recovery: reader.optional(() => ({ id: reader.counter(), upTo: reader.logId() })),
     clusterClockMs: reader.counter(),
   };
-}
-
-function readStream(reader: ByteReader): { epoch: number; round: number } {
-  return { epoch: reader.counter(), round: reader.counter() };
 }
 
 function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
@@ -216,7 +214,8 @@ function writeAppendRequest(writer: ByteWriter, message: AppendRequest): void {
 
 function readAppendRequest(reader: ByteReader, bytes: Uint8Array, decode: typeof decodeEntries): AppendRequest {
   const term = reader.counter();
-  const { epoch, round } = readStream(reader);
+  const epoch = reader.counter();
+  const round = reader.counter();
   const prevLogId = reader.logId();
   const commitIndex = reader.counter();
   const count = reader.u32();
@@ -265,7 +264,8 @@ function readAppendResponse(reader: ByteReader, term: number): AppendResponse {
   return {
     type: 'append-response',
     term,
-    ...readStream(reader),
+    epoch: reader.counter(),
+    round: reader.counter(),
     prevIndex: reader.counter(),
     success: reader.boolean(),
     matchIndex: reader.counter(),

@@ -135,8 +135,15 @@ export class Forwarder {
   /** Call once per heartbeat interval. */
   tick(): void {
     const { clock, config, proposals, hint, contactMs } = this.#deps;
-    const { nodeId, leaderId } = hint();
     const nowMs = clock.nowMs();
+    // A host has thousands of idle replicas, so it avoids reading the status of each.
+    if (this.#clientCalls.size === 0 && this.#inFlight.size === 0) {
+      this.#lastTickMs = nowMs;
+      this.#leaderId = null;
+      proposals.tick();
+      return;
+    }
+    const { nodeId, leaderId } = hint();
     this.#lastContactMs = contactMs() ?? this.#lastContactMs;
     // Measure up to when this tick was due: after a stall of the event loop, it runs before the sockets are read.
     const dueMs = Math.min(nowMs, this.#lastTickMs + config.heartbeatIntervalMs);

@@ -68,8 +68,10 @@ export function isLearner(membership: Membership, id: NodeId): boolean {
 }
 
 /** Returns the voters of all voter sets, in ascending order and without duplicates. */
-export function voterIds(membership: Membership): NodeId[] {
-  return [...new Set(membership.configs.flat())].sort((a, b) => a - b);
+export function voterIds({ configs }: Membership): NodeId[] {
+  // This runs for every heartbeat round, and `flat` is slow.
+  const voters = configs.length > 1 ? new Set(configs.flat()) : (configs[0] ?? []);
+  return [...voters].sort((a, b) => a - b);
 }
 
 /** Returns the learners in ascending order. A node is never both a voter and a learner. */
