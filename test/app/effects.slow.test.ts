@@ -141,6 +141,24 @@ describe('an effect', () => {
     assert.deepEqual(await cluster.agreedState(), ['a: new']);
   });
 
+  test('that ends on a former leader after its removal does not stop that node', async () => {
+    const { cluster, node, send, attempt } = await start(outbox({ timeoutMs: 60_000 }));
+    const failures = eventsOf(node, 'effect-failed');
+    await send('a');
+    const old = await attempt(1);
+    await cluster.run(node.transferLeadership(null, { timeoutMs: 20_000 }));
+    const current = await attempt(2);
+    const leader = await cluster.leader();
+    cluster.partition([node.nodeId]);
+    await cluster.run(leader.removeMember(node.nodeId));
+    cluster.heal();
+    old.resolve('old');
+    await cluster.advance(1000);
+    current.resolve('new');
+    await cluster.advance(1000);
+    assert.deepEqual([node.signal.aborted, failures, cluster.state(leader.nodeId)], [false, [], ['a: new']]);
+  });
+
   for (const how of ['transferLeadership', 'drain', 'shutdown'] as const) {
     test(`finishes before ${how} hands over, and no new one starts meanwhile`, async () => {
       const { cluster, node, attempts, send, attempt } = await start(outbox());

@@ -5,8 +5,8 @@
 
 import { abortable } from '../base/abort.ts';
 import { Deadline, NO_OPTIONS } from '../base/deadline.ts';
-import { ConsensusError, TimeoutError } from '../base/errors.ts';
-import { fixedPause, retry } from '../base/retry.ts';
+import { ConsensusError, PeerRefusedError, TimeoutError } from '../base/errors.ts';
+import { fixedPause, isTransient, retry } from '../base/retry.ts';
 import { thrownOf } from '../ports/apply-function.ts';
 import { Proposer } from '../rpc/proposer.ts';
 import type { AnyEffect } from './registry.ts';
@@ -174,8 +174,10 @@ export class EffectRunner {
   async #record(request: SystemRequest): Promise<void> {
     const { clock, timers, config, stopSignal } = this.#replica.runtime.context;
     const untilStopped = new Deadline(clock, { signal: stopSignal }, Number.POSITIVE_INFINITY);
+    // The leader refuses a node that has been removed, which says nothing about the effect or its result.
+    const shouldRetry = (error: unknown): boolean => isTransient(error) || error instanceof PeerRefusedError;
     try {
-      await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs), () =>
+      await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs, shouldRetry), () =>
         this.#proposer.propose(request, NO_OPTIONS, () => undefined),
       );
     } catch (error) {
