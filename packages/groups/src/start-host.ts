@@ -1,7 +1,7 @@
 /** `startHost`: starts the node of the catalogue, opens the shared log beside it, and registers the host. */
 
 import { join } from 'node:path';
-import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError } from 'zlayer-consensus';
+import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
 import {
   abortable,
@@ -196,8 +196,8 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
   async register({ parts }: Host<Of>): Promise<void> {
     const { catalogue, node } = parts;
     const registering = catalogue.register();
-    // `fail` does nothing if the node has been shut down.
-    registering.catch(node.raft.runtime.context.fail);
+    // `STOPPED` means that the node is shutting down, which is not a failure.
+    registering.catch((error: unknown) => error instanceof StoppedError || node.raft.runtime.fail(error));
     if (!catalogue.hasOwnRecord) {
       await registering;
     }

@@ -105,6 +105,15 @@ test('a host that is removed before it has registered keeps running, and registe
   assert.equal(host.signal.aborted, false);
 });
 
+test('a registration that times out during a shutdown is not a fatal error', async () => {
+  const hosts = await startWithGroups(1, { config: { proposeTimeoutMs: 2000 } });
+  hosts.crash(3);
+  hosts.isolate(3);
+  const host = await hosts.restart(3);
+  await hosts.run(host.shutdown());
+  assert.equal(host.signal.reason.code, 'STOPPED');
+});
+
 test('a drain that cannot finish times out, and fails when it is undone', async () => {
   const hosts = await startWithGroups(1, { hostCount: 4 });
   const { from, to } = endsOfMove(hosts, '0');
