@@ -69,12 +69,12 @@ export async function runReadmeProgram(project: Project, runtime: string): Promi
   }
 }
 
-/** Returns a text that becomes a free address when any of `IDS` is appended. */
+/** Returns a text that becomes a free address when a digit from 1 to 4 is appended. */
 export async function freeAddressPrefix(): Promise<string> {
   for (;;) {
-    const addresses = await freeAddresses(12);
+    const addresses = await freeAddresses(14);
     const prefixes = addresses.map((address) => address.slice(0, -1));
-    const prefix = prefixes.find((candidate) => IDS.every((id) => addresses.includes(`${candidate}${id}`)));
+    const prefix = prefixes.find((candidate) => [1, 2, 3, 4].every((id) => addresses.includes(`${candidate}${id}`)));
     if (prefix !== undefined) {
       return prefix;
     }
