@@ -2,7 +2,13 @@
 
 import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
-import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../base/errors.ts';
+import {
+  ConsensusError,
+  IndeterminateError,
+  type NotLeaderError,
+  PeerRefusedError,
+  TimeoutError,
+} from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 import { isLeaderChange, retry, sleep } from '../base/retry.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
@@ -49,7 +55,7 @@ interface Progress {
   /** Aborts with the caller's signal or at the deadline. */
   readonly signal: AbortSignal;
   readonly triedAddresses: Set<string>;
-  /** The addresses of the nodes that belong to no cluster. */
+  /** The addresses of the nodes that belong to no cluster, or have been removed. */
   readonly outsiders: Set<string>;
   /** True while a node may have received the request without its response having arrived. */
   isSent: boolean;
@@ -121,7 +127,8 @@ export class Failover {
       try {
         return await retry(deadline, policy, () => this.#attempt(call, progress));
       } catch (error) {
-        throw withoutOutsiderError(this.#finalError(call, progress, error), progress);
+        const addresses = call.address === undefined ? this.#selector.addresses : [call.address];
+        throw withoutOutsiderError(this.#finalError(call, progress, error), addresses, progress);
       }
     });
   }
@@ -170,7 +177,7 @@ export class Failover {
   async #attempt<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name>> {
     const address = call.address ?? (await this.#nextAddress(progress.signal));
     const reply = await this.#callNode(address, call, progress).catch((error: unknown) => {
-      if (isNoCluster(error)) {
+      if (isFromOutsider(error)) {
         progress.outsiders.add(address);
       }
       throw error;
@@ -276,14 +283,17 @@ export class Failover {
   }
 }
 
-/** A node that waits to be added says nothing about the others, and its advice to bootstrap a cluster would be wrong. */
-function withoutOutsiderError(error: unknown, { triedAddresses, outsiders, deadline }: Progress): unknown {
-  const isMisleading = isNoCluster(error) && outsiders.size < triedAddresses.size && error !== deadline.signal?.reason;
+/** The error of a node that is not a member says nothing about the cluster, and would tell the caller not to retry. */
+function withoutOutsiderError(error: unknown, addresses: readonly string[], progress: Progress): unknown {
+  const { outsiders, deadline, isFinal } = progress;
+  const hasOthers = addresses.some((address) => !outsiders.has(address));
+  const isMisleading = isFromOutsider(error) && !isFinal && hasOthers && error !== deadline.signal?.reason;
   return isMisleading ? new TimeoutError('the call to the cluster', deadline.timeoutMs) : error;
 }
 
-function isNoCluster(error: unknown): boolean {
-  return ConsensusError.is(error) && error.code === 'NO_CLUSTER';
+function isFromOutsider(error: unknown): boolean {
+  const isRemoved = error instanceof PeerRefusedError && error.reason === 'node';
+  return isRemoved || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
 }
 
 /** True if the call had no effect, and another node, or the same node a moment later, may succeed. */

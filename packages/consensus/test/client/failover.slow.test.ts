@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, test } from 'node:test';
-import { NoClusterError, TimeoutError } from '../../src/base/errors.ts';
+import { NoClusterError, PeerRefusedError, TimeoutError } from '../../src/base/errors.ts';
 import { addressOf, type Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
 import { startVirtualCluster } from './virtual-cluster.ts';
@@ -47,7 +47,7 @@ test('uses another node after a node responded with TIMEOUT', async (t) => {
   assert.equal(await run(client.query('who')), 2);
 });
 
-test('fails with NO_CLUSTER only if every node that it tried belongs to no cluster', async (t) => {
+test('fails with NO_CLUSTER only if every node that it knows belongs to no cluster', async (t) => {
   for (const [hungIds, code] of [
     [[], 'NO_CLUSTER'],
     [[2, 3, 4], 'TIMEOUT'],
@@ -61,6 +61,15 @@ test('fails with NO_CLUSTER only if every node that it tried belongs to no clust
     }
     await assert.rejects(run(client.call(null, { timeoutMs: 500 })), { code });
   }
+});
+
+test('fails with TIMEOUT if only a removed node has responded', async (t) => {
+  const { cluster, client, run } = await startVirtualCluster(t);
+  cluster.node(1).onCall(() => Promise.reject(new PeerRefusedError('node', 'node 1 is not a member')));
+  for (const id of [2, 3, 4]) {
+    cluster.hang(id);
+  }
+  await assert.rejects(run(client.call(null, { timeoutMs: 500 })), { code: 'TIMEOUT' });
 });
 
 describe('a client fails over from a node that is not ready', () => {
