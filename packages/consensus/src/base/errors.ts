@@ -370,7 +370,7 @@ export class IndeterminateError extends ConsensusError {
       cause?: unknown;
     } = {},
   ) {
-    super('INDETERMINATE', `the outcome is unknown: ${reason}`, details.cause);
+    super('INDETERMINATE', details.isApplied === true ? reason : `the outcome is unknown: ${reason}`, details.cause);
     this.isApplied = details.isApplied ?? false;
     this.logId = details.logId ?? null;
     this.leaderId = details.leaderId ?? null;

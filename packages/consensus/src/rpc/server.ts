@@ -283,7 +283,10 @@ export function undeliverableError(method: string, response: PeerResponse, cause
   }
   if (method === 'propose' && response.type === 'ok') {
     const { logId } = decodeReply(method, response.body).result;
-    return new IndeterminateError(cause.message, { logId, isApplied: true });
+    return new IndeterminateError(`the request was applied, but its response cannot be sent: ${cause.message}`, {
+      logId,
+      isApplied: true,
+    });
   }
   return new IndeterminateError(cause.message);
 }

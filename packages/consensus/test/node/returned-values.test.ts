@@ -147,7 +147,7 @@ test('rejects a response that cannot be encoded, even on the node that computed 
   );
   for (const { node } of nodes) {
     const message =
-      'the outcome is unknown: the request was applied, but its response cannot be encoded or decoded: ' +
+      'the request was applied, but its response cannot be encoded or decoded: ' +
       'cannot encode response.callback: a function; use plain data';
     await assert.rejects(node.propose(1), { code: 'INDETERMINATE', message });
   }
