@@ -39,8 +39,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
   create: {
     role: 'write',
     isForGroup: true,
-    async run({ catalogue, checkClientName }, name, deadline) {
-      checkClientName(name);
+    async run({ catalogue }, name, deadline) {
       // The local copy may still list a group that was deleted.
       await catalogue.sync(deadline);
       return (await catalogue.create(name, deadline)).id;
@@ -49,8 +48,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
   locate: {
     role: 'read',
     isForGroup: true,
-    async run({ catalogue, checkClientName }, name, deadline) {
-      checkClientName(name);
+    async run({ catalogue }, name, deadline) {
       await catalogue.sync(deadline);
       const record = catalogue.find(name);
       return record === undefined ? null : { id: record.id, addresses: catalogue.addressesOf(record) };
@@ -79,8 +77,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
   delete: {
     role: 'write',
     isForGroup: true,
-    async run({ catalogue, deletion, checkClientName }, { id, force, ...name }, deadline) {
-      checkClientName(name);
+    async run({ catalogue, deletion }, { id, force, ...name }, deadline) {
       await catalogue.sync(deadline);
       const record = catalogue.find(name);
       if (record !== undefined && record.id === id) {
@@ -119,8 +116,14 @@ export class HostService {
     const { clock } = node.raft.runtime.context;
     this.#parts = parts;
     node.onCall(
-      (argument, { caller, ...limit }) =>
-        operationOf(argument).run(parts, argument, new Deadline(clock, limit, limit.timeoutMs), caller),
+      async (argument, { caller, ...limit }) => {
+        const operation = operationOf(argument);
+        if (operation.isForGroup === true) {
+          // A kind with a slash would name another group than the one that the `authorize` hook has seen.
+          parts.checkClientName(Object(argument));
+        }
+        return await operation.run(parts, argument, new Deadline(clock, limit, limit.timeoutMs), caller);
+      },
       { roleOf: (argument) => (Object(argument).force === true ? 'admin' : operationOf(argument).role) },
     );
   }

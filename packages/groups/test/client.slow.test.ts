@@ -12,7 +12,13 @@ import { GroupClient, type Host, startHost } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 
 const kinds = { list };
-const tokens = { peer: 'p'.repeat(32), alice: 'a'.repeat(32), reader: 'r'.repeat(32), operator: 'o'.repeat(32) };
+const tokens = {
+  peer: 'p'.repeat(32),
+  alice: 'a'.repeat(32),
+  reader: 'r'.repeat(32),
+  operator: 'o'.repeat(32),
+  owner: 'w'.repeat(32),
+};
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 const hosts: Host<typeof kinds>[] = [];
 const clients: { close(): unknown }[] = [];
@@ -30,9 +36,12 @@ function start(id: number): Promise<Host<typeof kinds>> {
       alice: { token: tokens.alice, role: 'write' },
       reader: { token: tokens.reader, role: 'read' },
       operator: { token: tokens.operator, role: 'admin' },
+      owner: { token: tokens.owner, role: 'admin' },
     },
     authorize: ({ name }: Identity, { group }: AccessCall) =>
-      name !== 'alice' || group?.key.startsWith('alice') === true,
+      name === 'owner'
+        ? group?.key.startsWith('own') !== false
+        : name !== 'alice' || group?.key.startsWith('alice') === true,
     logger: silent,
     config: { proposeTimeoutMs: 60_000 },
     kinds: id === 4 ? kinds : { ...kinds, newer: list },
@@ -135,6 +144,18 @@ test('roles and the authorize hook apply to each group', async () => {
   await assert.rejects(reader.delete('list', 'alice'), denied);
   assert.deepEqual(await reader.group('list', 'bob').query(null), ['secret']);
   assert.deepEqual(await reader.locate('list', 'carol'), []);
+});
+
+test('the authorize hook sees the group of a backup and of a restore', async () => {
+  const owner = connect(tokens.owner);
+  const denied = { code: 'PERMISSION_DENIED' };
+  const optionsOf = (name: string, key: string) => ({ directory: join(directory, name), kind: 'list', key });
+  await Promise.all(['own', 'other', 'other/own'].map((key) => hosts[0]?.group('list', key).propose(key)));
+  await owner.backup(optionsOf('own', 'own'));
+  await owner.restore({ ...optionsOf('own', 'own'), toKey: 'own copy' });
+  await assert.rejects(owner.backup(optionsOf('other', 'other')), denied);
+  await assert.rejects(owner.restore({ ...optionsOf('own', 'own'), toKey: 'other', replace: true }), denied);
+  await assert.rejects(owner.backup({ ...optionsOf('alias', 'own'), kind: 'list/other' }), /no kind/);
 });
 
 test('no client can write to the catalogue or follow it', async () => {

@@ -7,26 +7,29 @@ import { readNames, readSnapshot } from './snapshot-source.ts';
 
 interface AdminOperation<Name extends keyof BackupOperations> {
   readonly role: 'admin';
+  readonly isForGroup?: true;
   readonly run: (parts: HostParts, args: ArgumentsOf<Name>, deadline: Deadline) => ResultOf<Name>;
 }
 
-function checked<Name extends keyof BackupOperations>(
+function forGroup<Name extends Exclude<keyof BackupOperations, 'read-names'>>(
   name: Name,
   run: AdminOperation<Name>['run'],
 ): AdminOperation<Name> {
   return {
     role: 'admin',
+    isForGroup: true,
     run: async (parts, given, deadline) => await run(parts, checkArguments(name, given), deadline),
   };
 }
 
 export const BACKUP_OPERATIONS: { readonly [Name in keyof BackupOperations]: AdminOperation<Name> } = {
-  'read-names': checked('read-names', ({ catalogue }, args, deadline) => readNames(catalogue, args, deadline)),
-  'read-snapshot': checked('read-snapshot', readSnapshot),
-  'begin-restore': checked('begin-restore', ({ restores, checkClientName }, args, deadline) => {
-    checkClientName(args);
-    return restores.begin(args, deadline);
-  }),
-  'write-restore': checked('write-restore', ({ restores }, args, deadline) => restores.write(args, deadline)),
-  'finish-restore': checked('finish-restore', ({ restores }, args, deadline) => restores.finish(args, deadline)),
+  'read-names': {
+    role: 'admin',
+    run: async ({ catalogue }, given, deadline) =>
+      await readNames(catalogue, checkArguments('read-names', given), deadline),
+  },
+  'read-snapshot': forGroup('read-snapshot', readSnapshot),
+  'begin-restore': forGroup('begin-restore', ({ restores }, args, deadline) => restores.begin(args, deadline)),
+  'write-restore': forGroup('write-restore', ({ restores }, args, deadline) => restores.write(args, deadline)),
+  'finish-restore': forGroup('finish-restore', ({ restores }, args, deadline) => restores.finish(args, deadline)),
 };
