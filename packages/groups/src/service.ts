@@ -40,8 +40,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
     role: 'write',
     isForGroup: true,
     async run({ catalogue }, name, deadline) {
-      // The local copy may still list a group that was deleted.
-      await catalogue.sync(deadline);
+      // An existing group must work without a quorum of the catalogue. If it was deleted, the write finds that out.
       return (await catalogue.create(name, deadline)).id;
     },
   },

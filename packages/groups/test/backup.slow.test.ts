@@ -1,20 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { SeededRandom } from '../../testing/src/seeded-random.ts';
-import { SimTransport } from '../../testing/src/simulated/network/sim-transport.ts';
-import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
-import { SimProcess } from '../../testing/src/simulated/time/sim-process.ts';
 import { backupGroups } from '../src/backup/backup-groups.ts';
 import type { BatchDeps } from '../src/backup/batch.ts';
 import { restoreGroups } from '../src/backup/restore-groups.ts';
-import { type BackupOptions, GroupClient, type Kinds, memoryKind, type RestoreOptions } from '../src/index.ts';
+import { type BackupOptions, type Kinds, memoryKind, type RestoreOptions } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 import { TestHosts, type TestHostsOptions } from './support/test-hosts.ts';
 
 /** Needs three parts. */
 const LARGE = 'x'.repeat(600_000);
-const CLIENT = 99;
 const directory = '/backup';
 
 /** A cluster, and a client with a simulated disk. */
@@ -29,16 +24,7 @@ class Site<Of extends Kinds> {
   }
 
   constructor(hosts: TestHosts<Of>) {
-    const { network, time } = hosts;
-    const onSettled = (): void => time.checkWaits();
-    const process = new SimProcess({ timeline: time.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
-    const client = new GroupClient({
-      endpoints: hosts.ids.map((id) => addressOf(id)),
-      network: new SimTransport({ network, process, nodeId: CLIENT, addr: addressOf(CLIENT), maxInFlight: 1000 }),
-      clock: process,
-      timers: process,
-      random: new SeededRandom(1),
-    });
+    const { client, process } = hosts.connect();
     this.hosts = hosts;
     this.deps = {
       clock: process,

@@ -136,6 +136,8 @@ test('existing groups work while the catalogue has no quorum, and creating one t
     hosts.crash(id);
   }
   assert.equal(await hosts.run(hosts.host(first).group('list', 'a').propose('y')), 2);
+  await hosts.advance(10_000);
+  assert.equal(await hosts.run(hosts.connect().client.group('list', 'a').propose('z')), 3);
   await assert.rejects(hosts.run(hosts.host(first).group('list', 'b').propose('y')), { retry: 'safe' });
 });
 

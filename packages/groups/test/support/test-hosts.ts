@@ -10,7 +10,7 @@ import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
 import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import type { Host, HostSettings, Kinds } from '../../src/index.ts';
+import { GroupClient, type Host, type HostSettings, type Kinds } from '../../src/index.ts';
 import { HostBuilder } from '../../src/start-host.ts';
 
 export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
@@ -29,6 +29,8 @@ export interface Machine<Of extends Kinds> {
 }
 
 const HARDWARE = { latencyMaxMs: 2, detectionMaxMs: 50, syncMaxMs: 2, checkpointBytes: 16_384 };
+
+const CLIENT_ID = 99;
 
 const WAIT_LIMIT_MS = 120_000;
 
@@ -102,6 +104,13 @@ export class TestHosts<Of extends Kinds> {
     return new SimDisk({ random: this.#fork(), syncMaxMs: this.#hardware.syncMaxMs });
   }
 
+  /** Starts the cluster's only client, in a process of its own. */
+  connect(ids: readonly NodeId[] = this.ids): { readonly client: GroupClient<Of>; readonly process: SimProcess } {
+    const { process, transport } = this.#spawn(CLIENT_ID);
+    const ports = { network: transport, clock: process, timers: process, random: new SeededRandom(1) };
+    return { process, client: new GroupClient<Of>({ ...ports, endpoints: ids.map((id) => addressOf(id)) }) };
+  }
+
   /** Advances time until the promise has settled. */
   async run<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
@@ -147,12 +156,9 @@ export class TestHosts<Of extends Kinds> {
   /** Starts a process. The promise never settles if it crashes meanwhile. */
   async launch(id: NodeId, overrides: Partial<HostSettings>, peerIds: readonly NodeId[]): Promise<Host<Of>> {
     const { hostCount: _hostCount, seed: _seed, hardware: _hardware, config = {}, ...settings } = this.#options;
-    const { network } = this;
     const { checkpointBytes } = this.#hardware;
     const machine = this.machine(id);
-    const onSettled = (): void => this.time.checkWaits();
-    const process = new SimProcess({ timeline: network.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
-    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
+    const { process, transport } = this.#spawn(id);
     const running: Machine<Of>['running'] = { process, transport, host: null };
     machine.running = running;
     // Safe: a test that overrides the kinds calls only those that the host has.
@@ -171,6 +177,14 @@ export class TestHosts<Of extends Kinds> {
     await builder.register(host);
     running.host = host;
     return host;
+  }
+
+  #spawn(id: NodeId): { readonly process: SimProcess; readonly transport: SimTransport } {
+    const { network } = this;
+    const onSettled = (): void => this.time.checkWaits();
+    const process = new SimProcess({ timeline: network.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
+    return { process, transport };
   }
 
   #logger(id: NodeId): Logger {
