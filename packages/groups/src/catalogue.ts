@@ -8,6 +8,7 @@ import {
   type LogIndex,
   MembershipError,
   type NodeId,
+  NoSpaceError,
   PeerRefusedError,
   TimeoutError,
 } from 'zlayer-consensus';
@@ -252,7 +253,7 @@ export class Catalogue {
 
   /**
    * Returns the group of this name, and creates it if the local copy has none. Concurrent calls get the same group.
-   * @throws BusyError (`maxGroups`), or MembershipError if too few hosts have the kind
+   * @throws BusyError (`maxGroups`), NoSpaceError, or MembershipError if too few hosts have the kind
    * @throws TimeoutError if the catalogue has no quorum. An empty group may still be created.
    */
   async create({ kind, key }: GroupName, deadline: Deadline): Promise<GroupRecord> {
@@ -348,7 +349,12 @@ export class Catalogue {
         `cannot create ${labelOf(name)}: ${problem}; add the kind to the others, add hosts, or end a drain`,
       );
     }
-    return place(candidates, this.replicationFactor, runtime.context.random);
+    const chosen = place(candidates, this.replicationFactor, runtime.context.random);
+    const full = chosen.filter((id) => this.state.hosts.get(id)?.hasSpace === false).sort((a, b) => a - b);
+    if (2 * full.length >= chosen.length) {
+      throw new NoSpaceError(full, runtime.context.config.minFreeDiskBytes);
+    }
+    return chosen;
   }
 }
 

@@ -168,7 +168,6 @@ export class Router {
   async #resolve({ name, id = null, access }: GroupCall<unknown>, deadline: Deadline): Promise<GroupRecord> {
     const { catalogue } = this.#deps;
     if (access === 'write' && id === null) {
-      this.#checkDiskSpace(null);
       return await catalogue.create(name, deadline);
     }
     if (access !== 'stale-read') {
@@ -317,13 +316,13 @@ export class Router {
    * A group learns of full disks only after it has been awake for a while, and many groups get just one write per wake.
    * The host therefore checks its own disk, and what the catalogue has recorded about the others.
    */
-  #checkDiskSpace(group: number | null): void {
+  #checkDiskSpace(group: number): void {
     const { node, catalogue, replicas } = this.#deps;
     const { nodeId, config } = node.context;
     if (!replicas.shared.hasDiskSpace()) {
       throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
     }
-    const full = group === null ? [] : catalogue.hostsBlockingWrites(group);
+    const full = catalogue.hostsBlockingWrites(group);
     if (full.length > 0) {
       throw new NoSpaceError(full, config.minFreeDiskBytes);
     }

@@ -137,7 +137,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
       stateMachine: Object.assign(stateMachine, { recoveryRequest }),
       attach: (node) => {
         const { hooks } = node.raft.runtime.context;
-        // Deleting and moving groups frees up space. The router checks the space before it creates a group.
+        // Deleting and moving groups frees up space. The placement of a new group checks the space.
         hooks.ignoresDiskSpace = true;
         hooks.intercept = (from, request, options) => {
           if (!isHostMethod(request.method)) {

@@ -234,3 +234,19 @@ test('a host logs the stalled logs of many groups once, and then once in ten sec
   await hosts.advance(10_000);
   assert.equal(countOf('stalled'), 2);
 });
+
+test('a full host creates groups on the others, and a client creates none if all are full', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 4 });
+  const { catalogue } = hosts.host(1).parts;
+  const fill = (id: number): Promise<void> => {
+    hosts.machine(id).catalogueDisk.conditions.setLow(true);
+    return hosts.until(() => catalogue.state.hosts.get(id)?.hasSpace === false, 'the catalogue');
+  };
+  await fill(1);
+  assert.equal(await hosts.run(hosts.host(1).group('list', 'a').propose('x')), 1);
+  for (const id of [2, 3, 4]) {
+    await fill(id);
+  }
+  await assert.rejects(hosts.run(hosts.connect([1]).client.group('list', 'b').propose('x')), { code: 'NO_SPACE' });
+  assert.equal(catalogue.state.groups.size, 1);
+});
