@@ -9,6 +9,7 @@ import {
   MembershipError,
   type NodeId,
   NoSpaceError,
+  NotLeaderError,
   PeerRefusedError,
   TimeoutError,
 } from 'zlayer-consensus';
@@ -144,13 +145,13 @@ export class Catalogue {
    * Waits until the local copy can decide whether a replica belongs on this host.
    * @param isStored - False if the replica would be created. The copy may have lost its latest changes in a restart, and
    * list a replica that this host has already erased. It must therefore include the registration.
-   * @throws TimeoutError
+   * @throws NotLeaderError after an election timeout, so that the call goes to another replica
    */
   async whenKnown(generation: LogIndex, isStored: boolean): Promise<void> {
     const timeoutMs = this.#runtime.context.config.electionTimeoutMinMs;
     const isKnown = (): boolean => this.state.index >= generation && (isStored || this.#isRegistered);
     if (!isKnown() && !(await waitUntil(this.#runtime, isKnown, { timeoutMs }))) {
-      throw new TimeoutError(`updating the catalogue on host ${this.#deps.own.id}`, timeoutMs);
+      throw new NotLeaderError(this.#deps.own.id, null, null, 'its copy of the catalogue is not up to date');
     }
   }
 

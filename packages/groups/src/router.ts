@@ -85,7 +85,7 @@ const relayed = is.object<Relayed>({
   request: peerRequest,
 });
 
-/** The caller of what the application on a host calls. */
+/** The identity for calls that the application makes on a host. */
 const HOST_IDENTITY: Identity = { name: 'host', role: 'peer', address: 'unknown' };
 
 /** The attempts of one call so far. */
@@ -158,7 +158,7 @@ export class Router {
     try {
       return await this.#runHere({ access, local }, id, deadline);
     } catch (error) {
-      // This code says that the call had no effect, which its receiver would not conclude from it.
+      // The call had no effect, but the other host would turn a remote `UNREACHABLE` into `INDETERMINATE`.
       const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
       throw isUnreachable ? new NotLeaderError(this.#deps.node.context.nodeId, null, null, error.message) : error;
     }
@@ -190,7 +190,7 @@ export class Router {
 
   /** Prefers the leader that an attempt has named, then this host, then the first host that seems reachable. */
   #choose(call: GroupCall<unknown>, record: GroupRecord, attempts: Attempts | null): ReplicaRecord | undefined {
-    const { node, replicas } = this.#deps;
+    const { node, catalogue, replicas } = this.#deps;
     // No replica of a sealed group takes the call, so it waits for the catalogue.
     if (attempts !== null && attempts.tried.size > 0 && Object(attempts.error).limit === 'deletion') {
       return undefined;
@@ -201,6 +201,7 @@ export class Router {
     return (
       targets.find(({ host }) => host === attempts?.leaderId) ??
       targets.find(({ host }) => host === node.context.nodeId) ??
+      targets.find(({ host }) => replicas.network.seemsReachable(host) && !catalogue.state.hosts.get(host)?.isDown) ??
       targets.find(({ host }) => replicas.network.seemsReachable(host)) ??
       targets[0]
     );
@@ -253,7 +254,7 @@ export class Router {
     attempts.error = error;
   }
 
-  /** The leader that a replica names has no real address, and a replica that has stopped is not the caller's node. */
+  /** Replaces errors that would mislead: a group's leader has no real address, and only a replica has stopped. */
   #finalError({ name }: GroupCall<unknown>, { error, failed }: Attempts): unknown {
     if (!ConsensusError.is(error) || !['NOT_LEADER', 'STOPPED', 'FATAL'].includes(error.code)) {
       return error;
