@@ -1,29 +1,31 @@
-/** A call from one host to another for background work, which does without a host that is down. */
+/** A call from one host to another for background work, which must continue while a host is down. */
 
-import { type NodeId, ProtocolError } from 'zlayer-consensus';
-import { isTransient, withTimeout } from 'zlayer-consensus/internal';
-import { fromRemoteFailure, type Replicas } from 'zlayer-consensus/internal/host';
+import type { NodeId } from 'zlayer-consensus';
+import { isError, withTimeout } from 'zlayer-consensus/internal';
+import { fromRemoteFailure, type Replicas, type Runtime } from 'zlayer-consensus/internal/host';
 import type { PeerRequest } from 'zlayer-consensus/ports';
 
-/**
- * Returns the body of the response, or `null` if the host cannot respond now.
- * @throws ProtocolError if the host rejects the request
- */
+/** Returns the body of the response. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost(
+  { context: { nodeId, logger } }: Runtime,
   { network, shared, closing }: Replicas,
   host: NodeId,
   request: Omit<PeerRequest, 'isUrgent'>,
 ): Promise<Uint8Array | null> {
-  // The host's node reports the hosts that it cannot reach.
-  const response = await withTimeout(shared.timers, { timeoutMs: request.timeoutMs, signal: closing }, (signal) =>
-    network.call(host, { ...request, isUrgent: false }, signal),
-  ).catch(() => null);
-  if (response?.type !== 'failed') {
-    return response?.body ?? null;
+  try {
+    const response = await withTimeout(shared.timers, { timeoutMs: request.timeoutMs, signal: closing }, (signal) =>
+      network.call(host, { ...request, isUrgent: false }, signal),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+    }
+    return response.body;
+  } catch (error) {
+    if (!closing.aborted) {
+      const subject = `the call ${request.method} to host ${host}`;
+      const message = `${subject} failed, and will be repeated: ${isError(error) ? error.message : String(error)}`;
+      shared.logLines.add({ level: 'warn', subject, message, fields: { nodeId } }, logger);
+    }
+    return null;
   }
-  const error = fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
-  if (!isTransient(error)) {
-    throw new ProtocolError(`host ${host} rejected the call ${request.method}: ${error.message}`);
-  }
-  return null;
 }

@@ -106,7 +106,8 @@ export class FileScrub {
   /** Returns `null` if the host cannot respond now. */
   async #ask(group: number, { host, generation }: ReplicaRecord, timeoutMs: number): Promise<FilesDigest | null> {
     const body = is.encodeBody(replicaId, { group, generation });
-    const response = await askHost(this.#deps.replicas, host, { method: REPLICA_DIGEST, body, timeoutMs });
+    const { node, replicas } = this.#deps;
+    const response = await askHost(node.raft.runtime, replicas, host, { method: REPLICA_DIGEST, body, timeoutMs });
     return response && is.decodeBody(filesDigest, response);
   }
 }

@@ -251,7 +251,7 @@ export class Repair {
   async #ask(host: NodeId, ids: readonly ReplicaId[]): Promise<readonly (Position | null)[] | null> {
     const { node, replicas } = this.#deps;
     const { rpcTimeoutMs: timeoutMs } = node.context.config;
-    const response = await askHost(replicas, host, {
+    const response = await askHost(node, replicas, host, {
       method: REPLICA_POSITIONS,
       body: is.encodeBody(replicaIds, ids),
       timeoutMs,
