@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { GroupName, GroupsStatus, HostStatus, NotableGroups } from 'zlayer-groups';
 import { formatBytes, formatCount, plural } from './format.ts';
 import type { Level, Summary } from './summary.ts';
+import { TableHead } from './table-head.tsx';
 import { readGroups } from './updates.ts';
 
 /** Each request makes the host ask all others. */
@@ -23,15 +24,17 @@ const REASONS = {
   behind: 'waiting for repair',
 };
 
-/** Polls the status. It is `null` before the first response and after a failure, so that none is shown when old. */
-function useGroupsStatus(token: string | null): GroupsStatus | null {
-  const [status, setStatus] = useState<GroupsStatus | null>(null);
+/** Polls the status. Without a current one, it returns a sentence that says why. */
+function useGroupsStatus(token: string | null): GroupsStatus | string {
+  const [status, setStatus] = useState<GroupsStatus | string>('Waiting for this host to report.');
   useEffect(() => {
     const leaving = new AbortController();
     const poll = async (): Promise<void> => {
       while (!leaving.signal.aborted) {
         const signal = AbortSignal.any([leaving.signal, AbortSignal.timeout(TIMEOUT_MS)]);
-        setStatus(await readGroups(token, signal).catch(() => null));
+        const explain = ({ message }: Error): string =>
+          `Cannot read the status of the groups: ${signal.aborted ? 'this host did not respond in time' : message}`;
+        setStatus(await readGroups(token, signal).catch(explain));
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       }
     };
@@ -42,8 +45,9 @@ function useGroupsStatus(token: string | null): GroupsStatus | null {
 }
 
 export function Groups({ token }: { readonly token: string | null }) {
-  const status = useGroupsStatus(token);
-  const { level, title, advice } = summarizeGroups(status);
+  const polled = useGroupsStatus(token);
+  const status = typeof polled === 'string' ? null : polled;
+  const { level, title, advice } = summarizeGroups(polled);
   return (
     <>
       <section class={`summary ${level}`}>
@@ -63,9 +67,9 @@ export function Groups({ token }: { readonly token: string | null }) {
   );
 }
 
-function summarizeGroups(status: GroupsStatus | null): Summary {
-  if (status === null) {
-    return { level: 'unknown', title: 'Groups: unknown', advice: 'Waiting for this host to report.' };
+function summarizeGroups(status: GroupsStatus | string): Summary {
+  if (typeof status === 'string') {
+    return { level: 'unknown', title: 'Groups: unknown', advice: status };
   }
   const { health, hosts, unavailableCount, underReplicatedCount, hasCatalogueLeader } = status;
   const down = hosts.filter(({ isReachable }) => !isReachable).map(({ id }) => id);
@@ -108,15 +112,7 @@ function Hosts({ hosts }: Pick<GroupsStatus, 'hosts'>) {
       <h2 id="hosts">Hosts</h2>
       <div class="scroll">
         <table class="members">
-          <thead>
-            <tr>
-              {COLUMNS.map((name) => (
-                <th key={name} scope="col">
-                  {name}
-                </th>
-              ))}
-            </tr>
-          </thead>
+          <TableHead columns={COLUMNS} />
           {hosts.map((host) => (
             <Host key={host.id} host={host} maxCount={maxCount} />
           ))}

@@ -4,6 +4,7 @@ import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
 import { type Action, actionsOf, Confirmation, snapshotAction } from './actions.tsx';
 import { formatBytes, formatCount, formatDuration, plural } from './format.ts';
 import { stateOf } from './summary.ts';
+import { TableHead } from './table-head.tsx';
 import { act } from './updates.ts';
 
 interface MembersProps {
@@ -48,18 +49,14 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
       </p>
       <div class="scroll">
         <table class="members">
-          <thead>
-            <tr>
-              {COLUMNS.map((name) => (
-                <th key={name} scope="col">
-                  {name}
-                </th>
-              ))}
-              <th scope="col">
-                <span class="hidden">Actions</span>
-              </th>
-            </tr>
-          </thead>
+          <TableHead
+            columns={[
+              ...COLUMNS,
+              <span key="actions" class="hidden">
+                Actions
+              </span>,
+            ]}
+          />
           {status.members.map((member) => (
             <Member key={member.id} member={member} status={status} isCurrent={isCurrent} onAsk={onAsk} />
           ))}

@@ -2,6 +2,7 @@
 import type { AppStatus } from 'zlayer-consensus/operations';
 import { formatCount, formatDuration } from './format.ts';
 import { overdueMs } from './summary.ts';
+import { TableHead } from './table-head.tsx';
 
 interface TimersAndEffectsProps {
   readonly app: AppStatus;
@@ -45,14 +46,7 @@ function Effects({ effects }: Pick<AppStatus, 'effects'>) {
         <p class="quiet">The application defines none.</p>
       ) : (
         <table class="effects">
-          <thead>
-            <tr>
-              <th scope="col">Name</th>
-              <th scope="col">Pending</th>
-              <th scope="col">Failing</th>
-              <th scope="col">Dead</th>
-            </tr>
-          </thead>
+          <TableHead columns={['Name', 'Pending', 'Failing', 'Dead']} />
           {effects.map((effect) => (
             <tbody key={effect.name}>
               <tr>

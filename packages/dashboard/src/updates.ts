@@ -34,7 +34,9 @@ export async function* readUpdates(token: string | null, signal: AbortSignal): A
 export async function readGroups(token: string | null, signal: AbortSignal): Promise<GroupsStatus> {
   const response = await fetch(`${BASE}groups`, { headers: headersOf(token), signal });
   if (!response.ok) {
-    throw new Error(`status ${response.status}`);
+    // The response of a proxy may not be JSON.
+    const body = await response.json().catch(() => null);
+    throw new Error(body?.error?.message ?? `status ${response.status}`);
   }
   return await response.json();
 }

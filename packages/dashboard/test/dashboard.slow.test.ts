@@ -168,6 +168,7 @@ describe('the dashboard', () => {
     await page.getByRole('region', { name: 'Unhealthy groups' }).getByText('host 3: unreachable').waitFor();
     await hosts[0]?.shutdown();
     await page.getByRole('heading', { name: 'Groups: unknown' }).waitFor();
+    await page.getByText(/^Cannot read the status of the groups: ./).waitFor();
   });
 
   test('guides an operator through a failover, on a follower', async (t) => {
