@@ -29,6 +29,8 @@ export interface HostRecord extends HostInfo {
   readonly isDown: boolean;
   /** False while it reports less than `minFreeDiskBytes` to the catalogue's leader. */
   readonly hasSpace: boolean;
+  /** An index that its shared log has durably reached. A log that ends before it is an older copy. */
+  readonly logEnd: LogIndex;
 }
 
 export interface ReplicaRecord {
@@ -84,7 +86,7 @@ export interface RestoreRecord {
 }
 
 export interface CatalogueState {
-  /** The index of the last request. */
+  /** The index of the last request other than `log-end`. */
   index: LogIndex;
   /** The index of the last request that removed a replica. */
   removalIndex: LogIndex;
@@ -132,6 +134,7 @@ export type CatalogueRequest =
   | { readonly type: 'drain'; readonly host: NodeId; readonly isDraining: boolean; readonly hostsIndex: LogIndex }
   | { readonly type: 'contact'; readonly host: NodeId; readonly isDown: boolean }
   | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean }
+  | { readonly type: 'log-end'; readonly host: NodeId; readonly storeId: string; readonly logEnd: LogIndex }
   /** Removes the record of a host that has no replicas. */
   | { readonly type: 'forget'; readonly host: NodeId }
   | (ReplicaRecord & { readonly type: 'corrupt'; readonly id: number })
@@ -176,7 +179,8 @@ export function applyToCatalogue(
   { logId, timeMs }: ApplyContext,
 ): CatalogueResponse {
   const previousIndex = state.index;
-  state.index = logId.index;
+  // A new index makes the mover examine all groups, which the periodic `log-end` must not cause.
+  state.index = request.type === 'log-end' ? previousIndex : logId.index;
   switch (request.type) {
     case 'register':
       state.clusterId ??= request.clusterId;
@@ -204,6 +208,8 @@ export function applyToCatalogue(
       return updateHost(state, request.host, { isDown: request.isDown });
     case 'space':
       return updateHost(state, request.host, { hasSpace: request.hasSpace });
+    case 'log-end':
+      return recordLogEnd(state, request);
     case 'forget':
       return forget(state, request.host);
     case 'corrupt':
@@ -252,7 +258,14 @@ function register(state: CatalogueState, host: HostInfo, replaces: LogIndex | nu
   if ((known?.since ?? null) !== replaces || known?.instanceId === host.instanceId) {
     return 'outdated';
   }
-  state.hosts.set(host.id, { ...host, since: state.index, isDraining: false, isDown: false, hasSpace: true });
+  state.hosts.set(host.id, {
+    ...host,
+    since: state.index,
+    isDraining: false,
+    isDown: false,
+    hasSpace: true,
+    logEnd: 0,
+  });
   state.hostsIndex = state.index;
   return 'done';
 }
@@ -264,6 +277,15 @@ function updateHost(state: CatalogueState, id: NodeId, changes: Partial<HostReco
   }
   state.hosts.set(id, { ...known, ...changes });
   state.hostsIndex = state.index;
+  return 'done';
+}
+
+function recordLogEnd({ hosts }: CatalogueState, { host, storeId, logEnd }: RequestOf<'log-end'>): CatalogueResponse {
+  const known = hosts.get(host);
+  if (known?.storeId !== storeId) {
+    return 'outdated';
+  }
+  hosts.set(host, { ...known, logEnd });
   return 'done';
 }
 

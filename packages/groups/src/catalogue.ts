@@ -14,7 +14,7 @@ import {
   TimeoutError,
 } from 'zlayer-consensus';
 import { Deadline, fixedPause, isTransient, retry, sleep } from 'zlayer-consensus/internal';
-import { type Runtime, waitUntil } from 'zlayer-consensus/internal/host';
+import { gracePeriodMs, type Runtime, waitUntil } from 'zlayer-consensus/internal/host';
 import {
   type CatalogueRequest,
   type CatalogueResponse,
@@ -42,11 +42,13 @@ const DEFAULT_REPLICATION_FACTOR = 3;
 export class Catalogue {
   readonly #deps: CatalogueDeps;
   readonly #runtime: Runtime;
+  readonly #startedMs: number;
   #isRegistered = false;
 
   constructor(deps: CatalogueDeps) {
     this.#deps = deps;
     this.#runtime = deps.node.raft.runtime;
+    this.#startedMs = this.#runtime.context.clock.nowMs();
   }
 
   /** The local copy, which may be stale. Do not keep it across an `await`. */
@@ -142,14 +144,15 @@ export class Catalogue {
   }
 
   /**
-   * Waits until the local copy can decide whether a replica belongs on this host.
-   * @param isStored - False if the replica would be created. The copy may have lost its latest changes in a restart, and
-   * list a replica that this host has already erased. It must therefore include the registration.
+   * Waits until the local copy can decide whether a replica may start. That needs the registration: before it, the copy
+   * may list a replica that this host has erased, and may not reveal that the shared log is an older copy.
+   * @param isStored - True if the replica exists. It then also starts if the catalogue has no leader.
    * @throws NotLeaderError after an election timeout, so that the call goes to another replica
    */
   async whenKnown(generation: LogIndex, isStored: boolean): Promise<void> {
     const timeoutMs = this.#runtime.context.config.electionTimeoutMinMs;
-    const isKnown = (): boolean => this.state.index >= generation && (isStored || this.#isRegistered);
+    const isKnown = (): boolean =>
+      this.state.index >= generation && (this.#isRegistered || (isStored && this.#isLeaderless));
     if (!isKnown() && !(await waitUntil(this.#runtime, isKnown, { timeoutMs }))) {
       throw new NotLeaderError(this.#deps.own.id, null, null, 'its copy of the catalogue is not up to date');
     }
@@ -220,15 +223,17 @@ export class Catalogue {
     }
   }
 
-  /** Records this host with its store, zone and kinds. Retries until that succeeds or the node stops. */
-  async register(): Promise<void> {
+  /**
+   * Records this host with its store, zone and kinds. Retries until that succeeds or the node stops.
+   * @param check - Runs once the local copy is up to date, before `isRegistered` becomes true.
+   */
+  async register(check: () => Promise<void>): Promise<void> {
     const { own } = this.#deps;
-    while (!this.#isRegistered) {
+    for (let isDone = false; !isDone; ) {
       this.checkStore();
       const replaces = this.state.hosts.get(own.id)?.since ?? null;
       try {
-        this.#isRegistered =
-          (await this.write({ type: 'register', host: own, replaces, clusterId: this.#clusterId })) === 'done';
+        isDone = (await this.write({ type: 'register', host: own, replaces, clusterId: this.#clusterId })) === 'done';
       } catch (error) {
         // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
         if (error instanceof PeerRefusedError && error.reason === 'node') {
@@ -240,6 +245,8 @@ export class Catalogue {
         }
       }
     }
+    await check();
+    this.#isRegistered = true;
     this.#runtime.context.waiters.onChange();
   }
 
@@ -310,6 +317,14 @@ export class Catalogue {
         replicaCount: replicaCounts.get(id) ?? 0,
         seemsReachable: !isDown && this.#deps.seemsReachable(id),
       }));
+  }
+
+  /** True if this host has had the time to find a leader of the catalogue, and hears from none. */
+  get #isLeaderless(): boolean {
+    const { clock, config } = this.#runtime.context;
+    const { role, leaderId, electionResetMs } = this.#runtime.status;
+    const contactMs = leaderId === null ? this.#startedMs : electionResetMs;
+    return role !== 'leader' && clock.nowMs() - contactMs >= gracePeriodMs(config);
   }
 
   get #clusterId(): string | null {

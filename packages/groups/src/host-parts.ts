@@ -12,6 +12,7 @@ import { Deletion, SEAL, seal } from './deletion.ts';
 import { FileScrub } from './file-scrub.ts';
 import type { Kinds } from './kinds.ts';
 import { directoryOf, type LocalReplicaDeps, replicaContext } from './local-replica.ts';
+import { LogLoss } from './log-loss.ts';
 import { MOVE, moveReplicas, WAKE, wake } from './maintenance.ts';
 import { Monitor } from './monitor.ts';
 import { Mover } from './mover.ts';
@@ -61,6 +62,7 @@ export interface HostParts extends HostDeps {
   readonly restores: Restores;
   readonly monitor: Monitor;
   readonly repair: Repair;
+  readonly logLoss: LogLoss;
   readonly scrub: Scrub;
   readonly fileScrub: FileScrub;
   /** @throws TypeError for an unknown kind, and the errors of `checkKey` */
@@ -104,25 +106,15 @@ export function createHostParts(deps: HostDeps): HostParts {
   const deletion = new Deletion({ node: runtime, log, catalogue, replicas, router });
   const restores = new Restores({ node: runtime, log, catalogue, replicas, router, deletion });
   const repair: Repair = new Repair({ node: runtime, log, catalogue, replicas, router });
+  const logLoss = new LogLoss({ node: runtime, log, catalogue, replicas, repair });
   const fileScrub = new FileScrub({ ...deps, catalogue, replicas, router, kinds });
   const scrub = new Scrub({ node: runtime, log, catalogue, files: fileScrub, intervalMs: scrubIntervalMs });
   const monitor = new Monitor({ ...deps, node: runtime, catalogue, replicas, repair });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
-  const background = { deletion, mover, repair, scrub, fileScrub };
-  return {
-    ...deps,
-    ...background,
-    catalogue,
-    replicas,
-    router,
-    monitor,
-    snapshotSource,
-    restores,
-    checkName,
-    checkClientName,
-  };
+  const background = { deletion, mover, repair, logLoss, scrub, fileScrub, snapshotSource, restores };
+  return { ...deps, ...background, catalogue, replicas, router, monitor, checkName, checkClientName };
 }
 
 function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: GroupName): void {

@@ -46,7 +46,7 @@ export class Host<Of extends Kinds = Kinds> {
 
   /** @internal */
   constructor(parts: HostParts) {
-    const { node, log, catalogue, deletion, mover, repair, scrub, replicas, snapshotSource, restores } = parts;
+    const { node, log, catalogue, deletion, mover, repair, logLoss, scrub, replicas, snapshotSource, restores } = parts;
     this.parts = parts;
     this.#runtime = node.raft.runtime;
     const { clock, timers, config, fail } = this.#runtime.context;
@@ -55,6 +55,7 @@ export class Host<Of extends Kinds = Kinds> {
       { action: 'finish the deletion of a group', run: () => deletion.finishAbandoned() },
       { action: 'erase a replica', run: () => deletion.eraseRemoved() },
       { action: 'register this host', run: () => catalogue.registerIfForgotten() },
+      { action: 'record the end of the shared log', run: () => logLoss.recordEnd() },
       { action: 'record the state of a host', run: () => mover.updateHosts() },
       { action: 'plan the moves of replicas', run: () => mover.run() },
       { action: 'close the snapshot of a backup', run: () => snapshotSource.closeIdle() },

@@ -104,6 +104,11 @@ export class Repair {
     }
   }
 
+  /** Makes the next run compare all replicas, as after a start. */
+  restart(): void {
+    this.#absentSuspects = null;
+  }
+
   /** Compares the replicas that are due, and repairs those that need it. */
   async run(): Promise<void> {
     const { node, catalogue } = this.#deps;

@@ -183,6 +183,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         stateDirectory: this.#stateDirectory,
       });
       parts.catalogue.checkStore();
+      await parts.logLoss.check();
       this.#service = new HostService(parts);
       return new Host<Of>(parts);
     } catch (error) {
@@ -194,8 +195,8 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
 
   /** Registers the host. Waits for that only if the catalogue does not list it yet, since it needs a quorum. */
   async register({ parts }: Host<Of>): Promise<void> {
-    const { catalogue, node } = parts;
-    const registering = catalogue.register();
+    const { catalogue, logLoss, node } = parts;
+    const registering = catalogue.register(() => logLoss.check());
     // `STOPPED` means that the node is shutting down, which is not a failure.
     registering.catch((error: unknown) => error instanceof StoppedError || node.raft.runtime.fail(error));
     if (!catalogue.hasOwnRecord) {

@@ -92,8 +92,8 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/groups/src/catalogue.ts',
-        search: '(isStored || this.#isRegistered)',
-        replace: '(isStored || this.hasOwnRecord)',
+        search: '(this.#isRegistered || (isStored',
+        replace: '(this.hasOwnRecord || (isStored',
       },
     ],
     options: {

@@ -20,6 +20,7 @@ export { decodePeerRequest, encodePeerRequest } from '../codec/peer-bytes.ts';
 export { fromRemoteFailure } from '../codec/remote-error.ts';
 export type { Schema } from '../codec/schema.ts';
 export { encodeForSession, unwrapRequests } from '../codec/session-bytes.ts';
+export { gracePeriodMs } from '../config.ts';
 export type { MembershipChange } from '../core/membership/membership.ts';
 export type { StateCopy } from '../engine/node-hooks.ts';
 export type { Runtime } from '../engine/runtime.ts';

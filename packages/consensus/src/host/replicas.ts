@@ -248,10 +248,10 @@ export class Replicas {
   }
 
   /** Stops the group's replica, and calls `run` before it can start again. */
-  whileStopped(group: GroupId, run: () => void): Promise<void> {
+  whileStopped(group: GroupId, run?: () => void): Promise<void> {
     return this.#exclusive(group, async () => {
       await this.#awake.get(group)?.runtime.shutdown();
-      run();
+      run?.();
     });
   }
 

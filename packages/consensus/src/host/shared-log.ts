@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { CorruptionError, StorageError } from '../base/errors.ts';
 import { recordOf } from '../codec/record.ts';
 import type { Entry } from '../core/entry.ts';
-import { INITIAL_HARD_STATE } from '../core/hard-state.ts';
-import { isCounter, type LogId, NO_LOG_ID, type Term } from '../core/ids.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../core/hard-state.ts';
+import { isCounter, type LogId, type LogIndex, NO_LOG_ID, type Term } from '../core/ids.ts';
 import type { FileSystem } from '../ports/file-system.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../ports/log-store.ts';
 import type { NodeStorage } from '../ports/node-storage.ts';
@@ -70,6 +70,8 @@ export class SharedLog {
   readonly instanceId: string;
   /** Non-fatal problems that the stores found when they were opened, to report to the operator. */
   readonly warnings: readonly string[];
+  /** The end of the journal as it was found on disk. See `durableIndex`. */
+  readonly openedIndex: LogIndex;
   readonly #options: SharedLogStores & SharedLogOptions;
   readonly #parts: RecoveredSharedLog;
   readonly #compactor: Compactor;
@@ -84,6 +86,7 @@ export class SharedLog {
     const { clock, timers, checkpointBytes = CHECKPOINT_BYTES } = options;
     this.instanceId = parts.instanceId;
     this.warnings = parts.warnings;
+    this.openedIndex = parts.openedIndex;
     this.#options = options;
     this.#parts = parts;
     this.#compactor = new Compactor({ ...parts, clock, timers, checkpointBytes });
@@ -109,7 +112,7 @@ export class SharedLog {
     }
   }
 
-  /** True from a start that found that acknowledged writes may be lost, until `clearLossMark`. */
+  /** True once acknowledged writes may have been lost, until `clearLossMark`. */
   get mayHaveLostWrites(): boolean {
     return !this.#parts.loss.last.isCleared;
   }
@@ -168,6 +171,25 @@ export class SharedLog {
    */
   isSuspect(group: GroupId): boolean {
     return this.#parts.loss.isSuspect(group, this.#parts.table.get(group)?.head);
+  }
+
+  /** Resolves with the end of the journal, once that is durable. It grows with every write. */
+  async durableIndex(): Promise<LogIndex> {
+    const { journal } = this.#writable('durableIndex');
+    const { index } = journal.mark();
+    await journal.sync();
+    return index;
+  }
+
+  /**
+   * Makes every group suspect, because the log is an older copy. An open group is marked when it is opened again.
+   * @param bound At least every term and promise that a group may have lost.
+   */
+  async markRolledBack(bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
+    const { loss, journal } = this.#writable('markRolledBack');
+    loss.cover(bound);
+    loss.record(true);
+    await journal.acknowledge();
   }
 
   /**

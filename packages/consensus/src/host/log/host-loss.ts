@@ -41,18 +41,25 @@ export class HostLoss {
 
   /** Moves a loss mark from the store's hard state into a record, so that the next loss can be told from this one. */
   async recover(): Promise<void> {
-    const { term, promiseMs, lostUpTo } = this.#bound;
+    const { lostUpTo } = this.#bound;
     if (lostUpTo !== null) {
-      const { number, isConfirmed, isCleared } = this.#last;
-      const isAnyConfirmed = lostUpTo.isConfirmed || (isConfirmed && !isCleared);
-      this.#last = { number: number + 1, term, promiseMs, isConfirmed: isAnyConfirmed, isCleared: false };
-      this.restate();
+      this.record(lostUpTo.isConfirmed);
       await this.#journal.sync();
       this.#setBound({ ...this.#bound, lostUpTo: null });
     }
     // A store sets no loss mark in term 0.
     this.cover({ term: 1, promiseMs: 0 });
     await this.#journal.sync();
+  }
+
+  /** Adds a loss within the current bound to the journal, which makes every group suspect. */
+  record(isConfirmed: boolean): void {
+    const { term, promiseMs } = this.#bound;
+    const last = this.#last;
+    const isAnyConfirmed = isConfirmed || (last.isConfirmed && !last.isCleared);
+    this.#last = { number: last.number + 1, term, promiseMs, isConfirmed: isAnyConfirmed, isCleared: false };
+    this.#confirmedAbsent.clear();
+    this.restate();
   }
 
   /** Raises the bound if necessary. Must be called in the tick in which a group's hard state is added to the journal. */

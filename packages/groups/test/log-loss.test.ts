@@ -1,0 +1,83 @@
+/** Hosts whose shared log has lost acknowledged writes. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type ListHosts, leaderOf, startWithGroups } from './support/placement.ts';
+
+/** Longer than the interval at which a host records the end of its shared log. */
+const RECORDED_MS = 17_000;
+
+const ROLLBACK = /older copy/;
+
+function groupOn(hosts: ListHosts, id: number, key = '0') {
+  return hosts.host(id).group('list', key);
+}
+
+/** Returns a function that crashes the host, and puts the copy back. */
+function copyDisks(hosts: ListHosts, id: number, disks: readonly ('groupsDisk' | 'catalogueDisk')[]): () => void {
+  const copies = disks.map((disk) => hosts.machine(id)[disk].snapshot());
+  return () => {
+    hosts.crash(id);
+    for (const putBack of copies) {
+      putBack();
+    }
+  };
+}
+
+for (const [part, disks] of [
+  ['shared log', ['groupsDisk']],
+  ['whole directory', ['groupsDisk', 'catalogueDisk']],
+] as const) {
+  test(`a host with an older copy of its ${part} elects no leader that lacks acknowledged writes`, async () => {
+    const hosts = await startWithGroups(0, { hostCount: 5 });
+    const { catalogue } = leaderOf(hosts).parts;
+    const ids = hosts.ids.filter((id) => id !== leaderOf(hosts).id).slice(0, 3);
+    const [intact = 0, behind = 0, reverted = 0] = ids;
+    const keys = ['old', 'new'];
+    for (const key of keys) {
+      await hosts.run(catalogue.write({ type: 'create', kind: 'list', key, hosts: ids, maxGroups: 2 }));
+    }
+    await hosts.run(groupOn(hosts, intact, 'old').propose('x'));
+    await hosts.advance(3000);
+    const revert = copyDisks(hosts, reverted, disks);
+    // This raises the terms above the bound that the copy has.
+    hosts.crash(behind);
+    assert.ok(hosts.machine(behind).groupsDisk.corruptTail('flip', '/groups/journal'));
+    await hosts.restart(behind);
+    await hosts.run(Promise.all(keys.map((key) => groupOn(hosts, behind, key).propose('y'))));
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+    hosts.crash(behind);
+    await hosts.run(Promise.all(keys.map((key) => groupOn(hosts, intact, key).propose('z'))));
+    await hosts.advance(RECORDED_MS);
+    hosts.crash(intact);
+    await hosts.restart(behind);
+    revert();
+    // The host reaches the other replica before it reaches the catalogue's leader.
+    const heal = hosts.isolate(behind, reverted);
+    await hosts.restart(reverted);
+    const read = () => keys.map((key) => groupOn(hosts, behind, key).query(null));
+    const reading = Promise.any(read());
+    await hosts.advance(4000);
+    heal();
+    await assert.rejects(hosts.run(reading));
+    assert.match(hosts.logLines.join('\n'), ROLLBACK);
+    await hosts.restart(intact);
+    assert.deepEqual((await hosts.run(Promise.all(read()))).map(String), ['x,y,z', 'y,z']);
+    await hosts.until(() => hosts.awakeCount === 0 && !hosts.host(reverted).parts.log.mayHaveLostWrites, 'the repair');
+    hosts.crash(intact);
+    assert.deepEqual((await hosts.run(Promise.all(read()))).map(String), ['x,y,z', 'y,z']);
+  });
+}
+
+test('a host that restarts without a quorum of the catalogue serves its replicas, and reports no rollback', async () => {
+  const hosts = await startWithGroups(1);
+  await hosts.advance(RECORDED_MS);
+  for (const id of hosts.ids) {
+    hosts.crash(id);
+  }
+  await hosts.restart(1);
+  assert.deepEqual(await hosts.run(groupOn(hosts, 1).query(null, { consistency: 'stale' })), ['0']);
+  await hosts.restart(2);
+  assert.equal(await hosts.run(groupOn(hosts, 2).propose('x')), 2);
+  assert.doesNotMatch(hosts.logLines.join('\n'), ROLLBACK);
+});
