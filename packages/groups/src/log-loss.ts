@@ -1,11 +1,14 @@
 /**
  * Detects that the shared log is an older copy, as after a virtual machine was reverted. A single node learns that from
  * its leader, but a hibernating group has none. Each host therefore records the end of its log in the catalogue.
+ * Also lets an operator accept a loss that cannot be repaired.
  */
 
-import type { LogIndex } from 'zlayer-consensus';
-import type { Replicas, Runtime, SharedLog } from 'zlayer-consensus/internal/host';
+import { type CallOptions, type LogIndex, TimeoutError } from 'zlayer-consensus';
+import { Deadline } from 'zlayer-consensus/internal';
+import type { ReplicaId, Replicas, Runtime, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
+import { CONCURRENT_GROUPS } from './mover.ts';
 import type { Repair } from './repair.ts';
 
 export interface LogLossDeps {
@@ -28,6 +31,7 @@ export class LogLoss {
   constructor(deps: LogLossDeps) {
     this.#deps = deps;
     this.#knownEnd = deps.log.openedIndex;
+    deps.node.context.hooks.acceptLossOfReplicas = (options) => this.#acceptAll(options);
   }
 
   /** Makes all replicas suspect if the local copy of the catalogue shows that the log has lost writes. */
@@ -63,6 +67,40 @@ export class LogLoss {
       this.#knownEnd = Math.max(this.#knownEnd, logEnd);
       await catalogue.write({ type: 'log-end', host: nodeId, storeId: log.instanceId, logEnd });
       this.#recordDueMs = clock.nowMs() + RECORD_TIMEOUTS * config.electionTimeoutMinMs;
+    }
+  }
+
+  /** Calls `acceptLogLoss` on each replica that may have lost writes. If some fail, it throws after trying the rest. */
+  async #acceptAll({ signal, timeoutMs }: CallOptions): Promise<boolean> {
+    const { node, log, catalogue } = this.#deps;
+    const deadline = new Deadline(node.context.clock, { signal, timeoutMs }, node.context.config.proposeTimeoutMs);
+    const ids = [...catalogue.state.groups.values()].flatMap((record) => {
+      const own = catalogue.ownReplica(record);
+      const isMarked = log.isSuspect(record.id) || log.summary(record.id)?.hasLossMark === true;
+      return own !== undefined && isMarked ? { group: record.id, generation: own.generation } : [];
+    });
+    const errors: unknown[] = [];
+    for (let start = 0; start < ids.length; start += CONCURRENT_GROUPS) {
+      signal?.throwIfAborted();
+      if (deadline.remainingMs < 1) {
+        throw new TimeoutError('accepting the loss', deadline.timeoutMs, `${ids.length - start} replicas are left`);
+      }
+      const batch = ids.slice(start, start + CONCURRENT_GROUPS);
+      await Promise.all(batch.map((id) => this.#accept(id, deadline).catch((error: unknown) => errors.push(error))));
+    }
+    if (errors.length > 0) {
+      throw errors[0];
+    }
+    return ids.length > 0;
+  }
+
+  async #accept(id: ReplicaId, deadline: Deadline): Promise<void> {
+    const { replicas } = this.#deps;
+    const { node, runtime } = await replicas.wake(id);
+    if (runtime.status.lostUpTo !== null) {
+      await node.acceptLogLoss(deadline.rest);
+      // Otherwise a host with many replicas would reach `maxAwakeGroups`.
+      await replicas.whileStopped(id.group);
     }
   }
 

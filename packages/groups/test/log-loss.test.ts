@@ -81,3 +81,18 @@ test('a host that restarts without a quorum of the catalogue serves its replicas
   assert.equal(await hosts.run(groupOn(hosts, 2).propose('x')), 2);
   assert.doesNotMatch(hosts.logLines.join('\n'), ROLLBACK);
 });
+
+test('groups that wait for a lost host elect a leader once the loss of writes is accepted', async () => {
+  const hosts = await startWithGroups(2);
+  await hosts.advance(3000);
+  hosts.crash(2);
+  hosts.crash(3, false);
+  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  await hosts.restart(3);
+  await assert.rejects(hosts.run(groupOn(hosts, 1).propose('x')), { retry: 'safe' });
+  await hosts.run(hosts.host(3).node.acceptLogLoss());
+  for (const key of ['0', '1']) {
+    assert.equal(await hosts.run(groupOn(hosts, 1, key).propose('x')), 2);
+  }
+  await assert.rejects(hosts.run(hosts.host(3).node.acceptLogLoss()), /has lost no entries/);
+});

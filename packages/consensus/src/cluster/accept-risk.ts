@@ -10,8 +10,11 @@ import { Wait } from '../node/wait.ts';
 export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Promise<void> {
   runtime.assertRunning();
   const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
-  const { clock, config } = runtime.context;
+  const { clock, config, hooks } = runtime.context;
   if (lostUpTo === null) {
+    if (await hooks.acceptLossOfReplicas?.(options)) {
+      return;
+    }
     throw new ProtocolError(`node ${nodeId} has lost no entries: use a node that reports LOG_INCOMPLETE`);
   }
   if (leaderId !== null && clock.nowMs() - electionResetMs <= config.electionTimeoutMaxMs) {

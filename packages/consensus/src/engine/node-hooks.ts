@@ -1,6 +1,7 @@
 /** The points at which `startNode`, a host and an application of `zlayer-consensus/app` extend a node. All are optional. */
 
 import type { ResultSamples } from '../apply/result-samples.ts';
+import type { CallOptions } from '../base/deadline.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Caller } from '../ports/access.ts';
 import type { InboundRequestOptions, PeerRequest } from '../ports/network.ts';
@@ -28,6 +29,8 @@ export interface NodeHooks {
   appStatus?: () => AppStatus;
   /** Set on the node of a host. `status` resolves with what the caller may see of the groups, as plain data. @internal */
   groups?: { readonly metrics: () => GroupMetrics; readonly status: (caller: Caller) => Promise<object> };
+  /** Set on the node of a host. Resolves with false if none of its replicas may have lost entries. @internal */
+  acceptLossOfReplicas?: (options: CallOptions) => Promise<boolean>;
   /** This node's sampled results, which it reports to the leader. */
   results?: Pick<ResultSamples, 'latest' | 'compare'>;
   /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
