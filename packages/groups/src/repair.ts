@@ -166,7 +166,7 @@ export class Repair {
     return own !== undefined && log.isSuspect(group) && log.summary(group)?.instanceId !== String(own.generation);
   }
 
-  /** A suspect replica with a record stays suspect by itself. One without would come back empty and unmarked. */
+  /** The host's mark must stay while a suspect replica has no record, or that would start empty and without a mark. */
   async #clearLossMark(): Promise<void> {
     const { log } = this.#deps;
     if (log.mayHaveLostWrites && this.#absentSuspects?.some((group) => this.#isAbsentSuspect(group)) === false) {
@@ -226,7 +226,7 @@ export class Repair {
     this.#unrepaired.delete(group);
   }
 
-  /** Waking would not update any other replica. The mover replaces it, or its host compares it at its next start. */
+  /** False if a wake cannot update the replica. The mover then replaces it, or its host compares it at its next start. */
   #canRun({ kind }: GroupRecord, replica: ReplicaRecord): boolean {
     const { catalogue } = this.#deps;
     const hasKind = catalogue.state.hosts.get(replica.host)?.kinds.includes(kind) === true;
@@ -332,10 +332,11 @@ export class Repair {
     }
     const isEqual = others.every(({ last }) => compareLogIds(last, local.last) === 0);
     const isSuspect = log.isSuspect(group);
-    const hasLossMark = log.summary(group)?.hasLossMark === true;
+    // Only a wake clears a loss mark, or shows that a replica that has failed works again.
+    const needsWake = log.summary(group)?.hasLossMark === true || this.#deps.replicas.failures.has(group);
     const isComplete = others.length === peers.length;
     const mayElect = isComplete || (!isSuspect && 2 * (others.length + 1) > replicas.length);
-    if ((isEqual && !isSuspect && !hasLossMark) || !mayElect) {
+    if ((isEqual && !isSuspect && !needsWake) || !mayElect) {
       return 'nothing';
     }
     if (others.some(({ isActive }) => isActive)) {
@@ -344,7 +345,7 @@ export class Repair {
     // These are the conditions of `SharedLog.confirm`. A single replica has no witness.
     const areAllWitnesses = others.length > 0 && others.length === replicas.length - 1;
     const isConfirmed = isEqual && areAllWitnesses && others.every(({ term }) => term === local.term);
-    return isConfirmed && !hasLossMark ? 'confirm' : 'wake';
+    return isConfirmed && !needsWake ? 'confirm' : 'wake';
   }
 
   async #wake(record: GroupRecord): Promise<void> {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import { CorruptionError, type NodeId } from 'zlayer-consensus';
 import type { GroupRecord } from '../src/catalogue-state.ts';
 import { list } from './support/kinds.ts';
@@ -205,4 +205,14 @@ test('a host logs why it cannot compare its replicas with those of another', asy
   await write(hosts, '0', 'x');
   const isLogged = (): boolean => /replica-positions to host 3 failed.*a bug/.test(hosts.logLines.join('\n'));
   await hosts.until(isLogged, 'the warning');
+});
+
+test('a replica that has failed to start once is started again without a call', async () => {
+  const hosts = await startWithGroups(1);
+  await whenCompared(hosts);
+  const { failures } = hosts.host(3).parts.replicas;
+  mock.method(list, 'instantiate', () => assert.fail('too many open files'), { times: 1 });
+  await hosts.run(hosts.host(3).group('list', '0').query(null, { consistency: 'stale' }));
+  assert.equal(failures.size, 1);
+  await hosts.until(() => failures.size === 0, 'the next start');
 });
