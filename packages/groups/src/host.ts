@@ -180,7 +180,7 @@ export class Host<Of extends Kinds = Kinds> {
   }
 
   /**
-   * Moves all replicas off a host, which takes no new ones from then on. Call it on any host. The wish is stored in the
+   * Moves all replicas off a host, which takes no new ones from then on. Call it on any host. The drain is stored in the
    * catalogue, so the moves continue if the call fails or this host stops. Afterwards, remove the host with
    * `node.removeMember`.
    * @param options - By default, the call waits without a time limit.

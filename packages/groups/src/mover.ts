@@ -1,6 +1,6 @@
 /**
  * Moves replicas, a few groups at a time. It runs on the catalogue's leader, and is the one loop behind adding, draining
- * and replacing hosts. The catalogue has the wish, and a group's membership the truth:
+ * and replacing hosts. The catalogue records the plan, but only a group's own membership decides who votes:
  *
  * 1. `begin-move` lists the new replica, so that its host may create it.
  * 2. The group's leader adds it as a learner, waits until it has caught up, and changes the voters (maintenance.ts).
@@ -99,7 +99,7 @@ export class Mover {
     const pass = { conditions, index, endedMs: Number.POSITIVE_INFINITY };
     this.#lastPass = pass;
     await this.#pass([...moves.keys()], () => null, conditions);
-    // Copies that are missing come before the balance.
+    // Missing replicas are more urgent than balance.
     await this.#pass([...catalogue.state.groups.keys()], planRepair, conditions);
     await this.#pass([...catalogue.state.groups.keys()], planBalance, conditions);
     pass.endedMs = clock.nowMs();

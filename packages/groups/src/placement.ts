@@ -88,7 +88,7 @@ export function planRepair({ kind, replicas }: GroupRecord, layout: ClusterLayou
   if (target !== undefined) {
     return { from: leaving?.host ?? null, to: target.id };
   }
-  // This frees its host to take a new replica of the group.
+  // There is no other host. Once the broken replica is removed, its own host can take a new one.
   return broken !== undefined && replicas.length > 1 ? { from: broken.host, to: null } : null;
 }
 

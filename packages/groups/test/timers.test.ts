@@ -84,3 +84,15 @@ test('a group stays awake until its effects have succeeded', async () => {
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.equal(outside.rungAtMs.length, 1);
 });
+
+test('a timer fires after all replicas of its group have moved', async () => {
+  const { hosts, outside } = await start(6);
+  const host = hosts.host(1);
+  await hosts.run(host.group('clock', 'a').commands.setAlarm(40_000));
+  for (const id of host.parts.catalogue.find({ kind: 'clock', key: 'a' })?.founders ?? assert.fail()) {
+    await hosts.run(host.drain(id));
+  }
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.deepEqual(outside.rungAtMs, []);
+  await hosts.until(() => outside.rungAtMs.length > 0, 'the timer');
+});
