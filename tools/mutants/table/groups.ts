@@ -63,7 +63,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [4],
+    pinned: [38],
   },
   {
     name: 'group-id-reused',
@@ -107,7 +107,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [4],
+    pinned: [7],
   },
   {
     name: 'deleted-without-seal',
@@ -121,6 +121,6 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [22],
+    pinned: [9],
   },
 ];
