@@ -66,6 +66,8 @@ describe('statements on nodes that compete for the write token', () => {
           sent.push(node.send(insert(sent.length)).done);
         } else if (random.once(20)) {
           node.repeat(random.below(8));
+        } else if (random.once(10)) {
+          node.advance(random.below(8));
         } else {
           node.applyNext();
         }

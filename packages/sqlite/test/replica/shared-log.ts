@@ -1,4 +1,4 @@
-/** Nodes that share an in-memory log. The test controls when each node applies an entry. */
+/** Nodes that share an in-memory log. The test controls when each node applies an entry, and when time passes. */
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -11,10 +11,13 @@ import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import type { TransactionHandle } from '../../src/replica/waiting-transaction.ts';
 import { Connection } from '../../src/sql/connection.ts';
 import type { Sql } from '../../src/sql/sql.ts';
+import { mockTime } from '../support/mock-time.ts';
 import { newPath } from '../support/replica.ts';
 
 export class SharedLogNode {
   readonly path: string;
+  /** Advances the virtual time of all nodes. */
+  readonly advance: (milliseconds: number) => void;
   readonly #log: Uint8Array[];
   readonly #tokenTimeoutMs: number;
   /** If true, every batch is split as if it were too large. */
@@ -24,7 +27,8 @@ export class SharedLogNode {
   #file: ReplicaFile;
   #queue: TransactionQueue;
 
-  constructor(t: TestContext, log: Uint8Array[], tokenTimeoutMs: number) {
+  constructor(t: TestContext, log: Uint8Array[], tokenTimeoutMs: number, advance: SharedLogNode['advance']) {
+    this.advance = advance;
     this.path = newPath(t);
     this.#log = log;
     this.#tokenTimeoutMs = tokenTimeoutMs;
@@ -130,8 +134,10 @@ export async function openNodes(
   tokenTimeoutMs: number = 0,
 ): Promise<readonly [SharedLogNode, ...SharedLogNode[]]> {
   const log: Uint8Array[] = [];
-  const first = new SharedLogNode(t, log, tokenTimeoutMs);
-  const nodes = [first, ...Array.from({ length: count - 1 }, () => new SharedLogNode(t, log, tokenTimeoutMs))] as const;
+  const advance = mockTime(t);
+  const open = (): SharedLogNode => new SharedLogNode(t, log, tokenTimeoutMs, advance);
+  const first = open();
+  const nodes = [first, ...Array.from({ length: count - 1 }, open)] as const;
   const created = first.run((writer) => writer.exec(CREATE));
   await applyAll(nodes);
   await created;
@@ -147,14 +153,16 @@ export async function applyAll(nodes: readonly SharedLogNode[]): Promise<void> {
   } while (nodes.some(({ behind }) => behind > 0));
 }
 
-/** Applies entries until `result` settles. Use it when timers are involved, as when a node releases the token. */
+/** Applies entries and advances the time until `result` settles, for example after a node has released the token. */
 export async function applyUntil<T>(nodes: readonly SharedLogNode[], result: Promise<T>): Promise<T> {
   let isSettled = false;
   const end = (): void => {
     isSettled = true;
   };
   result.then(end, end);
+  await applyAll(nodes);
   while (!isSettled) {
+    nodes[0]?.advance(1);
     await applyAll(nodes);
   }
   return await result;

@@ -66,11 +66,10 @@ describe('transactions on several nodes', () => {
   });
 
   test('wait for a node whose batch lost, so that no node starves', async (t) => {
-    t.mock.timers.enable({ apis: ['setTimeout'] });
     const [leader, follower] = await openNodes(t, 2, 60_000);
     assert.ok(follower !== undefined);
     // Let the leader's linger time expire, or its next batch would request the token again.
-    t.mock.timers.tick(1);
+    leader.advance(1);
     await setImmediate();
     const results = [leader.run((writer) => deposit(writer, 1, 1)), follower.run((writer) => deposit(writer, 1, 10))];
     await setImmediate();
@@ -93,6 +92,7 @@ describe('transactions on several nodes', () => {
       let [acknowledged, started] = [0, 0];
       for (let step = 0; step < 600; step += 1) {
         const node = random.pick(nodes);
+        node.advance(random.below(2));
         node.hasParts = random.once(3);
         if (random.once(3)) {
           started += 1;
@@ -182,9 +182,12 @@ describe('transactions on several nodes', () => {
   });
 
   test('take the lease if they run for longer than the token timeout', async (t) => {
-    const [fast, slow] = await openNodes(t, 2, 0.001);
+    const [fast, slow] = await openNodes(t, 2, 100);
     assert.ok(slow !== undefined);
-    const result = slow.run((writer) => deposit(writer, 1, 1000));
+    const result = slow.run((writer) => {
+      slow.advance(200);
+      return deposit(writer, 1, 1000);
+    });
     await setImmediate();
     const others = [fast.run((writer) => deposit(writer, 1, 1))];
     await setImmediate();

@@ -7,26 +7,16 @@ import { RENEWAL_INTERVAL_MS, REQUEST_INTERVAL_MS, REQUESTS_MAX } from '../../sr
 import { sql } from '../../src/sql/sql.ts';
 import { LeaseRenewer } from '../../src/thread/lease-renewer.ts';
 import { SILENT } from '../support/databases.ts';
+import { mockTime } from '../support/mock-time.ts';
 import { applyAll, openNodes, type SharedLogNode } from './shared-log.ts';
 
 const INSERT = sql`INSERT INTO account (balance) VALUES (1)`;
 const HOUR_MS = 3_600_000;
 
-/** Replaces the clock and timers. The returned function advances both. */
-function mockTime(t: TestContext): (milliseconds: number) => void {
-  let nowMs = 0;
-  t.mock.timers.enable({ apis: ['setTimeout'] });
-  t.mock.method(performance, 'now', () => nowMs);
-  return (milliseconds) => {
-    nowMs += milliseconds;
-    t.mock.timers.tick(milliseconds);
-  };
-}
-
 async function openTwo(t: TestContext) {
-  const advance = mockTime(t);
   const nodes = await openNodes(t, 2, 100);
   const [holder, other] = nodes;
+  const { advance } = holder;
   assert.ok(other !== undefined);
   t.after(() => nodes.map(({ file }) => file.close()));
   /** Lets one request interval pass, in which only the given nodes apply entries. */

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import { type BatchOutcome, WriteToken } from '../../src/replica/write-token.ts';
+import { mockTime } from '../support/mock-time.ts';
 
 /** Two nodes that observe the same log. */
 class Two {
@@ -55,12 +56,14 @@ describe('the write token', () => {
     assert.notEqual(token.waitMs(), 0);
   });
 
-  test('skips a crashed holder even while other nodes keep writing', () => {
+  test('skips a crashed holder even while other nodes keep writing', (t) => {
+    const advance = mockTime(t);
     const token = new WriteToken(5);
     token.observe({ sender: 'dead', wantsToken: true, holdsLease: false }, 'none');
     token.observe({ sender: token.ownId, wantsToken: true, holdsLease: false }, 'none');
-    let count = 0;
-    for (; !token.isHeld && count < 1_000_000; count += 1) {
+    for (let count = 0; count < 5; count += 1) {
+      assert.ok(!token.isHeld);
+      advance(1);
       token.observe({ sender: 'other', wantsToken: true, holdsLease: false }, 'accepted');
       token.waitMs();
     }
