@@ -3,7 +3,7 @@
  *
  * ```text
  *   0  ID of the sending process : 8 bytes
- *   8  flags: 1 wants the token, 2 holds the lease : u8
+ *   8  flags: 1 wants the token, 2 holds the lease; the upper four bits are `leaseDoublings` : u8
  *   9  the batch (see replica.ts); empty if the entry is only an announcement
  * ```
  */
@@ -13,6 +13,8 @@ export interface Envelope {
   readonly wantsToken: boolean;
   /** With a batch: the sender has the write lease once the batch is accepted. Without one: it renews the lease. */
   readonly holdsLease: boolean;
+  /** The lease that the batch takes lasts 2^n times as long as usual without a renewal. From 0, the default, to 15. */
+  readonly leaseDoublings?: number;
   readonly batch: Uint8Array;
 }
 
@@ -20,11 +22,13 @@ const FLAGS_AT = 8;
 const HEAD_BYTES = 9;
 const WANTS_TOKEN = 1;
 const HOLDS_LEASE = 2;
+const DOUBLINGS_SHIFT = 4;
 
-export function encodeEnvelope({ sender, wantsToken, holdsLease, batch }: Envelope): Uint8Array {
+export function encodeEnvelope({ sender, wantsToken, holdsLease, leaseDoublings = 0, batch }: Envelope): Uint8Array {
   const head = Buffer.alloc(HEAD_BYTES);
   head.write(sender, 'hex');
-  head[FLAGS_AT] = (wantsToken ? WANTS_TOKEN : 0) | (holdsLease ? HOLDS_LEASE : 0);
+  head[FLAGS_AT] =
+    (wantsToken ? WANTS_TOKEN : 0) | (holdsLease ? HOLDS_LEASE : 0) | (leaseDoublings << DOUBLINGS_SHIFT);
   return Buffer.concat([head, batch]);
 }
 
@@ -35,6 +39,7 @@ export function decodeEnvelope(entry: Uint8Array): Envelope {
     sender: head.toString('hex', 0, FLAGS_AT),
     wantsToken: (flags & WANTS_TOKEN) !== 0,
     holdsLease: (flags & HOLDS_LEASE) !== 0,
+    leaseDoublings: flags >> DOUBLINGS_SHIFT,
     batch: entry.subarray(HEAD_BYTES),
   };
 }

@@ -26,7 +26,7 @@ import {
   WaitQueue,
   type WaitQueueOptions,
 } from './waiting-transaction.ts';
-import { LIMIT_MAX_MS, WriteToken } from './write-token.ts';
+import { doublingsFor, LIMIT_MAX_MS, WriteToken } from './write-token.ts';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
@@ -42,6 +42,11 @@ export interface EntryLog {
 export interface TransactionQueueOptions extends WaitQueueOptions {
   /** How long to wait for a node that holds the write token; 0 disables waiting. Default: 100. */
   readonly tokenTimeoutMs?: number;
+  /**
+   * Set it if the lease is renewed on the thread that runs the transactions. A batch that is repeated under the lease
+   * then takes one that outlasts it. Default: false.
+   */
+  readonly blocksRenewals?: boolean;
 }
 
 export interface StartOptions {
@@ -59,8 +64,9 @@ export class TransactionQueue {
   readonly #token: WriteToken;
   /** A batch that runs for longer than this, and loses, has probably lost because the token timed out. */
   readonly #slowMs: number;
-  /** True if the batch in flight ran for longer than `#slowMs`. */
-  #isSlow = false;
+  readonly #blocksRenewals: boolean;
+  /** How long the latest batch of transactions ran. */
+  #runMs = 0;
   /** True if the next batch is too slow or too large to win against other writers without the lease. */
   #needsLease = false;
   /** True if the latest batch took the lease for this node, and no transaction has run under it yet. */
@@ -91,7 +97,8 @@ export class TransactionQueue {
     this.#replica = replica;
     this.#log = log;
     this.#waitQueue = new WaitQueue(options);
-    const { tokenTimeoutMs = 100 } = options;
+    const { tokenTimeoutMs = 100, blocksRenewals = false } = options;
+    this.#blocksRenewals = blocksRenewals;
     this.#token = new WriteToken(tokenTimeoutMs);
     this.#slowMs = tokenTimeoutMs > 0 ? tokenTimeoutMs / 2 : Number.POSITIVE_INFINITY;
   }
@@ -196,6 +203,8 @@ export class TransactionQueue {
     this.#cancelLinger = null;
     const error = new IndeterminateError('the database was closed or replaced while the transaction was in flight');
     this.#open?.lose(error);
+    // A slow batch may be why this node fell behind, which would happen again if its caller retried it without the lease.
+    this.#needsLease ||= this.#batch.length > 0 && this.#runMs > this.#slowMs;
     this.#waitQueue.reject(this.#batch, error);
     this.#clearBatch();
     this.#replica = null;
@@ -253,7 +262,7 @@ export class TransactionQueue {
         this.#needsLease = false;
         this.#waitQueue.reject(batch, leaseLostError());
       } else {
-        this.#needsLease ||= batch.length > 0 && this.#isSlow;
+        this.#needsLease ||= batch.length > 0 && this.#runMs > this.#slowMs;
         this.#waitQueue.requeue(batch);
       }
       // The losing entry doubles as a request for the token, so no separate announcement is needed.
@@ -376,7 +385,7 @@ export class TransactionQueue {
       }
       const startMs = nowMs();
       const executed = executeBatch(replica, batch, this.#log.appliedState());
-      this.#isSlow = nowMs() - startMs > this.#slowMs;
+      this.#runMs = nowMs() - startMs;
       if (hasLease || takesLease || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
         this.#append(batch, executed, takesLease);
       } else {
@@ -397,15 +406,21 @@ export class TransactionQueue {
   /** Requeues the batch, and first writes an empty batch that takes the lease. */
   #takeLease(replica: Replica, batch: readonly WaitingTransaction[]): void {
     this.#waitQueue.requeue(batch);
-    this.#append([], replica.execute([], this.#log.appliedState()), true);
+    const leaseDoublings = this.#blocksRenewals ? doublingsFor(this.#runMs) : 0;
+    this.#append([], replica.execute([], this.#log.appliedState()), true, leaseDoublings);
   }
 
-  #append(batch: readonly WaitingTransaction[], { outcomes, entry }: Executed, holdsLease: boolean): void {
+  #append(
+    batch: readonly WaitingTransaction[],
+    { outcomes, entry }: Executed,
+    holdsLease: boolean,
+    leaseDoublings = 0,
+  ): void {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
     this.#hasFollowUp = false;
     this.#batch = batch;
     this.#outcomes = outcomes;
-    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, holdsLease, batch: entry });
+    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, holdsLease, leaseDoublings, batch: entry });
     releaseBuffer(entry);
     this.#log.append(this.#entry);
   }

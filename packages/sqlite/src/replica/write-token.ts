@@ -33,6 +33,12 @@ export const REQUESTS_MAX = 4;
 /** Upper bound on the duration of a transaction under the lease. */
 export const LIMIT_MAX_MS = 3_600_000;
 
+/** Returns the `leaseDoublings` with which a lease lasts two to four times `runMs` without a renewal. */
+export function doublingsFor(runMs: number): number {
+  const factor = (2 * Math.min(runMs, LIMIT_MAX_MS)) / (REQUESTS_MAX * REQUEST_INTERVAL_MS);
+  return Math.ceil(Math.log2(Math.max(1, factor)));
+}
+
 /** The outcome of the batch in an entry; 'none' if the entry had no batch. */
 export type BatchOutcome = 'accepted' | 'lost' | 'none';
 
@@ -49,6 +55,8 @@ export class WriteToken {
   #requestedMs = Number.NEGATIVE_INFINITY;
   /** The number of requests by sender since the last renewal. Null unless the holder has the lease. */
   #leaseRequests: Map<string, number> | null = null;
+  /** The number of those requests at which the current lease expires. */
+  #requestsMax = REQUESTS_MAX;
 
   /** `tokenTimeoutMs` is how long to wait for a holder that does not have the lease. */
   constructor(tokenTimeoutMs: number) {
@@ -56,12 +64,16 @@ export class WriteToken {
   }
 
   /** Call for every entry that is not a renewal. */
-  observe({ sender, wantsToken, holdsLease }: Omit<Envelope, 'batch'>, outcome: BatchOutcome): void {
+  observe(
+    { sender, wantsToken, holdsLease, leaseDoublings = 0 }: Omit<Envelope, 'batch'>,
+    outcome: BatchOutcome,
+  ): void {
     const others = this.#waiting.filter((name) => name !== sender);
     const [first] = this.#waiting;
     if (outcome === 'accepted') {
       this.#writtenMs = nowMs();
       this.#leaseRequests = holdsLease ? new Map() : null;
+      this.#requestsMax = REQUESTS_MAX * 2 ** leaseDoublings;
       this.#waiting = holdsLease ? [sender, ...others] : [...others, ...(wantsToken ? [sender] : [])];
     } else if (outcome === 'none' && !wantsToken) {
       this.#waiting = others;
@@ -136,6 +148,7 @@ export class WriteToken {
   reset(): void {
     this.#waiting = [];
     this.#writtenMs = null;
+    this.#requestsMax = REQUESTS_MAX;
     this.#leaseRequests = null;
   }
 
@@ -149,7 +162,7 @@ export class WriteToken {
     }
     const count = (this.#leaseRequests?.get(sender) ?? 0) + 1;
     this.#leaseRequests?.set(sender, count);
-    if (count >= REQUESTS_MAX) {
+    if (count >= this.#requestsMax) {
       this.#waiting = this.#waiting.slice(1);
     }
   }

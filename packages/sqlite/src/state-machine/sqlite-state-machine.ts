@@ -34,7 +34,7 @@ import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import { type OpenTransaction, openReadOnly } from '../replica/open-transaction.ts';
 import { type AddPages, type ApplyOutcome, type ExecuteOptions, Replica } from '../replica/replica.ts';
-import type { StartOptions } from '../replica/transaction-queue.ts';
+import type { EntryLog, StartOptions, TransactionQueueOptions } from '../replica/transaction-queue.ts';
 import { TransactionQueue } from '../replica/transaction-queue.ts';
 import { awaitWithTimeout, checkTime } from '../replica/waiting-transaction.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
@@ -115,15 +115,16 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   readonly closed: AbortSignal = this.#closing.signal;
 
   /** `path` is the database file, which `open` creates if it does not exist. */
-  constructor(path: string, code: UserCode = {}) {
+  constructor(path: string, code: UserCode = {}, queueOptions: TransactionQueueOptions = {}) {
     this.#code = code;
     this.#path = path;
-    this.#queue = new TransactionQueue(null, {
+    const log: EntryLog = {
       append: (entry) => void this.#propose(entry),
       startRenewing: (renewal, limitMs) => this.#node?.renewLease?.(renewal, limitMs),
       stopRenewing: () => this.#node?.renewLease?.(null, 0),
       appliedState: () => encodeAppliedState(this.#applied),
-    });
+    };
+    this.#queue = new TransactionQueue(null, log, queueOptions);
   }
 
   /** The connection for reading applied state. Do not retain it: installing a snapshot replaces it. */

@@ -33,7 +33,7 @@ export class TenantReplica extends InPlaceState implements FileOwner {
   #migrating: Promise<void> | null = null;
 
   constructor(file: TenantFile, local: LocalReplica) {
-    const state = new SqliteStateMachine(file.path, file.code);
+    const state = new SqliteStateMachine(file.path, file.code, { blocksRenewals: true });
     const remoteFile = localFile(state);
     super(remoteFile, {
       nodeId: local.hostId,

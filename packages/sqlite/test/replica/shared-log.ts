@@ -7,7 +7,7 @@ import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { type ApplyOutcome, Replica } from '../../src/replica/replica.ts';
-import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
+import { TransactionQueue, type TransactionQueueOptions } from '../../src/replica/transaction-queue.ts';
 import type { TransactionHandle } from '../../src/replica/waiting-transaction.ts';
 import { Connection } from '../../src/sql/connection.ts';
 import type { Sql } from '../../src/sql/sql.ts';
@@ -19,7 +19,7 @@ export class SharedLogNode {
   /** Advances the virtual time of all nodes. */
   readonly advance: (milliseconds: number) => void;
   readonly #log: Uint8Array[];
-  readonly #tokenTimeoutMs: number;
+  readonly #options: TransactionQueueOptions;
   /** If true, every batch is split as if it were too large. */
   hasParts = false;
   #applied = 0;
@@ -27,11 +27,11 @@ export class SharedLogNode {
   #file: ReplicaFile;
   #queue: TransactionQueue;
 
-  constructor(t: TestContext, log: Uint8Array[], tokenTimeoutMs: number, advance: SharedLogNode['advance']) {
+  constructor(t: TestContext, log: Uint8Array[], options: TransactionQueueOptions, advance: SharedLogNode['advance']) {
     this.advance = advance;
     this.path = newPath(t);
     this.#log = log;
-    this.#tokenTimeoutMs = tokenTimeoutMs;
+    this.#options = options;
     createDatabaseFile(this.path);
     [this.#file, this.#queue] = this.#open();
   }
@@ -97,6 +97,13 @@ export class SharedLogNode {
     return this.#queue.apply(entry, null, mayWait);
   }
 
+  /** Gives up the batch in flight, as the installation of a copy does. */
+  reattach(): void {
+    this.#queue.detach();
+    this.#file.undo();
+    this.#queue.attach(Replica.open(this.#file));
+  }
+
   /** Restarts from the file. Pending transactions never settle. */
   restart(): void {
     // While another connection is open, closing does not checkpoint, so the WAL stays as after a crash.
@@ -121,7 +128,7 @@ export class SharedLogNode {
       this.#renewal = renewal;
     };
     const log = { append, appliedState, startRenewing: setRenewal, stopRenewing: setRenewal };
-    return [file, new TransactionQueue(replica, log, { tokenTimeoutMs: this.#tokenTimeoutMs })];
+    return [file, new TransactionQueue(replica, log, this.#options)];
   }
 }
 
@@ -132,10 +139,11 @@ export async function openNodes(
   t: TestContext,
   count: number,
   tokenTimeoutMs: number = 0,
+  blocksRenewals: boolean = false,
 ): Promise<readonly [SharedLogNode, ...SharedLogNode[]]> {
   const log: Uint8Array[] = [];
   const advance = mockTime(t);
-  const open = (): SharedLogNode => new SharedLogNode(t, log, tokenTimeoutMs, advance);
+  const open = (): SharedLogNode => new SharedLogNode(t, log, { tokenTimeoutMs, blocksRenewals }, advance);
   const first = open();
   const nodes = [first, ...Array.from({ length: count - 1 }, open)] as const;
   const created = first.run((writer) => writer.exec(CREATE));

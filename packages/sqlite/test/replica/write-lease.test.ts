@@ -13,8 +13,8 @@ import { applyAll, openNodes, type SharedLogNode } from './shared-log.ts';
 const INSERT = sql`INSERT INTO account (balance) VALUES (1)`;
 const HOUR_MS = 3_600_000;
 
-async function openTwo(t: TestContext) {
-  const nodes = await openNodes(t, 2, 100);
+async function openTwo(t: TestContext, blocksRenewals = false) {
+  const nodes = await openNodes(t, 2, 100, blocksRenewals);
   const [holder, other] = nodes;
   const { advance } = holder;
   assert.ok(other !== undefined);
@@ -71,13 +71,18 @@ describe('the write lease', () => {
     assert.equal(holder.renew(), false);
   });
 
-  for (const isRenewed of [true, false]) {
-    test(`lets a slow transaction ${isRenewed ? 'finish' : 'fail'} in its second run`, async (t) => {
-      const { nodes, holder, other, advance, step } = await openTwo(t);
+  for (const [lease, secondRunMs, expected] of [
+    ['renewed', 5000, 'done'],
+    ['not renewed', 5000, 'TIMEOUT'],
+    ['extended', 9000, 'done'],
+    ['extended', 20_000, 'TIMEOUT'],
+  ] as const) {
+    test(`if ${lease}, ends a transaction of 5000 ms as ${expected} after a rerun of ${secondRunMs} ms`, async (t) => {
+      const { nodes, holder, other, advance, step } = await openTwo(t, lease === 'extended');
       let runCount = 0;
       const slow = holder.run(() => {
         runCount += 1;
-        advance(200);
+        advance(5000);
       });
       const outcome = slow.then(
         () => 'done',
@@ -94,15 +99,27 @@ describe('the write lease', () => {
       const append = holder.withholdNewest();
       await applyAll([other]);
       other.send(INSERT);
-      for (let count = 0; count < 2 * REQUESTS_MAX; count += 1) {
-        assert.ok(!isRenewed || holder.renew());
+      for (let count = 0; count < secondRunMs / REQUEST_INTERVAL_MS; count += 1) {
+        assert.ok(lease !== 'renewed' || holder.renew());
         await step([other]);
       }
       append();
       await applyAll(nodes);
-      assert.deepEqual([await outcome, runCount], [isRenewed ? 'done' : 'TIMEOUT', 2]);
+      assert.deepEqual([await outcome, runCount], [expected, 2]);
     });
   }
+
+  test('is taken for the retry of a slow transaction during which the node fell behind the log', async (t) => {
+    const { nodes, holder, advance } = await openTwo(t, true);
+    const slow = holder.run(() => advance(5000));
+    await setImmediate();
+    holder.withholdNewest();
+    holder.reattach();
+    await assert.rejects(slow, { code: 'INDETERMINATE' });
+    const hasLease = holder.run(() => holder.renew());
+    await applyAll(nodes);
+    assert.equal(await hasLease, true);
+  });
 
   test('is kept across consecutive transactions, which then cost one entry each', async (t) => {
     const { nodes, holder } = await openTwo(t);

@@ -71,9 +71,21 @@ describe('the write token', () => {
   });
 
   test('is requested in an envelope, which decodes to an empty announcement if truncated', () => {
-    const sent = { sender: '0123456789abcdef', wantsToken: true, holdsLease: true, batch: Buffer.from('batch') };
+    const sent = {
+      sender: '0123456789abcdef',
+      wantsToken: true,
+      holdsLease: true,
+      leaseDoublings: 12,
+      batch: Buffer.from('batch'),
+    };
     assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
-    const nothing = { sender: '000000', wantsToken: false, holdsLease: false, batch: new Uint8Array(0) };
+    const nothing = {
+      sender: '000000',
+      wantsToken: false,
+      holdsLease: false,
+      leaseDoublings: 0,
+      batch: new Uint8Array(0),
+    };
     assert.deepEqual(decodeEnvelope(new Uint8Array(3)), nothing);
   });
 });
