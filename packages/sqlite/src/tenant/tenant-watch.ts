@@ -30,11 +30,11 @@ export class TenantWatch {
     this.#signal = signal;
     this.#position = from;
     this.#subscription = this.#subscribe();
-    this.#stopListening = signal && whenAborted(signal, () => this.#release());
+    this.#stopListening = signal && whenAborted(signal, this.end);
     this.changes = withEndCallback(this.#follow(), this.end);
   }
 
-  /** Ends the iterator normally. Idempotent. */
+  /** Ends the iterator, normally unless the signal has aborted. Idempotent. */
   readonly end = (): void => {
     this.#hasEnded = true;
     this.#stopListening?.();
@@ -46,11 +46,11 @@ export class TenantWatch {
     try {
       while (!this.#hasEnded) {
         yield* this.#untilReplicaStops(await this.#subscription);
-        this.#signal?.throwIfAborted();
         if (!this.#hasEnded) {
           this.#subscription = this.#subscribe();
         }
       }
+      this.#signal?.throwIfAborted();
     } catch (error) {
       this.#signal?.throwIfAborted();
       // The shutdown of the host ends a watch as `Database.close` does.
