@@ -15,12 +15,15 @@ import { InPlaceState } from '../copy/in-place-state.ts';
 import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { after, nextTurn } from '../system/pause.ts';
+import { after, nextTurn, nowMs } from '../system/pause.ts';
 import { DatabaseNode } from '../thread/database-node.ts';
 import { serveNode } from '../thread/node-handlers.ts';
 import { localFile, type RemoteFile } from '../thread/remote-file.ts';
 import { callHere } from '../thread/thread-rpc.ts';
 import type { FileOwner, TenantFile } from './tenant-file.ts';
+
+/** A migration that fails may first block the host for a long time, so not every `open` repeats it. */
+const MIGRATION_RETRY_MS = 30_000;
 
 export class TenantReplica extends InPlaceState implements FileOwner {
   readonly state: SqliteStateMachine;
@@ -29,8 +32,9 @@ export class TenantReplica extends InPlaceState implements FileOwner {
   readonly #local: LocalReplica;
   #node: DatabaseNode | null = null;
   #stopListening: (() => void) | null = null;
-  /** Shared by concurrent calls of `prepare`. Null again after a failure. */
+  /** Shared by concurrent calls of `prepare`. */
   #migrating: Promise<void> | null = null;
+  #retryAtMs = Number.POSITIVE_INFINITY;
 
   constructor(file: TenantFile, local: LocalReplica) {
     const state = new SqliteStateMachine(file.path, file.code, { blocksRenewals: true });
@@ -86,10 +90,10 @@ export class TenantReplica extends InPlaceState implements FileOwner {
   async prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void> {
     await this.node.read(() => undefined, limit);
     this.#local.assertNotSealed();
-    this.#migrating ??= this.#migrate(migrations).catch((error: unknown) => {
-      this.#migrating = null;
-      throw error;
-    });
+    if (this.#migrating === null || nowMs() >= this.#retryAtMs) {
+      this.#retryAtMs = Number.POSITIVE_INFINITY;
+      this.#migrating = this.#migrate(migrations);
+    }
     const { signal, timeoutMs } = limit;
     const { promise: timedOut, reject } = Promise.withResolvers<never>();
     const cancelTimer = after(timeoutMs, () =>
@@ -104,6 +108,9 @@ export class TenantReplica extends InPlaceState implements FileOwner {
     try {
       await confirmFile(this.node, this.state, undefined);
       await migrate(this.node, this.state, { migrations, signal: undefined });
+    } catch (error) {
+      this.#retryAtMs = ConsensusError.is(error) ? 0 : nowMs() + MIGRATION_RETRY_MS;
+      throw error;
     } finally {
       release();
     }
