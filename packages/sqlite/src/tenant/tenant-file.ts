@@ -20,6 +20,8 @@ import type { DatabaseNode } from '../thread/database-node.ts';
 /** A replica that has opened its file. */
 export interface FileOwner {
   readonly state: SqliteStateMachine;
+  /** True until the replica has started, if it found its file missing or corrupt. */
+  readonly isRepairing: boolean;
   /** @throws StoppedError until the replica has started */
   readonly node: DatabaseNode;
   /** Waits until the file is up to date and has all migrations. */
@@ -56,6 +58,22 @@ export class TenantFile {
     return owners.get(this.path) ?? null;
   }
 
+  get needsRepair(): boolean {
+    return !existsSync(this.path) || new FileMarkers(this.path).load() === 'corrupt';
+  }
+
+  /**
+   * The state for synchronous reads, or null while the replica hibernates.
+   * @throws NoReplicaError while the replica replaces a missing or corrupt file
+   */
+  get awakeState(): SqliteStateMachine | null {
+    const { owner } = this;
+    if (owner?.isRepairing) {
+      throw this.#unreadableError();
+    }
+    return owner?.state ?? null;
+  }
+
   /** @throws StoppedError if the replica is not awake */
   awakeReplica({ hostId }: { readonly hostId: number }): FileOwner {
     const { owner } = this;
@@ -83,7 +101,7 @@ export class TenantFile {
       return known;
     }
     // SQLite would create a missing file.
-    if (!existsSync(path) || new FileMarkers(path).load() === 'corrupt') {
+    if (this.needsRepair) {
       throw this.#unreadableError();
     }
     const { batchId, applied } = NodeMetadata.readPosition(path);

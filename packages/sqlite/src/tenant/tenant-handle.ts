@@ -35,7 +35,7 @@ export class TenantHandle implements DatabaseState, ReadableState {
 
   get connection(): Connection {
     this.#assertOpen();
-    return (this.#file.owner?.state ?? this.#file.readHibernated()).connection;
+    return (this.#file.awakeState ?? this.#file.readHibernated()).connection;
   }
 
   get position(): number {
@@ -48,8 +48,8 @@ export class TenantHandle implements DatabaseState, ReadableState {
 
   read<T>(query: (view: View) => T): T {
     this.#assertOpen();
-    const { owner } = this.#file;
-    return owner === null ? query(this.view) : owner.state.read(query);
+    const state = this.#file.awakeState;
+    return state === null ? query(this.view) : state.read(query);
   }
 
   transaction<T>(run: (writer: DatabaseSync) => T, options: CallOptions = {}): Promise<T> {
@@ -91,7 +91,7 @@ export class TenantHandle implements DatabaseState, ReadableState {
 
   get #appliedIndex(): number {
     this.#assertOpen();
-    return this.#file.owner?.state.applied().lastApplied.index ?? this.#file.readHibernated().appliedIndex;
+    return this.#file.awakeState?.applied().lastApplied.index ?? this.#file.readHibernated().appliedIndex;
   }
 
   #nodeHandlers(): Handlers {

@@ -27,6 +27,7 @@ const MIGRATION_RETRY_MS = 30_000;
 
 export class TenantReplica extends InPlaceState implements FileOwner {
   readonly state: SqliteStateMachine;
+  isRepairing = false;
   readonly #file: TenantFile;
   readonly #remoteFile: RemoteFile;
   readonly #local: LocalReplica;
@@ -77,6 +78,7 @@ export class TenantReplica extends InPlaceState implements FileOwner {
     await nextTurn();
     this.#local.closing.throwIfAborted();
     this.#stopListening = whenAborted(this.#local.closing, this.stop);
+    this.isRepairing = this.#file.needsRepair;
     this.#file.claim(this);
     return await super.open(identity);
   }
@@ -118,6 +120,7 @@ export class TenantReplica extends InPlaceState implements FileOwner {
 
   #attach(node: ConsensusNode<Uint8Array, ApplyOutcome>): void {
     this.#stopListening?.();
+    this.isRepairing = false;
     // A request consists of raw pages, with which a caller could bypass every check of its SQL.
     node.raft.runtime.context.hooks.prepareRequest = () =>
       Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`'));

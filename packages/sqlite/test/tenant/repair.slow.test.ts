@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { FileMarkers } from '../../src/copy/file-markers.ts';
 import { insert, SHORT_LOG, type ShopOptions, Shops, textsOf, until } from './support.ts';
 
 /** The rows fill several chunks of the file. */
@@ -56,6 +58,33 @@ test('a host that returns gets the file of a tenant that has hibernated meanwhil
   await fill(shops);
   await shops.start(3);
   await untilCopied(shops, 3);
+});
+
+test('synchronous reads see no corrupt or missing file while its replica wakes and repairs it', async (t) => {
+  const shops = await start(t, 2, {});
+  const database = await shops.open(1, 'a');
+  await insert(database, 'intact');
+  const corrupt = (path: string): void => {
+    corruptValue(path, 'intact');
+    new FileMarkers(path).markSuspect('corrupt');
+  };
+  for (const damage of [rmSync, corrupt]) {
+    await shops.untilHibernated('a');
+    damage(pathOf(shops, 1));
+    let isDone = false;
+    const reading = database.read(textsOf).finally(() => {
+      isDone = true;
+    });
+    const seen = new Set<string>();
+    for (; !isDone; await setImmediate()) {
+      try {
+        seen.add(textsOf(database).join());
+      } catch (error) {
+        seen.add(Object(error).code);
+      }
+    }
+    assert.deepEqual([...seen.add((await reading).join())], ['NO_REPLICA', 'intact']);
+  }
 });
 
 test('the scrub wakes no intact database, and replaces one that has a changed value or is missing', async (t) => {
