@@ -89,7 +89,7 @@ describe('openDatabase', () => {
   });
 
   test('applies each migration once and atomically, including those that a later release adds', async (t) => {
-    const open = await newCluster(t, 1);
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
     await (await open(1, { migrations: CREATE })).close();
     const newer = { ...CREATE, '002-first': "INSERT INTO item VALUES ('a')" };
     // An older release may be started again.
@@ -108,7 +108,7 @@ describe('openDatabase', () => {
   });
 
   test('retains the rows that reference a table that a migration recreates', async (t) => {
-    const open = await newCluster(t, 1);
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
     const before = `CREATE TABLE shelf (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (1);
       CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE); INSERT INTO book VALUES (1)`;
     // This is the SQL that Drizzle and Prisma generate.
