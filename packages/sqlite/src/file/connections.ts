@@ -35,6 +35,10 @@ export class WriteLock {
     this.#connection.counters.enableReset();
   }
 
+  close(): void {
+    this.#connection.close();
+  }
+
   readPageBytes(): number {
     return Number(this.database.prepare('PRAGMA page_size').get()?.['page_size']);
   }
@@ -100,12 +104,17 @@ export class ReadTransaction {
     this.database = connect(path, code, { timeout: busyTimeoutMs });
     this.connection = Connection.of(this.database);
     this.connection.hasStableSchema = true;
-    this.database.exec('PRAGMA query_only = on');
-    this.#begin = this.database.prepare('BEGIN');
-    // SQLite takes its snapshot at the first read, not at BEGIN.
-    this.#firstRead = this.database.prepare('SELECT 1 FROM sqlite_schema LIMIT 1');
-    this.#end = this.database.prepare('COMMIT');
-    this.renew();
+    try {
+      this.database.exec('PRAGMA query_only = on');
+      this.#begin = this.database.prepare('BEGIN');
+      // SQLite takes its snapshot at the first read, not at BEGIN.
+      this.#firstRead = this.database.prepare('SELECT 1 FROM sqlite_schema LIMIT 1');
+      this.#end = this.database.prepare('COMMIT');
+      this.renew();
+    } catch (error) {
+      this.connection.close();
+      throw error;
+    }
   }
 
   /** Advances to the latest commit. */

@@ -128,8 +128,8 @@ export class ReplicaFile {
       files = new OpenFiles(path, fileSystem);
       return new ReplicaFile({ path, newReader }, lock, reader, files);
     } catch (error) {
-      reader?.database.close();
-      lock.database.close();
+      reader?.connection.close();
+      lock.close();
       files?.release();
       throw isBusy(error) ? new ReplicaFileError('LOCKED', LOCKED, error) : error;
     }
@@ -351,8 +351,7 @@ export class ReplicaFile {
     this.#readerEndings.add(end);
     const close = (): void => {
       this.#readerEndings.delete(end);
-      connection.release();
-      database.close();
+      connection.close();
     };
     return { database, close };
   }
@@ -370,8 +369,8 @@ export class ReplicaFile {
       this.undo();
     }
     this.#snapshots.end();
-    this.#reader.database.close();
-    this.#lock.database.close();
+    this.#reader.connection.close();
+    this.#lock.close();
     this.#files.release();
   }
 

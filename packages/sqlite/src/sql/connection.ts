@@ -74,8 +74,14 @@ export class Connection {
   private constructor(database: DatabaseSync) {
     connections.set(database, this);
     this.database = database;
-    this.#checker = new StatementChecker(database);
-    this.counters = new ChangeCounters(database);
+    try {
+      this.#checker = new StatementChecker(database);
+      this.counters = new ChangeCounters(database);
+    } catch (error) {
+      // The first statement reads the schema, which fails if the file is corrupt.
+      this.close();
+      throw error;
+    }
   }
 
   /** Returns the one wrapper of `database`, so that all users share its statement cache. */
@@ -113,6 +119,16 @@ export class Connection {
     this.#owner = null;
     this.#releaseCount += 1;
     this.#rows.end();
+  }
+
+  /**
+   * Use this instead of `database.close`. Each cached statement holds its database through a native reference, which the
+   * garbage collector does not trace, so the entry in `connections` would otherwise keep itself alive.
+   */
+  close(): void {
+    this.release();
+    connections.delete(this.database);
+    this.database.close();
   }
 
   /** With `asArrays`, here and below, a row is an array of values instead of an object. */

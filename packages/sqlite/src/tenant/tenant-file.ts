@@ -105,12 +105,11 @@ export class TenantFile {
       throw this.#unreadableError();
     }
     const { batchId, applied } = NodeMetadata.readPosition(path);
-    const { connection, database } = new ReadTransaction(path, BUSY_TIMEOUT_MS, this.code);
+    const { connection } = new ReadTransaction(path, BUSY_TIMEOUT_MS, this.code);
     const close = (): void => {
       cancelTimer();
       readers.delete(path);
-      connection.release();
-      database.close();
+      connection.close();
     };
     const cancelTimer = after(0, close);
     if (readPosition(connection).batchId !== batchId) {
