@@ -42,6 +42,8 @@ export class LogLoss {
     if (recordedEnd <= this.#knownEnd) {
       return;
     }
+    // During a shutdown the log may be closed. No replica starts any more, and the next start repeats this check.
+    replicas.closing.throwIfAborted();
     const problem = `the shared log is an older copy, or has lost writes: it ends at ${this.#knownEnd}, not ${recordedEnd}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
     this.#knownEnd = recordedEnd;

@@ -96,3 +96,19 @@ test('groups that wait for a lost host elect a leader once the loss of writes is
   }
   await assert.rejects(hosts.run(hosts.host(3).node.acceptLogLoss()), /has lost no entries/);
 });
+
+test('a rollback that is found during a shutdown does not fail it, and is handled after the next start', async () => {
+  const hosts = await startWithGroups(1);
+  const id = (leaderOf(hosts).id % 3) + 1;
+  const revert = copyDisks(hosts, id, ['groupsDisk', 'catalogueDisk']);
+  await hosts.run(groupOn(hosts, id).propose('x'));
+  await hosts.advance(RECORDED_MS);
+  revert();
+  const host = await hosts.restart(id);
+  await hosts.run(host.shutdown());
+  // Any other error is fatal if the node has not finished its shutdown.
+  await assert.rejects(host.parts.logLoss.check(), { code: 'STOPPED' });
+  hosts.crash(id);
+  const { parts } = await hosts.restart(id);
+  await hosts.until(() => parts.log.mayHaveLostWrites, 'the loss mark');
+});
