@@ -37,7 +37,7 @@ const SEGMENT_BYTES = 4 * 1024 * 1024;
 /** How long all groups get the same answer from `freeBytes`. */
 const FREE_BYTES_CACHE_MS = 1000;
 
-/** What a group begins with if the shared log has no record of it. */
+/** The initial state of a group of which the shared log has no record. */
 export interface InitialGroup {
   readonly instanceId: string;
   readonly clusterId: string | null;

@@ -229,7 +229,7 @@ export class Compactor {
     for (const extent of extentsToMerge(extents, tailBytes)) {
       const entries = await this.#deps.archive.readExtent(group, extent).catch(nullIfCorrupt);
       if (entries === null) {
-        // The extent stays as it is, and whoever needs its entries gets the error.
+        // The corrupt extent is kept, so a later read of its entries fails.
         return tail;
       }
       merged.push(...entries.filter((entry) => lastIndexOf(entry) > lastPurged.index));

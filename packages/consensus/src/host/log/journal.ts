@@ -47,7 +47,7 @@ class Batch {
 
   reject(error: unknown): void {
     for (const { promise, reject } of [this.durable, this.acknowledged]) {
-      // Nobody may be waiting for this promise. `onFailure` reports the error.
+      // This promise may have no waiter. `onFailure` reports the error.
       promise.catch(() => undefined);
       reject(error);
     }
