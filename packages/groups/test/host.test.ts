@@ -194,3 +194,14 @@ test('a host that has lost its groups but not its catalogue does not start', asy
   hosts.machine(3).groupsDisk = hosts.newDisk();
   await assert.rejects(hosts.restart(3), { code: 'IDENTITY', reason: 'data-lost' });
 });
+
+test('a snapshot that fails before hibernation is logged, and the group keeps its writes', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 1 });
+  const group = hosts.host(1).group('list', 'a');
+  await hosts.run(Promise.all(Array.from({ length: 100 }, () => group.propose('x'))));
+  const [replica = assert.fail()] = hosts.host(1).parts.replicas.awake.values();
+  replica.runtime.context.stateMachine.snapshot = () => Promise.reject(new Error('a bug in snapshot'));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  assert.match(hosts.logLines.join('\n'), /list\/"a": a snapshot could not be built.*a bug in snapshot/);
+  assert.equal(await hosts.run(group.propose('x')), 101);
+});

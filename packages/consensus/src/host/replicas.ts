@@ -418,8 +418,8 @@ export class Replicas {
       wakeAtMs = wakeTimeOf(runtime);
       const storing = log.setWakeTime(group, wakeAtMs);
       const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
-      // Without a snapshot, the next wake only takes longer. A failure of the store has stopped the replica.
-      await Promise.all([storing, isLong && runtime.snapshots.builder.build().catch(() => undefined)]);
+      // The builder reports a failure through `onFailed`. Without a snapshot, the next wake only takes longer.
+      await Promise.all([storing, isLong && runtime.snapshots.builder.buildWithBackoff().catch(() => undefined)]);
     };
   }
 

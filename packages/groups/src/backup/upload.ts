@@ -29,8 +29,9 @@ export class Upload {
     this.#replicas = replicas;
     this.#written = opened.promise;
     this.#restored = replicas.restore({ group: id, generation: id }, { ...snapshot, voters, fill });
-    // A failure goes to the caller of `write`. After `abort`, there is none.
+    // A failure goes to the caller of `write`. After `abort`, no caller is left.
     this.#restored.catch(opened.reject);
+    // Only `abort` rejects this, possibly before `fill` has passed it on to `#restored`.
     this.#filled.promise.catch(() => undefined);
   }
 

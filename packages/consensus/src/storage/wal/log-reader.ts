@@ -79,6 +79,7 @@ export class LogReader {
     this.#files.delete(number);
     await file?.then(
       (opened) => opened.close(),
+      // The read that tried to open the file has thrown this error.
       () => undefined,
     );
   }
@@ -141,6 +142,7 @@ export class LogReader {
   #closeExcessFiles(): void {
     for (const number of this.#files.keys()) {
       if (this.#files.size > OPEN_FILES_MAX && !this.#reading.includes(number)) {
+        // The file was only read, so a failure to close it loses nothing. The next read or write reports a bad disk.
         this.forget(number).catch(() => undefined);
       }
     }
