@@ -42,6 +42,8 @@ export interface HostReport {
   readonly failed: readonly { readonly id: number; readonly message: string }[];
   /** The number of groups in `Repair.unrepaired`, and some of them. */
   readonly unrepaired: { readonly count: number; readonly ids: readonly number[] };
+  /** The unrepaired replicas whose vote is limited by a loss mark. */
+  readonly incomplete: readonly number[];
 }
 
 const measured = is.array(is.object<Measured>({ id: is.counter, value: is.number }));
@@ -58,11 +60,15 @@ export const hostReport: Schema<HostReport> = is.object<HostReport>({
   busiest: measured,
   failed: is.array(is.object({ id: is.counter, message: is.string })),
   unrepaired: is.object({ count: is.counter, ids: is.array(is.counter) }),
+  incomplete: is.array(is.counter),
 });
 
 /** More than a status shows, because the calls to a group may be spread over its replicas. */
 const REPORTED_GROUPS_MAX = 30;
 const MESSAGE_LENGTH_MAX = 1000;
+
+/** One loss affects all replicas of a host. This many IDs keep a report below about 50 kB. */
+const INCOMPLETE_MAX = 5000;
 
 /** If measuring takes longer, a report has the previous result, so that the host does not seem unreachable. */
 const SIZES_WAIT_MS = 1000;
@@ -100,6 +106,7 @@ export class HostReporter {
         .slice(0, REPORTED_GROUPS_MAX)
         .map(([id, { error }]) => ({ id, message: error.message.slice(0, MESSAGE_LENGTH_MAX) })),
       unrepaired: { count: unrepaired.length, ids: unrepaired.slice(0, REPORTED_GROUPS_MAX) },
+      incomplete: unrepaired.filter((id) => this.#isIncomplete(id)).slice(0, INCOMPLETE_MAX),
     };
   }
 
@@ -120,6 +127,13 @@ export class HostReporter {
     };
   }
 
+  /** The only replica of a group elects itself, unless its loss is certain. */
+  #isIncomplete(id: number): boolean {
+    const { log, catalogue } = this.#deps;
+    const mark = log.lossMark(id);
+    return mark !== null && (mark.isConfirmed || catalogue.state.groups.get(id)?.replicas.length !== 1);
+  }
+
   #countReplicas(): Pick<HostLoad, 'awakeCount' | 'leaderCount' | 'failedCount'> {
     const { awake, failures } = this.#deps.replicas;
     const leaderCount = [...awake.values()].filter(({ runtime }) => runtime.group.core.isLeader).length;
@@ -132,7 +146,7 @@ export class HostReporter {
     const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
     const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
     hosts.set(node.context.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
-    const findings = { hosts, unrepaired: new Set(repair.unrepaired()) };
+    const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map() };
     return (await findUnhealthyGroups(catalogue, findings, node.context.timers, () => false)).underReplicatedCount;
   }
 

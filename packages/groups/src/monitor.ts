@@ -152,5 +152,6 @@ function findingsOf(reports: Reports): Findings {
   return {
     hosts: new Map([...reports].map(([host, report]) => [host, messagesOf(report)])),
     unrepaired: new Set([...reports.values()].flatMap(({ unrepaired }) => unrepaired.ids)),
+    incomplete: new Map([...reports].map(([host, { incomplete }]) => [host, new Set(incomplete)])),
   };
 }

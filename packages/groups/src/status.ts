@@ -35,7 +35,8 @@ export interface HostStatus {
 }
 
 /**
- * - `no-quorum`: at most half of the group's replicas work, so its calls fail.
+ * - `no-quorum`: at most half of the group's replicas work, so its calls fail. A replica that may have lost writes
+ *   counts only if all others work.
  * - `failed`: a replica has stopped with an error, or could not start.
  * - `unreachable`: the host of a replica does not respond.
  * - `lost`: the host of a replica was removed, or has lost its data.
@@ -50,7 +51,7 @@ export interface UnhealthyGroup extends GroupName {
   readonly reason: UnhealthyReason;
   /** The host of a replica that has the problem, if the reason is about one. */
   readonly host: NodeId | null;
-  /** The error, for the reason `failed`. */
+  /** The error, for the reason `failed`. For `no-quorum`, the error or the loss of writes that causes it, if any. */
   readonly message: string | null;
 }
 

@@ -13,6 +13,8 @@ export interface Findings {
   readonly hosts: ReadonlyMap<NodeId, ReadonlyMap<number, string>>;
   /** See `Repair.unrepaired`. */
   readonly unrepaired: ReadonlySet<number>;
+  /** See `HostReport.incomplete`. */
+  readonly incomplete: ReadonlyMap<NodeId, ReadonlySet<number>>;
 }
 
 export interface UnhealthyGroups {
@@ -58,7 +60,8 @@ export async function findUnhealthyGroups(
   return { underReplicatedCount, unavailableCount, examples };
 }
 
-function examine(catalogue: Catalogue, { hosts, unrepaired }: Findings, record: GroupRecord): UnhealthyGroup | null {
+function examine(catalogue: Catalogue, findings: Findings, record: GroupRecord): UnhealthyGroup | null {
+  const { hosts, unrepaired, incomplete } = findings;
   const { id, kind, key } = record;
   const problemOf = (replica: ReplicaRecord): UnhealthyReason | null => {
     if (isLost(catalogue.state, replica) || !catalogue.isMember(replica.host)) {
@@ -81,6 +84,13 @@ function examine(catalogue: Catalogue, { hosts, unrepaired }: Findings, record: 
   const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
   if (2 * problems.length >= voters.length) {
     return { ...worst, reason: 'no-quorum' };
+  }
+  // The vote of a replica with a loss mark counts only in a unanimous election with other voters.
+  const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
+  const mayBeUnanimous = problems.length === 0 && voters.length > 1;
+  if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {
+    const { host } = marked[0];
+    return { kind, key, reason: 'no-quorum', host, message: `the replica on host ${host} may have lost writes` };
   }
   if (voters.length - problems.length < catalogue.replicationFactor) {
     return worst;

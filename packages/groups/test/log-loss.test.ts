@@ -82,6 +82,35 @@ test('a host that restarts without a quorum of the catalogue serves its replicas
   assert.doesNotMatch(hosts.logLines.join('\n'), ROLLBACK);
 });
 
+test('the status counts a group as unavailable while lost writes prevent its election', async () => {
+  const hosts = await startWithGroups(2);
+  await hosts.advance(3000);
+  hosts.crash(3, false);
+  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  await hosts.restart(3);
+  const status = () => hosts.run(hosts.host(1).status());
+  const withAllHosts = await hosts.run(hosts.host(3).status());
+  assert.deepEqual([withAllHosts.underReplicatedCount, withAllHosts.unavailableCount], [2, 0]);
+  hosts.crash(2);
+  // One group now has a loss mark, and the other is only suspect.
+  await assert.rejects(hosts.run(groupOn(hosts, 1).query(null)));
+  const { health, unavailableCount, groups } = await status();
+  assert.deepEqual([health, unavailableCount, groups?.unhealthy[0]?.host], ['unavailable', 2, 3]);
+  await hosts.run(hosts.host(3).node.acceptLogLoss());
+  assert.equal((await status()).health, 'degraded');
+});
+
+test('the status counts a group as unavailable if its only replica has certainly lost writes', async () => {
+  const hosts = await startWithGroups(1, { hostCount: 1 });
+  const revert = copyDisks(hosts, 1, ['groupsDisk']);
+  await hosts.run(groupOn(hosts, 1).propose('x'));
+  await hosts.advance(RECORDED_MS);
+  revert();
+  const host = await hosts.restart(1);
+  await assert.rejects(hosts.run(groupOn(hosts, 1).query(null)));
+  assert.equal((await hosts.run(host.status())).unavailableCount, 1);
+});
+
 test('groups that wait for a lost host elect a leader once the loss of writes is accepted', async () => {
   const hosts = await startWithGroups(2);
   await hosts.advance(3000);

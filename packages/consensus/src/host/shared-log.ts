@@ -173,6 +173,13 @@ export class SharedLog {
     return this.#parts.loss.isSuspect(group, this.#parts.table.get(group)?.head);
   }
 
+  /** Returns the group's loss mark, or the one that it gets when it is opened. */
+  lossMark(group: GroupId): HardState['lostUpTo'] {
+    const { table, loss } = this.#parts;
+    const hardState = table.get(group)?.head.hardState ?? INITIAL_HARD_STATE;
+    return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
+  }
+
   /** Resolves with the end of the journal, once that is durable. It grows with every write. */
   async durableIndex(): Promise<LogIndex> {
     const { journal } = this.#writable('durableIndex');
