@@ -36,8 +36,8 @@ export interface Location {
  * argument of the call is `{ operation, ...arguments }`.
  */
 export interface Operations extends BackupOperations {
-  /** Returns the ID of the group, which is created if it does not exist. */
-  create: [GroupName, number];
+  /** Returns the ID of the group, which is created if it does not exist, for a write of `requestBytes`. */
+  create: [GroupName & { readonly requestBytes: number }, number];
   locate: [GroupName, Location | null];
   list: [ListQuery, GroupPage];
   status: [object, GroupsStatus];

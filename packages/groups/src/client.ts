@@ -209,7 +209,7 @@ export class GroupClient<Of extends Kinds = Kinds> {
     const request = codec.decodeRequest(codec.encodeRequest(given));
     const text = nameText(name);
     for (;;) {
-      const session = this.#sessions.get(text) ?? (await this.#openSession(name, deadline));
+      const session = this.#sessions.get(text) ?? (await this.#openSession(name, request, deadline));
       this.#sessions.delete(text);
       this.#sessions.set(text, session);
       try {
@@ -227,9 +227,10 @@ export class GroupClient<Of extends Kinds = Kinds> {
   }
 
   /** Creates the group if necessary, and returns a session that is bound to its ID. */
-  async #openSession(name: GroupName, creating: Deadline): Promise<GroupSession> {
+  async #openSession(name: GroupName, firstRequest: unknown, creating: Deadline): Promise<GroupSession> {
     const { timers, codec } = this.#deps;
-    const wrap = wrapperOf(name, await this.operate('create', name, creating));
+    const requestBytes = encodeForSession(codec, firstRequest).byteLength;
+    const wrap = wrapperOf(name, await this.operate('create', { ...name, requestBytes }, creating));
     const session: GroupSession = new Session(
       {},
       {

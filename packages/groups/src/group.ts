@@ -50,6 +50,9 @@ export interface GroupHandleDeps {
 /** @internal */
 export const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
+/** The header of a request counts towards `maxRequestBytes`. */
+const HEADER_BYTES = wrapPlain(new Uint8Array(0)).byteLength;
+
 /** Holds only the name, so it stays valid when its group hibernates, moves or is deleted. @internal */
 export class GroupHandle implements GroupReader<unknown> {
   readonly kind: string;
@@ -76,8 +79,9 @@ export class GroupHandle implements GroupReader<unknown> {
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs);
     // Encoded at once, because the caller may modify the request, and an invalid one must not create the group.
     const bytes = codec.encodeRequest(request);
-    if (bytes.byteLength > config.maxRequestBytes) {
-      throw new PayloadTooLargeError(bytes.byteLength, config.maxRequestBytes);
+    const sizeBytes = HEADER_BYTES + bytes.byteLength;
+    if (sizeBytes > config.maxRequestBytes) {
+      throw new PayloadTooLargeError(sizeBytes, config.maxRequestBytes);
     }
     return await router.route(
       {

@@ -1,6 +1,12 @@
 /** The remote calls that a host serves in addition to those of a node, and their access control. */
 
-import { ConsensusError, InvalidRequestError, type NodeId, ProtocolError } from 'zlayer-consensus';
+import {
+  ConsensusError,
+  InvalidRequestError,
+  type NodeId,
+  PayloadTooLargeError,
+  ProtocolError,
+} from 'zlayer-consensus';
 import { type Caller, checkAccess, checkRole, Deadline } from 'zlayer-consensus/internal';
 import {
   decodeReply,
@@ -39,7 +45,12 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
   create: {
     role: 'write',
     isForGroup: true,
-    async run({ catalogue }, name, deadline) {
+    async run({ node, catalogue }, { requestBytes, ...name }, deadline) {
+      const { maxRequestBytes } = node.raft.runtime.context.config;
+      // A client does not know the limit, and a write that exceeds it must not leave an empty group.
+      if (Number.isSafeInteger(requestBytes) && requestBytes > maxRequestBytes) {
+        throw new PayloadTooLargeError(requestBytes, maxRequestBytes);
+      }
       // An existing group must work without a quorum of the catalogue. If it was deleted, the write finds that out.
       return (await catalogue.create(name, deadline)).id;
     },

@@ -25,6 +25,18 @@ test('an unknown kind, a bad key or a bad request is rejected, and creates no gr
   await assert.rejects(hosts.run(host.group('list', 'a').query(null)), { code: 'NO_GROUP' });
 });
 
+test('a first write near maxRequestBytes creates its group only if it fits', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 1, config: { maxRequestBytes: 1000 } });
+  const { client } = hosts.connect();
+  for (const group of [client.group('list', 'a'), hosts.host(1).group('list', 'b')]) {
+    const write = (length: number) => hosts.run(group.propose('x'.repeat(length))).catch(({ code }) => code);
+    for (let length = 1000; (await write(length)) === 'PAYLOAD_TOO_LARGE'; length -= 1) {
+      await assert.rejects(hosts.run(group.query(null)), { code: 'NO_GROUP' });
+    }
+    assert.equal((await hosts.run(group.query(null))).length, 1);
+  }
+});
+
 test('a kind that one host lacks: its groups go on without that host, and new ones need enough hosts', async () => {
   const hosts = await TestHosts.start({ kinds: { list, other: list } });
   await hosts.run(hosts.host(1).group('other', 'a').propose('x'));
