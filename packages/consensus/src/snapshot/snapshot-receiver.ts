@@ -60,6 +60,7 @@ export class SnapshotReceiver {
   #received: Transfer | null = null;
   /** The leader keeps offering a snapshot that was rejected. Remembering it avoids transferring it again. */
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
+  #isStopped = false;
 
   constructor(deps: SnapshotReceiverDeps) {
     this.#deps = deps;
@@ -77,6 +78,7 @@ export class SnapshotReceiver {
   }
 
   async stop(): Promise<void> {
+    this.#isStopped = true;
     await this.#inbox.stop();
   }
 
@@ -256,7 +258,10 @@ export class SnapshotReceiver {
       await this.#deps.stateMachine.verify?.(meta, header.snapshot.codecId, writer.chunks());
     } catch (cause) {
       const message = isError(cause) ? cause.message : String(cause);
-      const error = this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
+      // A stop closes the store and the state machine, so the failure says nothing about the snapshot.
+      const error = this.#isStopped
+        ? new SnapshotError(`snapshot ${meta.id} was not verified: the node is stopping`, cause)
+        : this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
       await discard(transfer);
       throw error;
     }

@@ -377,6 +377,16 @@ describe('a snapshot that this node cannot use', () => {
     assert.deepEqual([kit.snapshots.gate.count('create'), kit.refused.length], [1, 1]);
   });
 
+  test('is not reported as unreadable if the node stops during verification', async () => {
+    const kit = await makeKit();
+    const verify = (): Promise<void> => kit.receiver.stop().then(() => assert.fail('the store is closed'));
+    Object.assign(kit.machine, { verify });
+    const sink = await accepted(kit, await headerOf('s', 20));
+    await sink.write(BYTES);
+    await assert.rejects(sink.finish(), /the node is stopping/);
+    assert.deepEqual([kit.refused, kit.snapshots.openWriters], [[], 0]);
+  });
+
   test('is rejected while the disk has no space for its remaining bytes', async () => {
     const kit = await makeKit();
     const header = await headerOf('s', 20);
