@@ -81,7 +81,9 @@ export interface RestoreRecord {
   readonly seed: NodeId;
   /** In milliseconds since 1970. */
   readonly beganMs: number;
-  /** Set once the seed is complete: the group that is being deleted, and whose removal lists this one. */
+  /** True once the seed has reported that it has stored and loaded the whole snapshot. */
+  readonly isLoaded: boolean;
+  /** Set by `finish-restore`: the group that is being deleted, and whose removal lists this one. */
   readonly replaces: number | null;
 }
 
@@ -127,6 +129,7 @@ export type CatalogueRequest =
     }
   | (NewGroup & { readonly type: 'create' })
   | (NewGroup & { readonly type: 'begin-restore'; readonly snapshotId: string })
+  | { readonly type: 'restore-loaded'; readonly id: number }
   | { readonly type: 'finish-restore'; readonly id: number; readonly replace: boolean }
   | { readonly type: 'cancel-restore'; readonly id: number }
   | { readonly type: 'begin-delete' | 'delete'; readonly id: number }
@@ -189,6 +192,8 @@ export function applyToCatalogue(
       return create(state, request);
     case 'begin-restore':
       return beginRestore(state, request, timeMs);
+    case 'restore-loaded':
+      return markLoaded(state, request.id);
     case 'finish-restore':
       return finishRestore(state, request);
     case 'cancel-restore':
@@ -338,7 +343,15 @@ function beginRestore(state: CatalogueState, request: RequestOf<'begin-restore'>
   const id = state.index;
   const replicas = hosts.map((host) => ({ host, generation: id }));
   const group = { id, kind, key, founders: [], replicas, settledIndex: id };
-  state.restores.set(id, { group, snapshotId, seed, beganMs: timeMs, replaces: null });
+  state.restores.set(id, { group, snapshotId, seed, beganMs: timeMs, isLoaded: false, replaces: null });
+  return 'done';
+}
+
+function markLoaded({ restores }: CatalogueState, id: number): CatalogueResponse {
+  const restore = restores.get(id);
+  if (restore !== undefined) {
+    restores.set(id, { ...restore, isLoaded: true });
+  }
   return 'done';
 }
 
@@ -348,7 +361,8 @@ function finishRestore(state: CatalogueState, { id, replace }: RequestOf<'finish
     return 'done';
   }
   const replaces = state.ids.get(nameText(restore.group));
-  if (isLost(state, { host: restore.seed, generation: id }) || (replaces !== undefined && !replace)) {
+  const hasData = restore.isLoaded && !isLost(state, { host: restore.seed, generation: id });
+  if (!hasData || (replaces !== undefined && !replace)) {
     return dropRestore(state, id);
   }
   if (replaces === undefined) {

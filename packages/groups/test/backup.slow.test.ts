@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { backupGroups } from '../src/backup/backup-groups.ts';
 import type { BatchDeps } from '../src/backup/batch.ts';
+import { PART_BYTES } from '../src/backup/protocol.ts';
 import { restoreGroups } from '../src/backup/restore-groups.ts';
 import { type BackupOptions, type Kinds, memoryKind, type RestoreOptions } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -185,6 +186,21 @@ test('a group that is being restored is invisible, and one that is created meanw
   assert.deepEqual(await itemsOf(site, 'a'), ['new']);
   await site.hosts.until(() => site.storedCount === 3, 'the erasure of the upload');
 });
+
+for (const partCount of [0, 2]) {
+  test(`a restore that a client finishes after ${partCount} of 3 parts replaces nothing`, async () => {
+    const site = await startWith({ a: LARGE });
+    await site.backup();
+    const operate: BatchDeps['operate'] = async (operation, args, deadline) =>
+      Object(args).offset >= partCount * PART_BYTES
+        ? ('written' as never)
+        : await site.deps.operate(operation, args, deadline);
+    const restoring = restoreGroups({ ...site.deps, operate }, { directory, replace: true, timeoutMs: 5000 });
+    await assert.rejects(site.hosts.run(restoring));
+    assert.deepEqual(await itemsOf(site, 'a'), [LARGE]);
+    await site.hosts.until(() => site.storedCount === 3 && site.restoreCount === 0, 'the erasure of the uploads');
+  });
+}
 
 test('a restore whose client has failed can be repeated, and its upload survives the deletion of others', async () => {
   const site = await startWith({ a: LARGE, other: 'one' });

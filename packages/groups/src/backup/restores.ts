@@ -2,7 +2,8 @@
  * Restores a group from a snapshot that a client sends, in steps that any host can serve:
  *
  * 1. The catalogue assigns an ID and hosts, but does not list the group, so no call or message can start a replica.
- * 2. The first of these hosts, the seed, stores the snapshot and checks that its state machine can load it.
+ * 2. The first of these hosts, the seed, stores the snapshot and checks that its state machine can load it. It
+ *    records that in the catalogue, which cancels a restore that a client tries to finish earlier.
  * 3. The catalogue lists the group. If it replaces another one, that is deleted first, and the request that removes it
  *    also lists the new one, so a write cannot create an empty group in between.
  * 4. The seed is elected, and sends its snapshot to the other replicas as to any that are behind.
@@ -84,7 +85,9 @@ export class Restores {
     }
     const upload = this.#uploads.get(args.id) ?? new Upload(node, replicas, restore.group, args);
     this.#uploads.set(args.id, upload);
-    await abortable(upload.write(args), deadline.signal);
+    if (await abortable(upload.write(args), deadline.signal)) {
+      await catalogue.write({ type: 'restore-loaded', id: args.id }, deadline);
+    }
     return 'written';
   }
 

@@ -39,8 +39,8 @@ export class Upload {
     return this.#callCount > 0 ? 0 : this.#node.context.clock.nowMs() - this.#usedMs;
   }
 
-  /** Ignores a part that has already been written. For the last one, it waits until the replica is complete. */
-  async write({ offset, bytes }: WritePart): Promise<void> {
+  /** Ignores a part that has already been written. For the last one, it returns true once the replica is complete. */
+  async write({ offset, bytes }: WritePart): Promise<boolean> {
     const { nodeId, clock, config } = this.#node.context;
     if (!this.#replicas.shared.hasDiskSpace()) {
       throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
@@ -57,10 +57,12 @@ export class Upload {
     this.#callCount += 1;
     try {
       await this.#written;
-      if (bytes.byteLength < PART_BYTES) {
+      const isLast = bytes.byteLength < PART_BYTES;
+      if (isLast) {
         this.#filled.resolve();
         await this.#restored;
       }
+      return isLast;
     } finally {
       this.#callCount -= 1;
       this.#usedMs = clock.nowMs();
