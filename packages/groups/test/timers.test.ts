@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder, reject } from 'zlayer-consensus/app';
+import type { HostSettings } from '../src/index.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 /** Starts hosts of an application whose timer emits an effect. `outside` is what that effect sees and does. */
-async function start(hostCount = 3) {
+async function start(hostCount = 3, settings: Omit<HostSettings, 'kinds'> = {}) {
   const outside = { isDown: false, rungAtMs: [] as number[], nowMs: (): number => 0 };
   const { command, query, effect, define } = appBuilder(() => ({ count: 0 }));
   const notify = effect({
@@ -30,7 +31,7 @@ async function start(hostCount = 3) {
   });
   const count = query({ run: (state) => state.count });
   const clock = define({ commands: { ring, setAlarm, add }, queries: { count }, effects: { notify } });
-  const hosts = await TestHosts.start({ kinds: { clock }, hostCount });
+  const hosts = await TestHosts.start({ kinds: { clock }, hostCount, ...settings });
   outside.nowMs = () => hosts.nowMs;
   return { hosts, outside };
 }
@@ -95,4 +96,24 @@ test('a timer fires after all replicas of its group have moved', async () => {
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.deepEqual(outside.rungAtMs, []);
   await hosts.until(() => outside.rungAtMs.length > 0, 'the timer');
+});
+
+test('idle groups hibernate early to make room for groups with a due timer', async () => {
+  const { hosts, outside } = await start(1, { maxAwakeGroups: 4, hibernateAfterMs: 3_600_000 });
+  await hosts.run(Promise.all([...'abcdefgh'].map((key) => hosts.host(1).group('clock', key).commands.setAlarm(5000))));
+  await hosts.until(() => outside.rungAtMs.length === 8, 'all timers', 10_000);
+  assert.deepEqual(hosts.logLines, []);
+});
+
+test('a host warns while too many busy groups delay a timer', async () => {
+  const { hosts, outside } = await start(1, { maxAwakeGroups: 4 });
+  await hosts.run(hosts.host(1).group('clock', 'late').commands.setAlarm(20_000));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  outside.isDown = true;
+  await hosts.run(Promise.all([...'abc'].map((key) => hosts.host(1).group('clock', key).commands.ring(null))));
+  const countWarnings = () => hosts.logLines.filter((line) => line.includes('maxAwakeGroups')).length;
+  await hosts.until(() => countWarnings() === 2, 'a repeated warning');
+  outside.isDown = false;
+  await hosts.advance(30_000);
+  assert.deepEqual([outside.rungAtMs.length, countWarnings()], [4, 2]);
 });

@@ -84,8 +84,11 @@ const WAKING_MESSAGES: ReadonlySet<Message['type']> = new Set([
 /** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
 const HIBERNATED_ENTRIES_MAX = 64;
 
-/** Above this share of `maxAwakeGroups`, groups hibernate as soon as they are idle, and timers wake no more. */
+/** From this share of `maxAwakeGroups`, groups hibernate as soon as they are idle, and timers wake no more. */
 const CROWDED_SHARE = 0.75;
+
+/** A warning is logged whenever groups with a due timer have been waiting for room for this long. */
+const LATE_TIMERS_WARNING_MS = 10_000;
 
 /** The wake time of a group whose log has changed since it last hibernated, so that its timers are unknown. */
 const WAKE_AT_ONCE = 0;
@@ -106,6 +109,7 @@ export class Replicas {
   readonly #calls = new Set<{ readonly group: GroupId }>();
   readonly #stopping = new AbortController();
   #idleTimer: TimerHandle | null = null;
+  #lateTimersWarningDueMs: number | null = null;
   #closing: Promise<void> | null = null;
 
   constructor(deps: ReplicasDeps) {
@@ -204,7 +208,10 @@ export class Replicas {
     const { node, log, maxAwakeGroups } = this.#deps;
     const { clock, config } = node.context;
     const room = Math.ceil(CROWDED_SHARE * maxAwakeGroups) - this.#awake.size - this.#starting.size;
-    for (const group of this.#wakeTimes.takeDue(clock.wallMs() + this.#wakeLeadMs, room)) {
+    const dueMs = clock.wallMs() + this.#wakeLeadMs;
+    const groups = this.#wakeTimes.takeDue(dueMs, room);
+    this.#reportLateTimers(this.#wakeTimes.hasDue(dueMs));
+    for (const group of groups) {
       const summary = log.summary(group);
       if (summary !== null) {
         this.wake({ group, generation: Number(summary.instanceId) }).then(
@@ -264,6 +271,22 @@ export class Replicas {
   /** A group is woken this long before its timer is due, which covers the next `wakeDue` and the election. */
   get #wakeLeadMs(): number {
     return 2 * this.#config.heartbeatIntervalMs;
+  }
+
+  #reportLateTimers(areWaiting: boolean): void {
+    const { node, maxAwakeGroups } = this.#deps;
+    const { nodeId, clock, logger } = node.context;
+    if (!areWaiting) {
+      this.#lateTimersWarningDueMs = null;
+      return;
+    }
+    this.#lateTimersWarningDueMs ??= clock.nowMs() + LATE_TIMERS_WARNING_MS;
+    if (clock.nowMs() >= this.#lateTimersWarningDueMs) {
+      this.#lateTimersWarningDueMs = null;
+      const cause = `${100 * CROWDED_SHARE}% of maxAwakeGroups (${maxAwakeGroups}) are awake`;
+      const advice = 'raise the limit, add hosts, or fix effects that keep failing';
+      logger.warn({ nodeId }, `timers of hibernating groups are late, because at least ${cause}; ${advice}`);
+    }
   }
 
   async #close(): Promise<void> {
@@ -485,7 +508,7 @@ export class Replicas {
     const { node, hibernateAfterMs, maxAwakeGroups } = this.#deps;
     const { clock, config } = node.context;
     const nowMs = clock.nowMs();
-    const idleMs = this.#awake.size > CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
+    const idleMs = this.#awake.size >= CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
     const quietMs = Math.min(idleMs, config.electionTimeoutMinMs / 2);
     for (const { runtime, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } of this.#awake.values()) {
       // A replica that is stopped before its hibernation ends keeps its promise not to vote, which delays the next wake.

@@ -22,6 +22,11 @@ export class WakeTimes {
     }
   }
 
+  /** Directly after `takeDue` with the same time: true if that has left a group that is due. */
+  hasDue(wallMs: number): boolean {
+    return this.#earliestMs <= wallMs;
+  }
+
   /** Removes and returns up to `maxCount` groups whose time is `wallMs` or earlier. */
   takeDue(wallMs: number, maxCount: number): readonly GroupId[] {
     const due: GroupId[] = [];
