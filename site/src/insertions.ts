@@ -1,4 +1,4 @@
-/** What the site shows in place of a comment such as `<!-- site: errors -->`, which GitHub hides. */
+/** The content that the site shows in place of a comment such as `<!-- site: errors -->`, which GitHub hides. */
 import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
 

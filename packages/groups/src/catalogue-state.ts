@@ -9,7 +9,7 @@ import type { LogIndex, NodeId } from 'zlayer-consensus';
 import type { ApplyContext } from 'zlayer-consensus/storage/memory';
 import { type GroupName, nameText } from './names.ts';
 
-/** What a host states about itself at every start. */
+/** The properties that a host registers at every start. */
 export interface HostInfo {
   readonly id: NodeId;
   /** The instance ID of its copy of the catalogue. */

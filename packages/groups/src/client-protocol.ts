@@ -1,4 +1,4 @@
-/** What a client sends to a host. */
+/** The requests that a client sends to a host. */
 
 import type { NodeId } from 'zlayer-consensus';
 import { schema as is, type Schema } from 'zlayer-consensus/internal/host';

@@ -24,7 +24,7 @@ import type { Kind } from './kinds.ts';
 import type { GroupName } from './names.ts';
 import type { Access, Router } from './router.ts';
 
-/** What every group offers on a host, whatever its kind. */
+/** The interface of every group on a host, whatever its kind. */
 export interface GroupReader<View> extends GroupName {
   /**
    * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so this

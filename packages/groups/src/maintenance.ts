@@ -1,5 +1,5 @@
 /**
- * What the leader of a group does for the mover and for repair.
+ * The operations that the leader of a group runs for the mover and for repair.
  *
  * An instruction may arrive late, twice, or from a catalogue leader that has been deposed. Each one therefore carries the
  * index of its move, which the group commits in the metadata of its members with the first change that it makes. The

@@ -53,7 +53,7 @@ export class Mover {
   readonly #pausedGroups = new Map<number, number>();
   /** Until when the targets of those moves are avoided. */
   readonly #avoidedHosts = new Map<NodeId, number>();
-  /** What the last complete pass over the groups was based on; `null` if another pass is due. */
+  /** The inputs of the last complete pass over the groups; `null` if another pass is due. */
   #lastPass: { readonly conditions: string; readonly index: LogIndex; readonly endedMs: number } | null = null;
 
   constructor(deps: MoverDeps) {

@@ -7,7 +7,7 @@ import { type GroupRecord, isLost, type ReplicaRecord } from './catalogue-state.
 import { inSteps, NOTABLE_MAX, top } from './scan.ts';
 import type { UnhealthyGroup, UnhealthyReason } from './status.ts';
 
-/** What the hosts have reported. */
+/** The problems that the hosts have reported. */
 export interface Findings {
   /** For each host that is up, the error message of each of its failed replicas, by group ID. */
   readonly hosts: ReadonlyMap<NodeId, ReadonlyMap<number, string>>;

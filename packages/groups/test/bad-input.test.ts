@@ -37,7 +37,7 @@ test('a first write near maxRequestBytes creates its group only if it fits', asy
   }
 });
 
-test('a kind that one host lacks: its groups go on without that host, and new ones need enough hosts', async () => {
+test('a kind that one host lacks: its groups continue without that host, and new ones need enough hosts', async () => {
   const hosts = await TestHosts.start({ kinds: { list, other: list } });
   await hosts.run(hosts.host(1).group('other', 'a').propose('x'));
   hosts.crash(3);
@@ -175,7 +175,7 @@ test('with too little disk space, writes fail with NO_SPACE, and reads and delet
   assert.equal(await hosts.run(group('a').propose('y')), 2);
 });
 
-test('a host whose disk is full stops, its groups go on, and it catches up once it has space', async () => {
+test('a host whose disk is full stops, its groups continue, and it catches up once it has space', async () => {
   const hosts = await TestHosts.start({ kinds: { list } });
   await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
   hosts.machine(3).groupsDisk.conditions.setFull(true);

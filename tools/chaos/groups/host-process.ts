@@ -15,7 +15,7 @@ export interface HostSetup {
 /** `failed` means that the call had no effect. */
 export type CallOutcome = { readonly type: 'ok'; readonly output: string } | { readonly type: 'failed' | 'unknown' };
 
-/** What a host stores, and what its copy of the catalogue says. */
+/** A summary of a host's stored replicas and of its copy of the catalogue. */
 export interface HostReport {
   /** The last LogId of each stored replica, by the ID of its group. */
   readonly stored: Readonly<Record<number, string>>;

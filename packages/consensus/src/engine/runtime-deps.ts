@@ -17,7 +17,7 @@ import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import type { StartProgress } from './start-progress.ts';
 
 /**
- * What the replicas of one host share; see `createReplicaHost`. A replica leaves to its host everything that concerns the
+ * Shared by the replicas of a host; see `createReplicaHost`. A replica leaves to its host everything that concerns the
  * process: its event loop, disk space, log files, addresses, copies of its store, and the log lines about them.
  */
 export interface ReplicaHost {

@@ -1,5 +1,5 @@
 /**
- * What `zlayer-groups` builds a host from. Applications must not import this module: it can change in any release.
+ * The host components for `zlayer-groups`. Applications must not import this module: it can change in any release.
  *
  * @module zlayer-consensus/internal/host
  */

@@ -35,7 +35,7 @@ export class Replica implements ReplicaId {
   /** When a leader last sent a message; `null` while the replica has neither received a message nor campaigned. */
   lastContactMs: number | null = null;
   #userCount = 0;
-  /** What the replica has been used for since it woke. */
+  /** How the replica has been used since it woke. */
   #use: 'nothing' | 'maintenance' | 'calls' = 'nothing';
   /** The number of calls, each weighted by its age at `#countedMs`. */
   #recentCalls = 0;

@@ -33,7 +33,7 @@ import type { GroupId, SharedLog } from './shared-log.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';
 import { WakeTimes } from './wake-times.ts';
 
-/** What a host needs to start one of its replicas. */
+/** The parameters for starting a replica. */
 export interface ReplicaSpec {
   /** Names the group in log lines and errors. */
   readonly label: string;

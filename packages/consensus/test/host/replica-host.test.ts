@@ -1,4 +1,4 @@
-/** What a replica shares with the others of its host, and what it leaves to the host. */
+/** The resources that the replicas of a host share, and the checks that they leave to the host. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { drive, watch } from '../support/fake-node.ts';

@@ -18,7 +18,7 @@ import { encodeText, FakeStateMachine } from './fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from './fake-stores.ts';
 import { FakeTime } from './fake-time.ts';
 
-/** What survives a restart of a replica. */
+/** The state that survives a restart of a replica. */
 export interface ReplicaParts {
   readonly logStore: FakeLogStore;
   readonly snapshotStore: FakeSnapshotStore;

@@ -1,4 +1,4 @@
-/** What a backup and a restore share: their options, their calls, and the loop over the groups. */
+/** The common parts of backup and restore: their options, their calls, and the loop over the groups. */
 
 import { ConsensusError, SnapshotError } from 'zlayer-consensus';
 import {

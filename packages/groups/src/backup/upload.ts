@@ -13,7 +13,7 @@ export class Upload {
   readonly #replicas: Replicas;
   readonly #filled = Promise.withResolvers<void>();
   readonly #restored: Promise<void>;
-  /** Resolves when the parts so far are written. After a failure, it rejects for good. */
+  /** Resolves when the parts so far are written. After a failure, it stays rejected. */
   #written: Promise<Writer>;
   #callCount = 0;
   #usedMs = 0;

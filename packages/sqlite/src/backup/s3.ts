@@ -91,7 +91,7 @@ class S3Store implements BackupStore {
     }
   }
 
-  /** By default the client has no time limit, so a connection that has gone silent would stop the backup for good. */
+  /** By default the client has no time limit, so an unresponsive connection would block the backup forever. */
   async #call<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
     signal?.throwIfAborted();
     const controller = new AbortController();

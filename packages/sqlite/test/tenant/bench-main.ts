@@ -1,4 +1,4 @@
-/** What databases cost their host, awake and hibernating: `npm run bench:tenants -w zlayer-sqlite`. Linux only. */
+/** The resource usage of awake and hibernating databases: `npm run bench:tenants -w zlayer-sqlite`. Linux only. */
 import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { program } from 'commander';

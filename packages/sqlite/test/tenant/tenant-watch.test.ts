@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TenantWatch } from '../../src/tenant/tenant-watch.ts';
 
-test('an aborted watch leaves its handle, even if nobody iterates it', async (t) => {
+test('an aborted watch leaves its handle, even if it is never iterated', async (t) => {
   const controller = new AbortController();
   const onEnd = t.mock.fn();
   const subscribe = async () => ({ changes: (async function* () {})(), release: () => undefined });

@@ -104,7 +104,7 @@ test('a watch resumes when its replica is restarted', async () => {
   await changes.return();
 });
 
-test('an aborted watch lets its database hibernate, even if nobody iterates it', async () => {
+test('an aborted watch lets its database hibernate, even if it is never iterated', async () => {
   const controller = new AbortController();
   const changes = (await shops.open(1, 'aborted')).watch(['item'], { signal: controller.signal });
   controller.abort(new Error('aborted'));

@@ -1,4 +1,4 @@
-/** What the shared log knows about one group, and the changes to it. */
+/** The shared log's in-memory state of one group, and the changes to it. */
 import { EntryList } from '../../base/entry-list.ts';
 import { CorruptionError } from '../../base/errors.ts';
 import { type Entry, entryBytes, lastIndexOf, lastLogIdOf } from '../../core/entry.ts';

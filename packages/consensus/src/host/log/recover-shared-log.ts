@@ -93,7 +93,7 @@ function checkPair(log: LogStoreState, archive: LogStoreState): void {
   }
 }
 
-/** An archive that has lost its end uses those positions again, so no group may go on referring to them. */
+/** An archive that has lost its end uses those positions again, so no group may still refer to them. */
 async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog, state: LogStoreState): Promise<void> {
   const lost = [...table.ids()].flatMap((group) =>
     (table.get(group)?.blocks() ?? [])

@@ -91,7 +91,7 @@ export class SharedDisk {
       newInstanceId: `store-${this.#startCount}`,
       clock: STOPPED_CLOCK,
       timers: this.timers,
-      // A crashed process fails too, but nobody sees that.
+      // A crashed process fails too, but its error is not observable.
       onFailure: (error) => fileSystem === this.fileSystem && this.failures.push(error),
     });
   }
