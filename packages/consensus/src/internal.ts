@@ -61,7 +61,7 @@ export type { CallPacket, MessagePacket, SendResult } from './network/memory/mem
 export { MemRouter } from './network/memory/mem-router.ts';
 export { recoveryIndex } from './offline/new-cluster.ts';
 export type { Caller, Identity } from './ports/access.ts';
-export { checkAccess, checkRole, limitRole, PendingDecision } from './ports/access.ts';
+export { checkAccess, checkRole, limitRole, PendingDecision, requestAccess } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
 export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
 export { COMMON_NODE_OPTIONS } from './start-node.ts';
@@ -87,5 +87,6 @@ export { releaseBuffer } from './system/release-buffer.ts';
 export type { Retry } from './system/system-file-system.ts';
 export { fileId, retryTransient, systemFileSystem, systemFileSystemWith } from './system/system-file-system.ts';
 export { backgroundTimers, systemClock, systemRandom, systemTimers } from './system/system-ports.ts';
+export { Events } from './telemetry/events.ts';
 export { measurementsOf } from './telemetry/measured.ts';
 export { histogramLines, labelText } from './telemetry/prometheus-text.ts';

@@ -4,15 +4,15 @@ import { type CallOptions, ConsensusError, type NodeId } from 'zlayer-consensus'
 import {
   type Caller,
   COUNT,
-  checkAccess,
   checkOptions,
   type Deadline,
   type OptionRules,
+  requestAccess,
   STRING,
 } from 'zlayer-consensus/internal';
 import { CALL_OPTIONS, rule } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
-import { listedIndex } from './catalogue-state.ts';
+import { type GroupRecord, listedIndex } from './catalogue-state.ts';
 import type { GroupName } from './names.ts';
 
 /** Selects a page of `list`. */
@@ -74,18 +74,25 @@ export async function listGroups(
   const { kind, after = 0, limit = PAGE_GROUPS_MAX } = query;
   checkOptions('list', { kind, after, limit }, QUERY_RULES);
   await catalogue.sync(deadline);
-  const groups: ListedGroup[] = [];
-  let [visitedCount, lastIndex] = [0, after];
+  // Collected first, because the catalogue may change while the hook is asked.
+  const records: GroupRecord[] = [];
   for (const record of catalogue.state.groups.values()) {
-    if (listedIndex(record) <= after || (kind ?? record.kind) !== record.kind) {
-      continue;
+    if (
+      listedIndex(record) > after &&
+      (kind ?? record.kind) === record.kind &&
+      records.push(record) > PAGE_GROUPS_MAX
+    ) {
+      break;
     }
+  }
+  const groups: ListedGroup[] = [];
+  let lastIndex = after;
+  for (const [visitedCount, record] of records.entries()) {
     if (groups.length === limit || visitedCount === PAGE_GROUPS_MAX) {
       return { groups, next: lastIndex };
     }
-    visitedCount += 1;
     lastIndex = listedIndex(record);
-    if (mayView(caller, 'list', record)) {
+    if (await mayView(caller, 'list', record)) {
       groups.push({
         id: record.id,
         kind: record.kind,
@@ -102,10 +109,14 @@ export async function listGroups(
  * hides the keys of all others.
  * @internal
  */
-export function mayView(caller: Caller | undefined, method: 'list' | 'status', { kind, key }: GroupName): boolean {
+export async function mayView(
+  caller: Caller | undefined,
+  method: 'list' | 'status',
+  { kind, key }: GroupName,
+): Promise<boolean> {
   try {
     if (caller !== undefined) {
-      checkAccess(caller, { method, role: 'read', group: { kind, key }, argument: { operation: method } });
+      await requestAccess(caller, [{ method, role: 'read', group: { kind, key }, argument: { operation: method } }]);
     }
     return true;
   } catch (error) {

@@ -68,7 +68,7 @@ export class Monitor {
       unavailableCount,
       moveCount: catalogue.state.moves.size,
       hosts,
-      groups: maySeeKeys ? { ...this.#rankGroups(reports, caller), unhealthy: examples } : null,
+      groups: maySeeKeys ? { ...(await this.#rankGroups(reports, caller)), unhealthy: examples } : null,
     };
   }
 
@@ -119,29 +119,33 @@ export class Monitor {
     return is.decodeBody(hostReport, response.body);
   }
 
-  #rankGroups(reports: Reports, caller: Caller | undefined): Omit<NotableGroups, 'unhealthy'> {
+  async #rankGroups(reports: Reports, caller: Caller | undefined): Promise<Omit<NotableGroups, 'unhealthy'>> {
     const { groups } = this.#deps.catalogue.state;
     const all = [...reports.values()];
-    const ranked = (measured: readonly Measured[], combine: (a: number, b: number) => number) => {
+    const ranked = async (measured: readonly Measured[], combine: (a: number, b: number) => number) => {
       const values = new Map<number, number>();
       for (const { id, value } of measured) {
         values.set(id, combine(values.get(id) ?? 0, value));
       }
       const named = [...values].flatMap(([id, value]) => {
         const record = groups.get(id);
-        return record !== undefined && mayView(caller, 'status', record) ? { record, value } : [];
+        return record === undefined ? [] : { record, value };
       });
-      return top(named, NOTABLE_MAX, ({ value }) => value);
+      const isVisible = await Promise.all(named.map(({ record }) => mayView(caller, 'status', record)));
+      const visible = named.filter((_, index) => isVisible[index]);
+      return top(visible, NOTABLE_MAX, ({ value }) => value);
     };
-    const sizes = all.flatMap(({ largest }) => largest);
-    const rates = all.flatMap(({ busiest }) => busiest);
+    const sizes = await ranked(
+      all.flatMap(({ largest }) => largest),
+      Math.max,
+    );
+    const rates = await ranked(
+      all.flatMap(({ busiest }) => busiest),
+      (a, b) => a + b,
+    );
     return {
-      largest: ranked(sizes, Math.max).map(({ record: { kind, key }, value }) => ({ kind, key, bytes: value })),
-      busiest: ranked(rates, (a, b) => a + b).map(({ record: { kind, key }, value }) => ({
-        kind,
-        key,
-        callsPerSecond: value,
-      })),
+      largest: sizes.map(({ record: { kind, key }, value }) => ({ kind, key, bytes: value })),
+      busiest: rates.map(({ record: { kind, key }, value }) => ({ kind, key, callsPerSecond: value })),
     };
   }
 }

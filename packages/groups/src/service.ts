@@ -7,7 +7,7 @@ import {
   PayloadTooLargeError,
   ProtocolError,
 } from 'zlayer-consensus';
-import { type Caller, checkAccess, checkRole, Deadline } from 'zlayer-consensus/internal';
+import { type Caller, checkRole, Deadline, requestAccess } from 'zlayer-consensus/internal';
 import {
   decodeReply,
   decodeRequest,
@@ -189,7 +189,8 @@ export class HostService {
     if (caller.authorize !== undefined) {
       // The registration of a session contains no request, but must not reach a group that the caller may not use.
       const [bytes] = method === 'propose' ? unwrapRequests(payload) : [payload];
-      checkAccess(caller, { method, role, group: name, argument: bytes && replicas.codec.decodeRequest(bytes) });
+      const argument = bytes && replicas.codec.decodeRequest(bytes);
+      await requestAccess(caller, [{ method, role, group: name, argument }]);
     }
     try {
       checkClientName(name);

@@ -41,7 +41,7 @@ export async function findUnhealthyGroups(
   catalogue: Catalogue,
   findings: Findings,
   timers: Timers,
-  isVisible: (group: UnhealthyGroup) => boolean,
+  isVisible: (group: UnhealthyGroup) => boolean | Promise<boolean>,
 ): Promise<UnhealthyGroups> {
   let [underReplicatedCount, unavailableCount] = [0, 0];
   let examples: UnhealthyGroup[] = [];
@@ -52,7 +52,7 @@ export async function findUnhealthyGroups(
     // `isVisible` calls the application, so it is asked only about groups that would be kept.
     for (const group of found) {
       const last = examples[NOTABLE_MAX - 1];
-      if ((last === undefined || severityOf(group) > severityOf(last)) && isVisible(group)) {
+      if ((last === undefined || severityOf(group) > severityOf(last)) && (await isVisible(group))) {
         examples = top([...examples, group], NOTABLE_MAX, severityOf);
       }
     }
