@@ -177,6 +177,6 @@ export class DatabaseNode {
   }
 
   async #change(name: string, args: readonly unknown[], { signal, ...options }: CallOptions = {}): Promise<void> {
-    await this.#call(name, [...args, options], { signal });
+    await this.#call(name, [...args, options], { signal, isWrite: name !== 'waitUntilFresh' });
   }
 }

@@ -1,7 +1,14 @@
 /** Bidirectional calls between two threads. Arguments and results must be supported by `structuredClone`. */
-import type { MessagePort, Transferable, Worker } from 'node:worker_threads';
-import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
-import { whenAborted } from 'zlayer-consensus/internal';
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  type Transferable,
+  type Worker,
+} from 'node:worker_threads';
+import * as library from 'zlayer-consensus';
+import { ConsensusError, type ErrorCode, TimeoutError } from 'zlayer-consensus';
+import { isError, whenAborted } from 'zlayer-consensus/internal';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 
 /**
@@ -15,6 +22,8 @@ export interface CallSettings {
   readonly signal?: AbortSignal | undefined;
   /** Objects whose ownership moves to the other thread. */
   readonly transfer?: readonly Transferable[];
+  /** If true, an aborted call waits for its handler, which alone knows whether the call has changed something. */
+  readonly isWrite?: boolean;
 }
 
 /** Calls a handler. Rejects with the handler's error or with the signal's reason. */
@@ -27,8 +36,13 @@ type Message =
       readonly name: string;
       readonly args: readonly never[];
       readonly hasSignal: boolean;
+      /** Set by `callSync`, which waits for `isDone` and then reads the response from the other end of `port`. */
+      readonly sync?: { readonly port: MessagePort; readonly isDone: Int32Array };
     }
   | { readonly type: 'abort'; readonly id: number }
+  | Response;
+
+type Response =
   | { readonly type: 'result'; readonly id: number; readonly value: unknown }
   | { readonly type: 'error'; readonly id: number; readonly error: SerializedError };
 
@@ -36,6 +50,9 @@ interface Waiting {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
+
+/** A thread that is blocked in `callSync` cannot notice that the other thread has exited. */
+const SYNC_TIMEOUT_MS = 10_000;
 
 export class ThreadRpc {
   readonly #port: MessagePort | Worker;
@@ -51,7 +68,7 @@ export class ThreadRpc {
     port.on('message', (message: Message) => this.#receive(message));
   }
 
-  readonly call: Call = async (name, args, { signal, transfer = [] } = {}) => {
+  readonly call: Call = async (name, args, { signal, transfer = [], isWrite = false } = {}) => {
     signal?.throwIfAborted();
     if (this.#endedBy !== null) {
       throw this.#endedBy;
@@ -61,16 +78,43 @@ export class ThreadRpc {
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const onAbort = (): void => {
       this.#port.postMessage({ type: 'abort', id });
-      reject(signal?.reason);
+      if (!isWrite) {
+        reject(signal?.reason);
+      }
     };
     this.#waiting.set(id, { resolve, reject });
     const stopListening = signal && whenAborted(signal, onAbort);
     try {
       this.#port.postMessage({ type: 'call', id, name, args, hasSignal: signal !== undefined }, transfer);
       return await promise;
+    } catch (error) {
+      throw signal?.aborted === true && Object(error).code !== 'INDETERMINATE' ? signal.reason : error;
     } finally {
       this.#waiting.delete(id);
       stopListening?.();
+    }
+  };
+
+  /** Blocks this thread until a handler has returned. That handler must not wait for this thread. */
+  readonly callSync = (name: string, args: readonly unknown[]): unknown => {
+    if (this.#endedBy !== null) {
+      throw this.#endedBy;
+    }
+    const { port1: responses, port2: port } = new MessageChannel();
+    const isDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+    try {
+      this.#port.postMessage({ type: 'call', id: 0, name, args, hasSignal: false, sync: { port, isDone } }, [port]);
+      Atomics.wait(isDone, 0, 0, SYNC_TIMEOUT_MS);
+      const response: Response | undefined = receiveMessageOnPort(responses)?.message;
+      if (response === undefined) {
+        throw new TimeoutError('the call to the consensus thread', SYNC_TIMEOUT_MS);
+      }
+      if (response.type === 'error') {
+        throw deserializeError(response.error);
+      }
+      return response.value;
+    } finally {
+      responses.close();
     }
   };
 
@@ -95,41 +139,63 @@ export class ThreadRpc {
     }
   }
 
-  async #handle({ id, name, args, hasSignal }: Extract<Message, { type: 'call' }>): Promise<void> {
+  async #handle({ id, name, args, hasSignal, sync }: Extract<Message, { type: 'call' }>): Promise<void> {
+    const port = sync?.port ?? this.#port;
     const controller = hasSignal ? new AbortController() : null;
     this.#running.set(id, controller);
     try {
       const value = await this.#handlers[name]?.(controller?.signal, ...args);
-      this.#port.postMessage({ type: 'result', id, value });
+      port.postMessage({ type: 'result', id, value });
     } catch (error) {
-      this.#port.postMessage({ type: 'error', id, error: serializeError(error) });
+      port.postMessage({ type: 'error', id, error: serializeError(error) });
     } finally {
       this.#running.delete(id);
+      if (sync !== undefined) {
+        Atomics.store(sync.isDone, 0, 1);
+        Atomics.notify(sync.isDone, 0);
+      }
     }
   }
 }
 
-/** An error in transit between threads. `structuredClone` would drop custom properties such as `code`. */
+/** An error in transit between threads. `structuredClone` would drop its class, and properties such as `code`. */
 export type SerializedError =
-  | { readonly type: 'cloned'; readonly error: unknown }
+  | { readonly type: 'cloned'; readonly error: unknown; readonly code: string | null }
   | { readonly type: 'file'; readonly code: ReplicaFileErrorCode; readonly message: string }
-  | { readonly type: 'library'; readonly code: ErrorCode; readonly message: string; readonly fields: object };
+  | {
+      readonly type: 'library';
+      readonly code: ErrorCode;
+      readonly message: string;
+      readonly fields: object;
+      readonly hasSubclass: boolean;
+    };
 
 export function serializeError(error: unknown): SerializedError {
   if (error instanceof ReplicaFileError) {
     return { type: 'file', code: error.code, message: error.message };
   }
   if (ConsensusError.is(error)) {
-    return { type: 'library', code: error.code, message: error.message, fields: { ...error } };
+    const { code, message } = error;
+    return { type: 'library', code, message, fields: { ...error }, hasSubclass: error instanceof classOf(error) };
   }
-  return { type: 'cloned', error };
+  const code = isError(error) && 'code' in error && typeof error.code === 'string' ? error.code : null;
+  return { type: 'cloned', error, code };
 }
 
 export function deserializeError(sent: SerializedError): unknown {
   if (sent.type === 'file') {
     return new ReplicaFileError(sent.code, sent.message);
   }
-  return sent.type === 'cloned' ? sent.error : Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
+  if (sent.type === 'cloned') {
+    return sent.code === null ? sent.error : Object.assign(Object(sent.error), { code: sent.code });
+  }
+  const error = Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
+  return sent.hasSubclass ? Object.setPrototypeOf(error, classOf(error).prototype) : error;
+}
+
+/** The name of an error follows from its code, so it is the same in minified code. */
+function classOf({ name }: ConsensusError): typeof ConsensusError {
+  return Reflect.get(library, name) ?? ConsensusError;
 }
 
 /** Returns a `Call` for handlers on the same thread. */
