@@ -6,8 +6,10 @@ import { BackgroundTask, CALL_OPTIONS, type Runtime } from 'zlayer-consensus/int
 import type { TimerHandle } from 'zlayer-consensus/ports';
 import { type Group, GroupHandle } from './group.ts';
 import type { HostParts } from './host-parts.ts';
-import type { HandleOf, Kinds, OpenableNames } from './kinds.ts';
+import type { HandleOf, Kinds, OpenableKind, OpenableNames } from './kinds.ts';
 import { type GroupPage, LIST_OPTIONS, type ListOptions, listGroups } from './listing.ts';
+import { type LocalReplica, type ReplicaInfo, replicaContext } from './local-replica.ts';
+import type { GroupName } from './names.ts';
 import { type OpenOptions, openGroup } from './open.ts';
 import type { GroupsStatus } from './status.ts';
 
@@ -23,10 +25,26 @@ export interface DeleteOptions extends CallOptions {
 /** @internal */
 export const DELETE_OPTIONS: OptionRules<DeleteOptions> = { ...CALL_OPTIONS, force: BOOLEAN };
 
-/** A node without the calls that would write to the catalogue or replace the host's handlers. */
-export type HostNode = Omit<
+/** The members of a node that report on the cluster of hosts, or change its membership. */
+export type HostNode = Pick<
   ConsensusNode<unknown, unknown>,
-  'raft' | 'propose' | 'clientWrite' | 'write' | 'session' | 'changes' | 'onCall' | 'onQuery' | 'call' | 'query'
+  | 'nodeId'
+  | 'address'
+  | 'signal'
+  | 'health'
+  | 'metrics'
+  | 'events'
+  | 'isLeader'
+  | 'leaderId'
+  | 'voterIds'
+  | 'learnerIds'
+  | 'addLearner'
+  | 'addVoter'
+  | 'changeMembership'
+  | 'removeMember'
+  | 'transferLeadership'
+  | 'acceptLogLoss'
+  | 'acceptClockJump'
 >;
 
 /** One of the periodic tasks of a host. */
@@ -124,6 +142,16 @@ export class Host<Of extends Kinds = Kinds> {
   ): Promise<HandleOf<Of[Name]>> {
     // Safe: the handle comes from the kind of this name.
     return openGroup(this.parts, { kind, key }, options) as Promise<HandleOf<Of[Name]>>;
+  }
+
+  /** Like `open`, but `open` replaces the kind's function, which is on another thread. @internal */
+  openWith(name: GroupName, options: OpenOptions, open: OpenableKind<unknown>['open']): Promise<unknown> {
+    return openGroup(this.parts, name, options, open);
+  }
+
+  /** Returns the services for a replica that another thread names. @internal */
+  localReplica(replica: ReplicaInfo): LocalReplica {
+    return replicaContext(this.parts, replica, { group: replica.id, generation: replica.generation }).local;
   }
 
   /**

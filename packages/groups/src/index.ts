@@ -10,8 +10,7 @@ export type { RestoreOptions, RestoreReport } from './backup/restore-groups.ts';
 export type { DrainOptions } from './client.ts';
 export { GroupClient } from './client.ts';
 export type { CallsOf, Group, GroupReader } from './group.ts';
-export type { DeleteOptions, HostNode } from './host.ts';
-export { Host } from './host.ts';
+export type { DeleteOptions, Host, HostNode } from './host.ts';
 export type { HostSettings } from './host-parts.ts';
 export type {
   FilesDigest,
@@ -26,7 +25,7 @@ export type {
 } from './kinds.ts';
 export { memoryKind } from './kinds.ts';
 export type { GroupPage, ListedGroup, ListOptions, ListQuery } from './listing.ts';
-export type { LocalReplica, PeerReplica, ReplicaContext } from './local-replica.ts';
+export type { LocalReplica, PeerReplica, ReplicaContext, ReplicaInfo } from './local-replica.ts';
 export type { GroupName } from './names.ts';
 export type { OpenOptions } from './open.ts';
 export type { HostOptions } from './start-host.ts';

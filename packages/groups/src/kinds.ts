@@ -14,6 +14,12 @@ export interface Kind<View = unknown, Calls = unknown> {
   readonly needsDirectory?: boolean;
   /** Lets the scrub verify the files that the kind keeps in a replica's `directory`. */
   readonly files?: KindFiles;
+  /**
+   * Takes the options of `startHost`, starts the host in a worker thread, and resolves with a proxy for it. It is used if
+   * all kinds of a host have the same function.
+   * @internal
+   */
+  readonly startInThread?: (options: never) => Promise<unknown>;
   /** Never set at run time. Groups of this kind take the types of their calls from here. */
   readonly calls?: Calls;
 }

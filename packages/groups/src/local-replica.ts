@@ -17,15 +17,21 @@ import type { CatalogueRequest, CatalogueResponse } from './catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from './names.ts';
 import type { Router } from './router.ts';
 
-/** The group for which a kind is instantiated. */
-export interface ReplicaContext extends GroupName {
+/** Identifies a replica on this host, as plain data. */
+export interface ReplicaInfo extends GroupName {
   /** Differs from that of any earlier group with the same name. */
   readonly id: number;
+  /** Differs from that of any earlier replica of the same group on this host. */
+  readonly generation: number;
   /**
    * A directory for the files of this replica, which the kind must create if it needs it. The host removes it with the
    * replica. `undefined` if the host has no data directory.
    */
   readonly directory: string | undefined;
+}
+
+/** The replica for which a kind is instantiated. */
+export interface ReplicaContext extends ReplicaInfo {
   /** The host's services for this replica. They remain valid while it hibernates. */
   readonly local: LocalReplica;
 }
@@ -86,7 +92,14 @@ export interface LocalReplicaDeps {
 /** @internal */
 export function replicaContext(deps: LocalReplicaDeps, { kind, key }: GroupName, id: ReplicaId): ReplicaContext {
   const directory = directoryOf(deps, id.group);
-  return { id: id.group, kind, key, directory, local: new HostedReplica(deps, { kind, key }, id) };
+  return {
+    id: id.group,
+    generation: id.generation,
+    kind,
+    key,
+    directory,
+    local: new HostedReplica(deps, { kind, key }, id),
+  };
 }
 
 /** @internal */

@@ -17,18 +17,24 @@ export interface OpenOptions extends CallOptions {
 const OPEN_OPTIONS: OptionRules<OpenOptions> = { ...CALL_OPTIONS, create: BOOLEAN };
 
 /** @internal */
-export async function openGroup(parts: HostParts, name: GroupName, options: OpenOptions): Promise<unknown> {
+export async function openGroup(
+  parts: HostParts,
+  name: GroupName,
+  options: OpenOptions,
+  given?: OpenableKind<unknown>['open'],
+): Promise<unknown> {
   const { node, router, settings, checkName } = parts;
   const { clock, config } = node.raft.runtime.context;
   checkName(name);
   const kind = settings.kinds[name.kind];
-  if (!isOpenable(kind)) {
+  const openHandle = given ?? (isOpenable(kind) ? kind.open.bind(kind) : null);
+  if (openHandle === null) {
     throw new TypeError(`the kind '${name.kind}' has no handle to open; use \`host.group\``);
   }
   const deadline = new Deadline(clock, options, config.proposeTimeoutMs, OPEN_OPTIONS);
   const open = (access: 'read' | 'write'): Promise<unknown> =>
     router.route(
-      { name, access, local: (replica, limit) => kind.open(replicaContext(parts, name, replica), limit) },
+      { name, access, local: (replica, limit) => openHandle(replicaContext(parts, name, replica), limit) },
       deadline,
     );
   try {

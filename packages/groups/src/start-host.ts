@@ -82,16 +82,30 @@ const SETTINGS: OptionRules<HostSettings> = {
  */
 export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Promise<Host<Of>> {
   checkOptions<HostOptions>('startHost', options, { ...COMMON_NODE_OPTIONS, ...SETTINGS });
-  const { directory, signal } = options;
+  const { directory, listen } = options;
   const [needsDirectory] = Object.entries(options.kinds).find(([, kind]) => kind.needsDirectory) ?? [];
   if (directory === undefined && needsDirectory !== undefined) {
     throw new TypeError(`the kind '${needsDirectory}' stores files, so startHost requires the option \`directory\``);
   }
+  const [startInThread, ...others] = new Set(Object.values(options.kinds).map((kind) => kind.startInThread));
+  // With `listen`, peers reach the host through the application's event loop, so a worker must not keep leading without it.
+  const start = startInThread !== undefined && others.length === 0 && listen === undefined ? startInThread : startHere;
+  // Safe: both functions take these options, and the proxy has every public member of a host.
+  const host = (await start({ ...options, stopOnSignals: false } as never)) as Host<Of>;
+  if (options.stopOnSignals === true && !host.signal.aborted) {
+    const stopListening = stopOnSignals(() => host.shutdown());
+    host.signal.addEventListener('abort', stopListening, { once: true });
+  }
+  return host;
+}
+
+async function startHere(options: HostOptions): Promise<Host> {
+  const { directory, signal } = options;
   const nodeOptions = Object.entries(options).filter(([name]) => !Object.hasOwn(SETTINGS, name));
   const builder = new HostBuilder(options, directory && join(directory, 'groups', 'state'));
-  // Safe: these are the options of a node, which were checked above.
+  // Safe: these are the options of a node, which `startHost` has checked.
   const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
-  const node = await createNode({ ...given, stopOnSignals: false, app: builder });
+  const node = await createNode({ ...given, app: builder });
   const host = await builder.open(node, (logOptions) =>
     directory === undefined
       ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
@@ -103,10 +117,6 @@ export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Pro
   } catch (error) {
     await host.shutdown();
     throw error;
-  }
-  if (options.stopOnSignals === true && !host.signal.aborted) {
-    const stopListening = stopOnSignals(() => host.shutdown());
-    host.signal.addEventListener('abort', stopListening, { once: true });
   }
   return host;
 }

@@ -12,10 +12,13 @@ import type { OpenableKind } from 'zlayer-groups';
 import { Database, REMEMBERED_DEFAULT } from '../database/database.ts';
 import { type Migrations, readMigrations } from '../database/migrations.ts';
 import { checkUserCode, type UserCode } from '../sql/user-code.ts';
-import { digestOf, markCorrupt } from './tenant-digest.ts';
+import { callHere } from '../thread/thread-rpc.ts';
+import { startHostThread, type TenantKind } from './host-proxy.ts';
+import { digestOf } from './tenant-digest.ts';
 import { TenantFile } from './tenant-file.ts';
 import { TenantHandle } from './tenant-handle.ts';
-import { TenantReplica } from './tenant-replica.ts';
+import { markCorrupt, TenantReplica } from './tenant-replica.ts';
+import { TenantState } from './tenant-state.ts';
 
 /** The options of `sqliteKind`. They apply to the database of every tenant. */
 export interface SqliteKindOptions extends UserCode {
@@ -37,7 +40,8 @@ export interface SqliteKindOptions extends UserCode {
  * await shop.run(sql`INSERT INTO sale (item) VALUES (${'pen'})`);
  * ```
  *
- * All databases and their consensus run on the thread that called `startHost`. The host needs a `directory`.
+ * SQL runs on the thread that called `startHost`. The consensus of all databases runs in one worker thread, unless the
+ * host also has other kinds, or the option `listen`. The host needs a `directory`.
  * @param options the migrations, `rememberedMax`, and those of `UserCode`
  * @returns a value for the option `kinds` of `startHost`
  * @throws TypeError or RangeError for an invalid option; the file system's error if the migrations cannot be read
@@ -54,18 +58,23 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
   const { migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, ...code } = options;
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
-  return {
+  const kind: OpenableKind<Database> & TenantKind = {
+    code,
     needsDirectory: true,
-    files: {
-      digest: ({ directory }, signal) => digestOf(new TenantFile(directory, code), signal),
-      markCorrupt: ({ directory }) => markCorrupt(new TenantFile(directory, code)),
-    },
-    instantiate: (_host, { directory, local }) => new TenantReplica(new TenantFile(directory, code), local).instance,
-    async open({ directory, local }, limit) {
-      const file = new TenantFile(directory, code);
+    startInThread: startHostThread,
+    files: { digest: (replica, signal) => digestOf(new TenantFile(replica, code), signal), markCorrupt },
+    // Called only by a host without a consensus thread.
+    instantiate: (_host, replica) =>
+      new TenantReplica(replica, (handlers) => {
+        const file = new TenantFile(replica, code);
+        return callHere(new TenantState(file, replica.local, callHere(handlers), { blocksRenewals: true }).handlers);
+      }).instance,
+    async open({ local, ...replica }, limit) {
+      const file = new TenantFile(replica, code);
       await file.awakeReplica(local).prepare(migrations, limit);
       const handle = new TenantHandle(file, local);
       return new Database(handle.node, handle, { timeoutMs: local.config.proposeTimeoutMs, rememberedMax });
     },
   };
+  return kind;
 }

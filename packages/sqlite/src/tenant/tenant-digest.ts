@@ -37,13 +37,6 @@ export async function digestOf(file: TenantFile, signal: AbortSignal): Promise<F
   return { version, hash: hash.digest('base64') };
 }
 
-/** The next wake replaces the pages that differ from those of another replica. Until then, nothing reads the file. */
-export function markCorrupt({ path }: TenantFile): void {
-  if (existsSync(path)) {
-    new FileMarkers(path).markSuspect('corrupt');
-  }
-}
-
 /** Returns the ID of the last batch, or null unless the file has exactly the batches up to that one. */
 function closedVersionOf(file: TenantFile): string | null {
   const { path } = file;

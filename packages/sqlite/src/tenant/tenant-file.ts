@@ -3,8 +3,9 @@
  * other synchronous reads cannot wait for a replica to wake, so they open the file of a hibernating one for a moment.
  */
 import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import { type CallOptions, type LogIndex, NoReplicaError, StoppedError } from 'zlayer-consensus';
+import { join } from 'node:path';
+import { type CallOptions, type LogIndex, NoReplicaError, StoppedError, StorageError } from 'zlayer-consensus';
+import type { ReplicaInfo } from 'zlayer-groups';
 import { FileMarkers } from '../copy/file-markers.ts';
 import type { Migrations } from '../database/migrations.ts';
 import { ReadTransaction } from '../file/connections.ts';
@@ -16,6 +17,7 @@ import { NodeMetadata } from '../state-machine/node-metadata.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { after } from '../system/pause.ts';
 import type { DatabaseNode } from '../thread/database-node.ts';
+import { directoryOf } from './tenant-replica.ts';
 
 /** A replica that has opened its file. */
 export interface FileOwner {
@@ -40,16 +42,11 @@ const readers = new Map<string, HibernatedState & { readonly close: () => void }
 
 /** Holds only the path, so any number of these can refer to one file. */
 export class TenantFile {
-  readonly directory: string;
   readonly path: string;
   readonly code: UserCode;
 
-  constructor(directory: string | undefined, code: UserCode) {
-    if (directory === undefined) {
-      throw new TypeError('sqliteKind requires a host with the option `directory`');
-    }
-    this.directory = resolve(directory);
-    this.path = join(this.directory, 'db');
+  constructor(replica: ReplicaInfo, code: UserCode) {
+    this.path = join(directoryOf(replica), 'db');
     this.code = code;
   }
 
@@ -83,8 +80,14 @@ export class TenantFile {
     return owner;
   }
 
-  /** Call it directly before the replica opens the file. It owns the file until its state is closed. */
+  /**
+   * Call it directly before the replica opens the file. It owns the file until its state is closed.
+   * @throws StorageError if the file has an owner: a host waits for a replica to close only for `storageTimeoutMs`
+   */
   claim(owner: FileOwner): void {
+    if (this.owner !== null) {
+      throw new StorageError(`${this.path} has not been closed since its replica last stopped`);
+    }
     readers.get(this.path)?.close();
     owners.set(this.path, owner);
     owner.state.closed.addEventListener('abort', () => this.owner === owner && owners.delete(this.path));

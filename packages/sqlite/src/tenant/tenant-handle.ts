@@ -18,16 +18,19 @@ import { checkWatchable, type TableChange, type WatchOptions } from '../watch/ta
 import type { FileOwner, TenantFile } from './tenant-file.ts';
 import { TenantWatch } from './tenant-watch.ts';
 
+/** The services of the host for one replica that the application's thread needs. */
+export type TenantHost = Pick<LocalReplica, 'hostId' | 'config' | 'assertPresent' | 'run' | 'retain'>;
+
 export class TenantHandle implements DatabaseState, ReadableState {
   readonly view: View = new View(() => this.connection);
   readonly node: DatabaseNode;
   readonly #file: TenantFile;
-  readonly #local: LocalReplica;
+  readonly #local: TenantHost;
   /** Ends each open transaction and watch of this handle. */
   readonly #endings = new Set<() => void>();
   #closedBy: ConsensusError | null = null;
 
-  constructor(file: TenantFile, local: LocalReplica) {
+  constructor(file: TenantFile, local: TenantHost) {
     this.#file = file;
     this.#local = local;
     this.node = new DatabaseNode(callHere(this.#nodeHandlers()), this);
@@ -100,10 +103,9 @@ export class TenantHandle implements DatabaseState, ReadableState {
     };
     return {
       waitUntilFresh: (signal, options: ReadOptions) =>
-        this.#run('read', { ...options, signal }, async ({ node }, limit) => {
-          await node.read(() => undefined, { ...options, ...limit });
-          this.#local.assertNotSealed();
-        }),
+        this.#run('read', { ...options, signal }, ({ node }, limit) =>
+          node.read(() => undefined, { ...options, ...limit }),
+        ),
       health: () => this.#run('read', {}, ({ node }) => node.health()),
       metrics: () => this.#run('stale-read', {}, ({ node }) => node.metrics()),
       transferLeadership: (signal, to: number | null, options: CallOptions) =>
@@ -123,7 +125,9 @@ export class TenantHandle implements DatabaseState, ReadableState {
     options: CallOptions,
     call: (replica: FileOwner, limit: CallOptions) => Promise<T>,
   ): Promise<T> {
-    this.#assertOpen();
+    if (this.#closedBy !== null) {
+      throw this.#closedBy;
+    }
     return await this.#local.run(access, options, (limit) => call(this.#file.awakeReplica(this.#local), limit));
   }
 

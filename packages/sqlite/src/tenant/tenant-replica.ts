@@ -1,57 +1,62 @@
-/** A tenant's database from one wake to the next hibernation. It has the same parts as a node of `openDatabase`. */
-import {
-  type CallOptions,
-  ConsensusError,
-  type ConsensusNode,
-  SnapshotError,
-  StoppedError,
-  TimeoutError,
-} from 'zlayer-consensus';
+/**
+ * A tenant's replica from one wake to the next hibernation, on the thread of its host. It has the same parts as a node of
+ * `openDatabase`, and reaches the database only through calls:
+ *
+ * ```text
+ *   application's thread                        consensus thread
+ *   Database -> TenantHandle -> HostProxy  <->  host-handlers.ts -> Host
+ *                    |                                               |
+ *               TenantState (SQLite)       <->                 TenantReplica (Raft)
+ * ```
+ *
+ * Without a consensus thread, the handle uses the host directly.
+ */
+
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { ConsensusError, type ConsensusNode, SnapshotError } from 'zlayer-consensus';
 import type { AppInstance } from 'zlayer-consensus/app';
-import { abortable, systemFileSystem, whenAborted } from 'zlayer-consensus/internal';
-import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
-import type { LocalReplica } from 'zlayer-groups';
+import { systemFileSystem, whenAborted } from 'zlayer-consensus/internal';
+import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
+import type { LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
+import { FileMarkers } from '../copy/file-markers.ts';
 import { InPlaceState } from '../copy/in-place-state.ts';
-import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
-import { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { after, nextTurn, nowMs } from '../system/pause.ts';
-import { DatabaseNode } from '../thread/database-node.ts';
+import { SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
 import { serveNode } from '../thread/node-handlers.ts';
-import { localFile, type RemoteFile } from '../thread/remote-file.ts';
-import { callHere } from '../thread/thread-rpc.ts';
-import type { FileOwner, TenantFile } from './tenant-file.ts';
+import { RemoteFile } from '../thread/remote-file.ts';
+import type { Call, Handlers } from '../thread/thread-rpc.ts';
 
-/** A migration that fails may first block the host for a long time, so not every `open` repeats it. */
-const MIGRATION_RETRY_MS = 30_000;
-
-export class TenantReplica extends InPlaceState implements FileOwner {
-  readonly state: SqliteStateMachine;
-  isRepairing = false;
-  readonly #file: TenantFile;
-  readonly #remoteFile: RemoteFile;
+export class TenantReplica extends InPlaceState {
+  readonly #directory: string;
   readonly #local: LocalReplica;
-  #node: DatabaseNode | null = null;
+  readonly #call: Call;
+  readonly #file: RemoteFile;
+  /** `#attach` adds those of the node. */
+  readonly #handlers: Handlers;
   #stopListening: (() => void) | null = null;
-  /** Shared by concurrent calls of `prepare`. */
-  #migrating: Promise<void> | null = null;
-  #retryAtMs = Number.POSITIVE_INFINITY;
 
-  constructor(file: TenantFile, local: LocalReplica) {
-    const state = new SqliteStateMachine(file.path, file.code, { blocksRenewals: true });
-    const remoteFile = localFile(state);
-    super(remoteFile, {
+  /** `connect` lets a new `TenantState` call the handlers, and returns the function that calls that state. */
+  constructor(replica: ReplicaContext, connect: (handlers: Handlers) => Call) {
+    const { local } = replica;
+    const directory = directoryOf(replica);
+    const handlers: Handlers = { nextChunk: () => file.nextChunk() };
+    const call = connect(handlers);
+    const file: RemoteFile = new RemoteFile(call);
+    super(file, {
       nodeId: local.hostId,
-      directory: file.directory,
+      directory,
       config: local.config,
       logger: local.logger,
-      connect: () => local.peers().map(({ hostId, call }) => ({ name: `host ${hostId}`, call })),
-      load: (meta, codecId, chunks) => state.restore(meta, codecId, chunks),
+      connect: () => local.peers().map((peer) => ({ name: `host ${peer.hostId}`, call: peer.call })),
+      load: ({ lastLogId, lastTimeMs, membership }, codecId, chunks) =>
+        file.restore({ lastApplied: lastLogId, lastTimeMs, membership }, chunks, codecId),
     });
-    this.state = state;
-    this.#file = file;
-    this.#remoteFile = remoteFile;
+    this.#directory = directory;
     this.#local = local;
+    this.#call = call;
+    this.#file = file;
+    this.#handlers = handlers;
   }
 
   get instance(): AppInstance<undefined, unknown> {
@@ -65,73 +70,65 @@ export class TenantReplica extends InPlaceState implements FileOwner {
     };
   }
 
-  get node(): DatabaseNode {
-    if (this.#node === null) {
-      throw new StoppedError(this.#local.hostId);
-    }
-    return this.#node;
-  }
-
-  /** Opening and closing block the thread on the disk, so heartbeats must get a turn between two databases. */
   override async open(identity: StoreIdentity): Promise<AppliedState> {
-    await systemFileSystem.makeDirectory(this.#file.directory);
-    await nextTurn();
+    await systemFileSystem.makeDirectory(this.#directory);
     this.#local.closing.throwIfAborted();
     this.#stopListening = whenAborted(this.#local.closing, this.stop);
-    this.isRepairing = this.#file.needsRepair;
-    this.#file.claim(this);
     return await super.open(identity);
   }
 
   override async close(): Promise<void> {
     this.#stopListening?.();
-    await nextTurn();
     await super.close();
   }
 
-  async prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void> {
-    await this.node.read(() => undefined, limit);
-    this.#local.assertNotSealed();
-    if (this.#migrating === null || nowMs() >= this.#retryAtMs) {
-      this.#retryAtMs = Number.POSITIVE_INFINITY;
-      this.#migrating = this.#migrate(migrations);
-    }
-    const { signal, timeoutMs } = limit;
-    const { promise: timedOut, reject } = Promise.withResolvers<never>();
-    const cancelTimer = after(timeoutMs, () =>
-      reject(new TimeoutError('opening the database', timeoutMs, 'its migrations continue')),
-    );
-    await abortable(Promise.race([this.#migrating, timedOut]), signal).finally(cancelTimer);
-  }
-
-  /** Outlives the caller's timeout, or a slow migration would never be applied. */
-  async #migrate(migrations: Migrations): Promise<void> {
-    const release = this.#local.retain();
-    try {
-      await confirmFile(this.node, this.state, undefined);
-      await migrate(this.node, this.state, { migrations, signal: undefined });
-    } catch (error) {
-      this.#retryAtMs = ConsensusError.is(error) ? 0 : nowMs() + MIGRATION_RETRY_MS;
-      throw error;
-    } finally {
-      release();
-    }
-  }
-
   #attach(node: ConsensusNode<Uint8Array, ApplyOutcome>): void {
+    const { hooks, fail } = node.raft.runtime.context;
     this.#stopListening?.();
-    this.isRepairing = false;
     // A request consists of raw pages, with which a caller could bypass every check of its SQL.
-    node.raft.runtime.context.hooks.prepareRequest = () =>
+    hooks.prepareRequest = () =>
       Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`'));
-    node.raft.runtime.context.hooks.copyState = async () => {
-      if (this.state.condition !== 'valid') {
-        throw new SnapshotError(`the database file on host ${this.#local.hostId} is ${this.state.condition}`);
-      }
-      return await this.state.snapshot();
+    hooks.copyState = () => this.#copy();
+    const { handlers } = serveNode(node, { file: this.#file, stateMachine: this, retain: () => this.#local.retain() });
+    const waitUntilFresh: Handlers[string] = async (...args) => {
+      await handlers['waitUntilFresh']?.(...args);
+      this.#local.assertNotSealed();
     };
-    const parts = { file: this.#remoteFile, stateMachine: this, retain: () => this.#local.retain() };
-    this.#node = new DatabaseNode(callHere(serveNode(node, parts).handlers), this.state);
-    this.state.connect(this.#node);
+    Object.assign(this.#handlers, handlers, { waitUntilFresh });
+    this.#call('attach', []).catch(fail);
   }
+
+  /** Opens a snapshot with the pages of the file, for a backup. */
+  async #copy(): Promise<StateSnapshot & { readonly applied: AppliedState }> {
+    const file = this.#file;
+    const { id, applied, condition } = await file.openSnapshot();
+    const close = (): Promise<void> => file.closeSnapshot(id);
+    if (condition !== 'valid') {
+      await close();
+      throw new SnapshotError(`the database file on host ${this.#local.hostId} is ${condition}`);
+    }
+    const chunks = async function* (): AsyncGenerator<Uint8Array, void> {
+      for (let chunk = await file.readSnapshot(id); chunk !== null; chunk = await file.readSnapshot(id)) {
+        yield chunk;
+      }
+    };
+    return { applied, codecId: SNAPSHOT_CODEC_ID, chunks, close };
+  }
+}
+
+/** The next wake replaces the pages that differ from those of another replica. Until then, nothing reads the file. */
+export function markCorrupt(replica: ReplicaInfo): void {
+  const path = join(directoryOf(replica), 'db');
+  const markers = new FileMarkers(path);
+  // Writing the marker again would empty it for a moment, in which the application's thread could read the file.
+  if (existsSync(path) && markers.load() !== 'corrupt') {
+    markers.markSuspect('corrupt');
+  }
+}
+
+export function directoryOf({ directory }: ReplicaInfo): string {
+  if (directory === undefined) {
+    throw new TypeError('sqliteKind requires a host with the option `directory`');
+  }
+  return resolve(directory);
 }

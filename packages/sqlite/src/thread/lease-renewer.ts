@@ -1,7 +1,7 @@
 /**
  * Renews this node's write lease (see replica/write-token.ts). It runs on the consensus thread, so the lease survives a
- * statement that blocks the application's thread, and ends soon after the process does. A tenant's database has only
- * one thread: see `blocksRenewals` in replica/transaction-queue.ts.
+ * statement that blocks the application's thread, and ends soon after the process does. For a host without such a
+ * thread, see `blocksRenewals` in replica/transaction-queue.ts.
  */
 import { ConsensusError, type ConsensusNode, type Logger, type NodeId } from 'zlayer-consensus';
 import type { HealthCode } from 'zlayer-consensus/operations';

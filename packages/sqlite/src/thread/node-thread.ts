@@ -4,6 +4,7 @@ import type { Logger } from 'zlayer-consensus';
 import { PendingDecision, withPlainErrors } from 'zlayer-consensus/internal';
 import type { Authorize } from 'zlayer-consensus/ports';
 import type { NodeOptions } from '../copy/in-place-state.ts';
+import type { ThreadHostOptions } from '../tenant/host-handlers.ts';
 import { type Outcomes, standIns } from './function-options.ts';
 import { startNodeOver } from './node-handlers.ts';
 import { RemoteFile } from './remote-file.ts';
@@ -13,19 +14,33 @@ if (parentPort === null) {
   throw new TypeError('this module must be run as a worker thread');
 }
 
+interface Start {
+  readonly program: 'node' | 'host';
+  /** The options that are not functions. A host has its own in addition to those of a node. */
+  readonly plain: NodeOptions & ThreadHostOptions;
+  readonly outcomes: Outcomes;
+  readonly has: Record<'logger' | 'authorize', boolean>;
+}
+
 let outcomes: Outcomes = {};
 const handlers: { [name: string]: Handlers[string] } = {
-  /** Starts the node and registers its remaining handlers. */
-  async start(
-    signal,
-    plain: NodeOptions,
-    first: Outcomes,
-    has: Record<'logger' | 'authorize', boolean>,
-  ): Promise<void> {
+  /** Starts the node or the host, and registers its handlers. */
+  async start(signal, { program, plain, outcomes: first, has }: Start): Promise<void> {
     outcomes = first;
-    const options = { ...plain, ...standIns(() => outcomes), ...(has.authorize && { authorize }) };
+    const functions = {
+      ...standIns(() => outcomes),
+      ...(has.authorize && { authorize }),
+      ...(has.logger && { logger }),
+    };
+    const options = { ...plain, ...functions, signal };
     const onFatal = (): void => void calls.call('onNodeFatal', []);
-    Object.assign(handlers, await startNodeOver(file, { ...options, signal, ...(has.logger && { logger }) }, onFatal));
+    if (program === 'node') {
+      Object.assign(handlers, await startNodeOver(file, options, onFatal));
+    } else {
+      // Imported here, so that a single database does not load zlayer-groups.
+      const { serveHost } = await import('../tenant/host-handlers.ts');
+      await serveHost(options, { call: calls.call, register: (more) => Object.assign(handlers, more), onFatal });
+    }
   },
   refresh(_signal, latest: Outcomes): void {
     outcomes = latest;

@@ -10,6 +10,7 @@ import { type Call, callHere, type Handlers } from './thread-rpc.ts';
 export interface SnapshotHead {
   readonly applied: AppliedState;
   readonly id: number;
+  readonly condition: FileCondition;
 }
 
 export class RemoteFile {
@@ -65,10 +66,14 @@ export class RemoteFile {
   }
 
   /** Replaces the file atomically. */
-  async restore(applied: AppliedState, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async restore(
+    applied: AppliedState,
+    chunks: AsyncIterable<Uint8Array>,
+    codecId: string = SNAPSHOT_CODEC_ID,
+  ): Promise<void> {
     this.#restoring = chunks[Symbol.asyncIterator]();
     try {
-      await this.#call('restore', [applied]);
+      await this.#call('restore', [applied, codecId]);
       this.#applied = applied;
     } finally {
       await this.#restoring.return?.();
@@ -129,10 +134,11 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     condition: () => state.condition,
     readPages: (_signal, first: number, count: number) => state.readPages(first, count),
     async snapshot(): Promise<SnapshotHead> {
+      const { condition } = state;
       const snapshot = await state.snapshot();
       lastId += 1;
       snapshots.set(lastId, { snapshot, chunks: snapshot.chunks()[Symbol.asyncIterator]() });
-      return { id: lastId, applied: snapshot.applied };
+      return { id: lastId, applied: snapshot.applied, condition };
     },
     async readSnapshot(_signal, id: number): Promise<Uint8Array | null> {
       const next = await snapshots.get(id)?.chunks.next();
@@ -142,8 +148,8 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
       await snapshots.get(id)?.snapshot.close();
       snapshots.delete(id);
     },
-    restore: (_signal, { lastApplied, ...rest }: AppliedState) =>
-      state.restore({ ...rest, id: '', lastLogId: lastApplied }, SNAPSHOT_CODEC_ID, readRestored()),
+    restore: (_signal, { lastApplied, ...rest }: AppliedState, codecId: string) =>
+      state.restore({ ...rest, id: '', lastLogId: lastApplied }, codecId, readRestored()),
     close: () => state.close(),
   };
 }

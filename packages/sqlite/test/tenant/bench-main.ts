@@ -1,6 +1,6 @@
 /** The resource usage of awake and hibernating databases: `npm run bench:tenants -w zlayer-sqlite`. Linux only. */
 import assert from 'node:assert/strict';
-import { readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { program } from 'commander';
 import { integer } from '../../../../tools/shared/command.ts';
 import { inParallel } from '../../../../tools/shared/in-parallel.ts';
@@ -17,8 +17,8 @@ const { tenants } = program
   .parse()
   .opts<{ tenants: number }>();
 const names = Array.from({ length: tenants }, (_, index) => `tenant-${index}`);
-const rows = [['', 'awake', 'resident MiB', 'heap MiB', 'threads', 'descriptors', 'CPU ms per tenant']];
-const shops = await Shops.start(1, { hibernateAfterMs: 1000, config: { proposeTimeoutMs: 60_000 } });
+const rows = [['', 'awake', 'resident MiB', 'threads', 'descriptors', 'CPU ms per tenant']];
+const shops = await Shops.start(1, { thread: 'worker', hibernateAfterMs: 1000, config: { proposeTimeoutMs: 60_000 } });
 
 async function measure(title: string, run: () => Promise<unknown>): Promise<void> {
   const before = process.cpuUsage();
@@ -26,15 +26,20 @@ async function measure(title: string, run: () => Promise<unknown>): Promise<void
   const { user, system } = process.cpuUsage(before);
   assert.ok(globalThis.gc !== undefined, 'run this with --expose-gc');
   globalThis.gc();
-  const { rss, heapUsed } = process.memoryUsage();
+  const { rss } = process.memoryUsage();
   const counts = ['task', 'fd'].map((name) => readdirSync(`/proc/self/${name}`).length);
-  const figures = [shops.host(1).parts.replicas.awake.size, Math.round(rss / MIB), Math.round(heapUsed / MIB)];
+  const figures = [await awakeCount(), Math.round(rss / MIB)];
   rows.push([title, ...[...figures, ...counts].map(String), ((user + system) / 1000 / tenants).toFixed(1)]);
 }
 
+async function awakeCount(): Promise<number> {
+  return (await shops.host(1).status()).hosts[0]?.load?.awakeCount ?? assert.fail('the host has no report');
+}
+
 async function untilAllHibernated(): Promise<void> {
-  for (const name of names) {
-    await shops.untilHibernated(name);
+  const isOpen = (name: string): boolean => existsSync(`${shops.root}/1/groups/state/${name}/db-wal`);
+  while ((await awakeCount()) > 0 || readdirSync(`${shops.root}/1/groups/state`).some(isOpen)) {
+    await pause(100);
   }
 }
 

@@ -4,14 +4,21 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, NoReplicaError } from 'zlayer-consensus';
-import { type Host, type HostOptions, type OpenableKind, startHost } from 'zlayer-groups';
+import { type Host, type HostOptions, memoryKind, type OpenableKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { type Database, type Migrations, sql } from '../../src/index.ts';
 import { pause } from '../../src/system/pause.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
+import { startHostOnChannel } from './host-on-channel.ts';
 
 export type ShopKinds = { readonly shop: OpenableKind<Database> };
-export type ShopOptions = Partial<HostOptions<ShopKinds>>;
+export interface ShopOptions extends Partial<HostOptions<ShopKinds>> {
+  /** Where consensus runs. The methods that inspect a host do not work for a worker. Default: see host-on-channel.ts. */
+  readonly thread?: 'worker' | 'application' | 'channel';
+}
+
+/** Keeps a host on the application's thread. */
+const counter = memoryKind({ initialState: () => 0, apply: () => 0 });
 
 export const MIGRATIONS: Migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
 
@@ -45,18 +52,22 @@ export class Shops {
   readonly root: string = mkdtempSync(join(tmpdir(), 'zlayer-tenants-'));
   /** The lines of level `info` and above. */
   readonly logLines: string[] = [];
-  readonly #peers: readonly string[];
+  readonly peers: readonly string[];
   readonly #options: ShopOptions;
   readonly #hosts = new Map<number, Host<ShopKinds>>();
 
+  static async create(hostCount: number, options: ShopOptions): Promise<Shops> {
+    return new Shops(await freeAddresses(hostCount), options);
+  }
+
   static async start(hostCount: number, options: ShopOptions = {}): Promise<Shops> {
-    const shops = new Shops(await freeAddresses(hostCount), options);
-    await Promise.all(shops.#peers.map((_, index) => shops.start(index + 1)));
+    const shops = await Shops.create(hostCount, options);
+    await Promise.all(shops.peers.map((_, index) => shops.start(index + 1)));
     return shops;
   }
 
   private constructor(peers: readonly string[], options: ShopOptions) {
-    this.#peers = peers;
+    this.peers = peers;
     this.#options = options;
   }
 
@@ -71,17 +82,18 @@ export class Shops {
   async start(id: number, options: ShopOptions = {}): Promise<Host<ShopKinds>> {
     const record = (_fields: object, message: string): void => void this.logLines.push(`host ${id}: ${message}`);
     const logger: Logger = { debug: () => undefined, info: record, warn: record, error: record };
-    const host = await startHost({
+    const { thread = 'channel', ...given } = { ...this.#options, ...options };
+    const { kinds = { shop: sqliteKind({ migrations: MIGRATIONS }) } } = given;
+    const host = await (thread === 'channel' ? startHostOnChannel : startHost)<ShopKinds>({
       id,
-      address: this.#peers[id - 1] ?? '',
-      peers: this.#peers,
+      address: this.peers[id - 1] ?? '',
+      peers: this.peers,
       directory: join(this.root, String(id)),
-      kinds: { shop: sqliteKind({ migrations: MIGRATIONS }) },
       hibernateAfterMs: 25,
       config: CONFIG,
       logger,
-      ...this.#options,
-      ...options,
+      ...given,
+      kinds: { ...kinds, ...(thread === 'application' && { counter }) },
     });
     this.#hosts.set(id, host);
     return host;
@@ -97,7 +109,7 @@ export class Shops {
       return { from: 1, database: await this.open(1, tenant) };
     } catch (error) {
       assert.ok(error instanceof NoReplicaError, String(error));
-      const from = 1 + this.#peers.indexOf(error.addresses[0] ?? '');
+      const from = 1 + this.peers.indexOf(error.addresses[0] ?? '');
       return { from, database: await this.open(from, tenant) };
     }
   }

@@ -13,7 +13,8 @@ import { insert, Shops, textsOf, until } from './support.ts';
 
 let shops: Shops;
 before(async () => {
-  shops = await Shops.start(3);
+  shops = await Shops.create(3, {});
+  await Promise.all([shops.start(1), shops.start(2), shops.start(3, { thread: 'application' })]);
 });
 after(() => shops.close());
 
@@ -202,8 +203,8 @@ test('a host whose catalogue still lists a sealed database acknowledges no read 
 
 test('raw proposals and changes of membership are refused', async () => {
   const database = await shops.open(1, 'guarded');
-  const { propose } = Object(shops.host(1).group('shop', 'guarded'));
-  const proposing = propose.call(shops.host(1).group('shop', 'guarded'), new Uint8Array(9));
+  const { propose } = Object(shops.host(3).group('shop', 'guarded'));
+  const proposing = propose.call(shops.host(3).group('shop', 'guarded'), new Uint8Array(9));
   await assert.rejects(proposing, { code: 'PERMISSION_DENIED' });
   await assert.rejects(database.node.removeMember(2), { code: 'MEMBERSHIP' });
   assert.equal((await database.node.metrics()).writeLeaseHeldMs, 0);
@@ -215,6 +216,7 @@ test('bad options and kinds are reported', async (t) => {
   await assert.rejects(startHost({ ...options, kinds: { shop: sqliteKind() } }), /requires the option `directory`/);
   await assert.rejects(shops.open(1, ''), RangeError);
   const alone = await Shops.start(1, {
+    thread: 'application',
     kinds: Object({ shop: memoryKind({ initialState: () => 0, apply: () => 0 }) }),
   });
   t.after(() => alone.close());

@@ -1,0 +1,268 @@
+/**
+ * The application's proxy for a host that runs on a consensus thread (host-handlers.ts). That thread keeps sending
+ * heartbeats and replicating entries while a statement blocks this one. It never blocks on this thread, so the
+ * synchronous methods of a host can block on it.
+ */
+import {
+  type CallOptions,
+  type ConsensusConfig,
+  ConsensusError,
+  type NodeEvent,
+  type NodeId,
+  resolveConfig,
+  StoppedError,
+} from 'zlayer-consensus';
+import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/internal';
+import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
+import type { Database } from '../database/database.ts';
+import type { UserCode } from '../sql/user-code.ts';
+import { type ApplicationSide, startThread, type Thread } from '../thread/start-thread.ts';
+import { type Call, deserializeError, type Handlers, type SerializedError } from '../thread/thread-rpc.ts';
+import type { RunRequest, ThreadHostOptions } from './host-handlers.ts';
+import { digestOf } from './tenant-digest.ts';
+import { TenantFile } from './tenant-file.ts';
+import type { TenantHost } from './tenant-handle.ts';
+import { TenantState } from './tenant-state.ts';
+
+type Limit = CallOptions & { readonly timeoutMs: number };
+
+/** The part of a `sqliteKind` that the proxy needs. */
+export interface TenantKind {
+  readonly code: UserCode;
+  open(replica: ReplicaInfo & { readonly local: TenantHost }, limit: Limit): Promise<Database>;
+}
+
+export interface ProxyOptions extends Omit<HostOptions, 'kinds'> {
+  readonly kinds: Readonly<Record<string, TenantKind>>;
+}
+
+type PublicHost = Omit<Host, 'parts' | 'openWith' | 'localReplica'>;
+
+/** Starts a host on a consensus thread. Tests replace `start` in order to inspect the host. */
+export async function startHostThread(
+  options: ProxyOptions,
+  start: typeof startThread = startThread,
+): Promise<PublicHost> {
+  const { kinds, ...others } = options;
+  const sent: ThreadHostOptions = { ...others, kindNames: Object.keys(kinds) };
+  const proxy: HostProxy = new HostProxy(options, () => thread);
+  const thread: Thread = start('host', sent, proxy);
+  await thread.started;
+  return publicHostOf(proxy, thread, options);
+}
+
+class HostProxy implements ApplicationSide {
+  readonly events = new Events();
+  readonly stopping = new AbortController();
+  hasExited = false;
+  readonly #hostId: NodeId;
+  readonly #config: ConsensusConfig;
+  readonly #kinds: ProxyOptions['kinds'];
+  readonly #thread: () => Thread;
+  /** The awake databases, by wake ID. */
+  readonly #states = new Map<number, TenantState>();
+  /** The function that makes an attempt, for each call that the host is routing. */
+  readonly #attempts = new Map<number, (timeoutMs: number, replica: ReplicaInfo) => Promise<void>>();
+  #lastId = 0;
+  /** Changes whenever a replica may have been deleted or moved. */
+  #catalogueVersion = 0;
+
+  constructor({ id, config, kinds }: ProxyOptions, thread: () => Thread) {
+    this.#hostId = id;
+    this.#config = resolveConfig(config);
+    this.#kinds = kinds;
+    this.#thread = thread;
+  }
+
+  readonly handlers: Handlers = {
+    openState: (signal, wakeId: number, replica: ReplicaInfo, identity: never[]) => {
+      const call: Call = (name, args, settings) => this.#thread().call('callReplica', [wakeId, name, args], settings);
+      const state = new TenantState(this.#fileOf(replica), this.#hostOf(replica), call);
+      this.#states.set(wakeId, state);
+      return state.handlers['open']?.(signal, ...identity);
+    },
+    callState: (signal, wakeId: number, name: string, args: never[]) => {
+      const state = this.#states.get(wakeId);
+      // Closing a database also closes its snapshots.
+      if (state === undefined && name !== 'closeSnapshot') {
+        throw new StoppedError(this.#hostId);
+      }
+      return state?.handlers[name]?.(signal, ...args);
+    },
+    closeState: (signal, wakeId: number) => {
+      const state = this.#states.get(wakeId);
+      this.#states.delete(wakeId);
+      return state?.handlers['close']?.(signal);
+    },
+    digest: (signal, replica: ReplicaInfo) => digestOf(this.#fileOf(replica), signal ?? this.stopping.signal),
+    attempt: (_signal, callId: number, timeoutMs: number, replica: ReplicaInfo) =>
+      this.#attempts.get(callId)?.(timeoutMs, replica),
+    onCatalogueChange: () => {
+      this.#catalogueVersion += 1;
+    },
+    emit: (_signal, event: { readonly error?: SerializedError }) =>
+      // Safe: this restores the event that the host has emitted.
+      this.#emit((event.error === undefined ? event : { ...event, error: deserializeError(event.error) }) as NodeEvent),
+  };
+
+  close(error: Error | null): Promise<unknown> {
+    this.hasExited = true;
+    this.#emit({ type: 'stopped', error });
+    return Promise.all([...this.#states.values()].map(({ state }) => state.close()));
+  }
+
+  async open(name: GroupName, given: OpenOptions): Promise<Database> {
+    const { signal, ...options } = checkSignal('open', given);
+    return await this.#route('open', [name, options], signal, (limit, replica) =>
+      this.#kindOf(replica).open({ ...replica, local: this.#hostOf(replica) }, limit),
+    );
+  }
+
+  #emit(event: NodeEvent): void {
+    if (!this.stopping.signal.aborted) {
+      this.events.emit(event);
+    }
+    if (event.type === 'stopped') {
+      this.stopping.abort(event.error ?? new StoppedError(this.#hostId));
+    }
+  }
+
+  /** Call it only in a handler for which the host has just found the replica present. */
+  #hostOf(replica: ReplicaInfo): TenantHost {
+    const { call, callSync } = this.#thread();
+    let presentVersion = this.#catalogueVersion;
+    // These calls fail only if the thread has exited, which ends all replicas.
+    const send = (name: string, ...args: unknown[]): void => void call(name, args).catch(() => undefined);
+    return {
+      hostId: this.#hostId,
+      config: this.#config,
+      assertPresent: () => {
+        this.stopping.signal.throwIfAborted();
+        if (presentVersion !== this.#catalogueVersion) {
+          callSync('assertPresent', [replica]);
+          presentVersion = this.#catalogueVersion;
+        }
+      },
+      run: (access, { signal, timeoutMs }, attempt) =>
+        this.#route('run', [{ replica, access, timeoutMs } satisfies RunRequest], signal, (limit) => {
+          presentVersion = this.#catalogueVersion;
+          return attempt(limit);
+        }),
+      retain: () => {
+        const id = this.#nextId();
+        send('retain', id, replica);
+        return () => send('release', id);
+      },
+    };
+  }
+
+  /**
+   * Lets the host wake the replica and decide about retries, and makes each attempt on this thread. Results and errors of
+   * the application stay here, since they may not be cloneable.
+   */
+  #route<T>(
+    name: 'open' | 'run',
+    args: readonly unknown[],
+    signal: AbortSignal | undefined,
+    attempt: (limit: Limit, replica: ReplicaInfo) => Promise<T>,
+  ): Promise<T> {
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const callId = this.#nextId();
+    let latest = Promise.resolve();
+    const attemptOnce = async (timeoutMs: number, replica: ReplicaInfo): Promise<void> => {
+      try {
+        resolve(await attempt({ signal, timeoutMs }, replica));
+      } catch (error) {
+        if (ConsensusError.is(error) && error.retry === 'safe') {
+          throw error;
+        }
+        reject(error);
+      }
+    };
+    this.#attempts.set(callId, (timeoutMs, replica) => {
+      latest = attemptOnce(timeoutMs, replica);
+      return latest;
+    });
+    this.#thread()
+      .call(name, [callId, ...args], { signal })
+      .finally(() => this.#attempts.delete(callId))
+      // After an abort or the exit of the thread, only the attempt in flight knows whether it has written anything.
+      .catch((error: unknown) => Promise.allSettled([latest]).then(() => reject(error)));
+    return promise;
+  }
+
+  #nextId(): number {
+    this.#lastId += 1;
+    return this.#lastId;
+  }
+
+  #kindOf({ kind }: ReplicaInfo): TenantKind {
+    // Safe: the host has exactly these kinds.
+    return this.#kinds[kind] as TenantKind;
+  }
+
+  #fileOf(replica: ReplicaInfo): TenantFile {
+    return new TenantFile(replica, this.#kindOf(replica).code);
+  }
+}
+
+/** The casts to `never` are safe: each result is that of the host's method with the same name. */
+function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, address }: ProxyOptions): PublicHost {
+  const get = (target: string, name: string, ...args: unknown[]) => callSync('get', [target, name, args]) as never;
+  const request = async (target: string, name: string, args: unknown[], given: CallOptions = {}) => {
+    const { signal, ...options } = checkSignal(name, given);
+    const isWrite = name !== 'list' && name !== 'status';
+    return (await call('request', [target, name, [...args, options]], { signal, isWrite })) as never;
+  };
+  let closing: Promise<void> | null = null;
+  const shutdown = (): Promise<void> => {
+    closing ??= proxy.hasExited ? Promise.resolve() : (call('shutdown', []) as Promise<void>);
+    return closing;
+  };
+  const node: HostNode = {
+    nodeId: id,
+    address,
+    signal: proxy.stopping.signal,
+    events: () => proxy.events.iterate(),
+    metrics() {
+      const metrics = Object(callSync('metrics', []));
+      return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) };
+    },
+    health: () => get('node', 'health'),
+    isLeader: () => get('node', 'isLeader'),
+    leaderId: () => get('node', 'leaderId'),
+    voterIds: () => get('node', 'voterIds'),
+    learnerIds: () => get('node', 'learnerIds'),
+    addLearner: (nodeId, at, options) => request('node', 'addLearner', [nodeId, at], options),
+    addVoter: (nodeId, at, options) => request('node', 'addVoter', [nodeId, at], options),
+    changeMembership: (voterIds, options) => request('node', 'changeMembership', [voterIds], options),
+    removeMember: (nodeId, options) => request('node', 'removeMember', [nodeId], options),
+    transferLeadership: (to, options) => request('node', 'transferLeadership', [to], options),
+    acceptLogLoss: (options) => request('node', 'acceptLogLoss', [], options),
+    acceptClockJump: (options) => request('node', 'acceptClockJump', [], options),
+  };
+  return {
+    id,
+    node,
+    signal: node.signal,
+    group() {
+      throw new TypeError('all kinds of this host are databases; use `host.open`');
+    },
+    open: (kind, key, options = {}) => proxy.open({ kind, key }, options) as never,
+    locate: (kind, key) => get('host', 'locate', kind, key),
+    delete: (kind, key, options) => request('host', 'delete', [kind, key], options),
+    list: (options) => request('host', 'list', [], options),
+    status: (options) => request('host', 'status', [], options),
+    drain: (hostId, options) => request('host', 'drain', [hostId], options),
+    undrain: (hostId, options) => request('host', 'undrain', [hostId], options),
+    shutdown,
+    [Symbol.asyncDispose]: shutdown,
+  };
+}
+
+/** The host checks the other options. */
+function checkSignal<Options extends CallOptions>(caller: string, options: Options): Options {
+  const checked = typeof options === 'object' && options !== null ? { signal: options.signal } : options;
+  checkOptions<CallOptions>(caller, checked, { signal: SIGNAL, timeoutMs: true });
+  return options;
+}

@@ -1,0 +1,87 @@
+/** A tenant's database from one wake to the next hibernation, on the application's thread. See tenant-replica.ts. */
+import { type CallOptions, ConsensusError, StoppedError, TimeoutError } from 'zlayer-consensus';
+import { abortable } from 'zlayer-consensus/internal';
+import type { StoreIdentity } from 'zlayer-consensus/ports';
+import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
+import type { TransactionQueueOptions } from '../replica/transaction-queue.ts';
+import { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
+import { after, nextTurn, nowMs } from '../system/pause.ts';
+import { DatabaseNode } from '../thread/database-node.ts';
+import { stateHandlers } from '../thread/remote-file.ts';
+import type { Call, Handlers } from '../thread/thread-rpc.ts';
+import type { FileOwner, TenantFile } from './tenant-file.ts';
+import type { TenantHost } from './tenant-handle.ts';
+
+/** A migration that fails may first block the application for a long time, so not every `open` repeats it. */
+const MIGRATION_RETRY_MS = 30_000;
+
+export class TenantState implements FileOwner {
+  readonly state: SqliteStateMachine;
+  /** They serve the calls of the `TenantReplica`. */
+  readonly handlers: Handlers;
+  isRepairing = false;
+  readonly #local: TenantHost;
+  #node: DatabaseNode | null = null;
+  /** Shared by concurrent calls of `prepare`. */
+  #migrating: Promise<void> | null = null;
+  #retryAtMs = Number.POSITIVE_INFINITY;
+
+  /** `call` calls the handlers of the `TenantReplica`. */
+  constructor(file: TenantFile, local: TenantHost, call: Call, queueOptions: TransactionQueueOptions = {}) {
+    const state = new SqliteStateMachine(file.path, file.code, queueOptions);
+    this.state = state;
+    this.#local = local;
+    this.handlers = {
+      ...stateHandlers(state, call),
+      // Opening and closing block the thread on the disk, so other work must get a turn between two databases.
+      open: async (_signal, identity: StoreIdentity) => {
+        await nextTurn();
+        state.closed.throwIfAborted();
+        this.isRepairing = file.needsRepair;
+        file.claim(this);
+        return await state.open(identity);
+      },
+      close: () => nextTurn().then(() => state.close()),
+      attach: () => {
+        this.isRepairing = false;
+        this.#node = new DatabaseNode(call, state);
+        state.connect(this.#node);
+      },
+    };
+  }
+
+  get node(): DatabaseNode {
+    if (this.#node === null) {
+      throw new StoppedError(this.#local.hostId);
+    }
+    return this.#node;
+  }
+
+  async prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void> {
+    await this.node.read(() => undefined, limit);
+    if (this.#migrating === null || nowMs() >= this.#retryAtMs) {
+      this.#retryAtMs = Number.POSITIVE_INFINITY;
+      this.#migrating = this.#migrate(migrations);
+    }
+    const { signal, timeoutMs } = limit;
+    const { promise: timedOut, reject } = Promise.withResolvers<never>();
+    const cancelTimer = after(timeoutMs, () =>
+      reject(new TimeoutError('opening the database', timeoutMs, 'its migrations continue')),
+    );
+    await abortable(Promise.race([this.#migrating, timedOut]), signal).finally(cancelTimer);
+  }
+
+  /** Outlives the caller's timeout, or a slow migration would never be applied. */
+  async #migrate(migrations: Migrations): Promise<void> {
+    const release = this.#local.retain();
+    try {
+      await confirmFile(this.node, this.state, undefined);
+      await migrate(this.node, this.state, { migrations, signal: undefined });
+    } catch (error) {
+      this.#retryAtMs = ConsensusError.is(error) ? 0 : nowMs() + MIGRATION_RETRY_MS;
+      throw error;
+    } finally {
+      release();
+    }
+  }
+}

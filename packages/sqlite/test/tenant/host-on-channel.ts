@@ -1,0 +1,38 @@
+/** A host and its proxy, which exchange messages as between two threads. Both run here, so a test can inspect the host. */
+import assert from 'node:assert/strict';
+import { MessageChannel } from 'node:worker_threads';
+import { StoppedError } from 'zlayer-consensus';
+import type { Host, HostOptions, Kinds } from 'zlayer-groups';
+import { serveHost } from '../../src/tenant/host-handlers.ts';
+import { startHostThread } from '../../src/tenant/host-proxy.ts';
+import { type Handlers, ThreadRpc } from '../../src/thread/thread-rpc.ts';
+
+export async function startHostOnChannel<Of extends Kinds>(given: HostOptions<Of>): Promise<Host<Of>> {
+  let parts: Host['parts'] | undefined;
+  const proxy = await startHostThread(Object(given), (_program, options, side) => {
+    const { port1, port2 } = new MessageChannel();
+    const handlers: Handlers = {};
+    const [application, consensus] = [new ThreadRpc(port1, side.handlers), new ThreadRpc(port2, handlers)];
+    const starting = serveHost(Object(options), {
+      call: consensus.call,
+      register: (more) => Object.assign(handlers, more),
+      onFatal: () => assert.fail(`host ${options.id} has failed`),
+    });
+    return {
+      started: starting.then((host) => {
+        parts = host.parts;
+      }),
+      callSync: (name, args) => handlers[name]?.(undefined, ...(args as never[])),
+      async call(name, ...rest) {
+        const result = await application.call(name, ...rest);
+        if (name === 'shutdown') {
+          application.end(new StoppedError(options.id));
+          port1.close();
+          await side.close(null);
+        }
+        return result;
+      },
+    };
+  });
+  return Object({ ...proxy, parts });
+}
