@@ -29,8 +29,8 @@ export interface HostRecord extends HostInfo {
   readonly isDown: boolean;
   /** False while it reports less than `minFreeDiskBytes` to the catalogue's leader. */
   readonly hasSpace: boolean;
-  /** An index that its shared log has durably reached. A log that ends before it is an older copy. */
-  readonly logEnd: LogIndex;
+  /** A stamp that is durable in its shared log. A log with a lower one is an older copy. */
+  readonly logStamp: number;
 }
 
 export interface ReplicaRecord {
@@ -88,7 +88,7 @@ export interface RestoreRecord {
 }
 
 export interface CatalogueState {
-  /** The index of the last request other than `log-end`. */
+  /** The index of the last request other than `log-stamp`. */
   index: LogIndex;
   /** The index of the last request that removed a replica. */
   removalIndex: LogIndex;
@@ -137,7 +137,7 @@ export type CatalogueRequest =
   | { readonly type: 'drain'; readonly host: NodeId; readonly isDraining: boolean; readonly hostsIndex: LogIndex }
   | { readonly type: 'contact'; readonly host: NodeId; readonly isDown: boolean }
   | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean }
-  | { readonly type: 'log-end'; readonly host: NodeId; readonly storeId: string; readonly logEnd: LogIndex }
+  | { readonly type: 'log-stamp'; readonly host: NodeId; readonly storeId: string; readonly logStamp: number }
   /** Removes the record of a host that has no replicas. */
   | { readonly type: 'forget'; readonly host: NodeId }
   | (ReplicaRecord & { readonly type: 'corrupt'; readonly id: number })
@@ -182,8 +182,8 @@ export function applyToCatalogue(
   { logId, timeMs }: ApplyContext,
 ): CatalogueResponse {
   const previousIndex = state.index;
-  // A new index makes the mover examine all groups, which the periodic `log-end` must not cause.
-  state.index = request.type === 'log-end' ? previousIndex : logId.index;
+  // A new index makes the mover examine all groups, which the periodic `log-stamp` must not cause.
+  state.index = request.type === 'log-stamp' ? previousIndex : logId.index;
   switch (request.type) {
     case 'register':
       state.clusterId ??= request.clusterId;
@@ -213,8 +213,8 @@ export function applyToCatalogue(
       return updateHost(state, request.host, { isDown: request.isDown });
     case 'space':
       return updateHost(state, request.host, { hasSpace: request.hasSpace });
-    case 'log-end':
-      return recordLogEnd(state, request);
+    case 'log-stamp':
+      return recordLogStamp(state, request);
     case 'forget':
       return forget(state, request.host);
     case 'corrupt':
@@ -269,7 +269,7 @@ function register(state: CatalogueState, host: HostInfo, replaces: LogIndex | nu
     isDraining: false,
     isDown: false,
     hasSpace: true,
-    logEnd: 0,
+    logStamp: 0,
   });
   state.hostsIndex = state.index;
   return 'done';
@@ -285,12 +285,16 @@ function updateHost(state: CatalogueState, id: NodeId, changes: Partial<HostReco
   return 'done';
 }
 
-function recordLogEnd({ hosts }: CatalogueState, { host, storeId, logEnd }: RequestOf<'log-end'>): CatalogueResponse {
+function recordLogStamp(
+  { hosts }: CatalogueState,
+  { host, storeId, logStamp }: RequestOf<'log-stamp'>,
+): CatalogueResponse {
   const known = hosts.get(host);
   if (known?.storeId !== storeId) {
     return 'outdated';
   }
-  hosts.set(host, { ...known, logEnd });
+  // A request that has timed out may be committed after a later one.
+  hosts.set(host, { ...known, logStamp: Math.max(known.logStamp, logStamp) });
   return 'done';
 }
 

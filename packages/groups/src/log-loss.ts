@@ -1,10 +1,10 @@
 /**
  * Detects that the shared log is an older copy, as after a virtual machine was reverted. A single node learns that from
- * its leader, but a hibernating group has none. Each host therefore records the end of its log in the catalogue.
- * Also lets an operator accept a loss that cannot be repaired.
+ * its leader, but a hibernating group has none. Each host therefore stamps its log, and records the stamp in the
+ * catalogue. Also lets an operator accept a loss that cannot be repaired.
  */
 
-import { type CallOptions, type LogIndex, TimeoutError } from 'zlayer-consensus';
+import { type CallOptions, TimeoutError } from 'zlayer-consensus';
 import { Deadline } from 'zlayer-consensus/internal';
 import type { ReplicaId, Replicas, Runtime, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
@@ -24,13 +24,10 @@ const RECORD_TIMEOUTS = 10;
 
 export class LogLoss {
   readonly #deps: LogLossDeps;
-  /** The highest end that this process has found on disk, has recorded, or has marked as lost. */
-  #knownEnd: LogIndex;
   #recordDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: LogLossDeps) {
     this.#deps = deps;
-    this.#knownEnd = deps.log.openedIndex;
     deps.node.context.hooks.acceptLossOfReplicas = (options) => this.#acceptAll(options);
   }
 
@@ -38,38 +35,45 @@ export class LogLoss {
   async check(): Promise<void> {
     const { node, log, replicas, repair } = this.#deps;
     const { nodeId, clock, config, logger } = node.context;
-    const recordedEnd = this.#recordedEnd;
-    if (recordedEnd <= this.#knownEnd) {
+    const recorded = this.#recordedStamp;
+    if (recorded <= log.stamp) {
       return;
     }
     // During a shutdown the log may be closed. No replica starts any more, and the next start repeats this check.
     replicas.closing.throwIfAborted();
-    const problem = `the shared log is an older copy, or has lost writes: it ends at ${this.#knownEnd}, not ${recordedEnd}`;
+    const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
-    this.#knownEnd = recordedEnd;
     // The log's own bound of the terms was rolled back too. As in a restore, the time in ms exceeds every term.
-    const marking = log.markRolledBack({ term: Math.ceil(clock.wallMs()), promiseMs: config.electionTimeoutMinMs });
+    const marking = log.markRolledBack(recorded, {
+      term: Math.ceil(clock.wallMs()),
+      promiseMs: config.electionTimeoutMinMs,
+    });
     repair.restart();
     const running = [...replicas.awake.keys(), ...replicas.starting];
     await Promise.all([marking, ...running.map((group) => replicas.whileStopped(group))]);
   }
 
-  /** Records the end of the log in the catalogue, if it has changed and the previous record is old enough. */
+  /** Calls `recordEndNow` if the log has changed and the previous record is old enough. */
   async recordEnd(): Promise<void> {
     const { node, log, catalogue } = this.#deps;
+    const { nodeId, clock } = node.context;
+    const isRecorded = log.endsWithStamp && log.stamp === this.#recordedStamp;
+    if (!isRecorded && catalogue.isRegistered && catalogue.isMember(nodeId) && clock.nowMs() >= this.#recordDueMs) {
+      await this.recordEndNow();
+    }
+  }
+
+  /** Stamps the end of the log, and records the stamp in the catalogue. */
+  async recordEndNow(): Promise<void> {
+    const { node, log, catalogue, replicas } = this.#deps;
     const { nodeId, clock, config } = node.context;
-    if (!catalogue.isRegistered || !catalogue.isMember(nodeId) || clock.nowMs() < this.#recordDueMs) {
-      return;
-    }
-    const logEnd = await log.durableIndex();
-    if (logEnd !== this.#recordedEnd) {
-      // A process that was reverted together with its memory does not register again.
-      await catalogue.sync(catalogue.newDeadline());
-      await this.check();
-      this.#knownEnd = Math.max(this.#knownEnd, logEnd);
-      await catalogue.write({ type: 'log-end', host: nodeId, storeId: log.instanceId, logEnd });
-      this.#recordDueMs = clock.nowMs() + RECORD_TIMEOUTS * config.electionTimeoutMinMs;
-    }
+    // A new stamp could hide a rollback, and a process that was reverted with its memory does not register again.
+    await catalogue.sync(catalogue.newDeadline());
+    await this.check();
+    replicas.closing.throwIfAborted();
+    const logStamp = await log.addStamp();
+    await catalogue.write({ type: 'log-stamp', host: nodeId, storeId: log.instanceId, logStamp });
+    this.#recordDueMs = clock.nowMs() + RECORD_TIMEOUTS * config.electionTimeoutMinMs;
   }
 
   /** Calls `acceptLogLoss` on each replica that may have lost writes. If some fail, it throws after trying the rest. */
@@ -106,9 +110,9 @@ export class LogLoss {
     }
   }
 
-  get #recordedEnd(): LogIndex {
+  get #recordedStamp(): number {
     const { node, log, catalogue } = this.#deps;
     const record = catalogue.state.hosts.get(node.context.nodeId);
-    return record?.storeId === log.instanceId ? record.logEnd : 0;
+    return record?.storeId === log.instanceId ? record.logStamp : 0;
   }
 }

@@ -141,3 +141,34 @@ test('a rollback that is found during a shutdown does not fail it, and is handle
   const { parts } = await hosts.restart(id);
   await hosts.until(() => parts.log.mayHaveLostWrites, 'the loss mark');
 });
+
+test('a rollback is detected although the log has grown and the host has restarted before it registers', async () => {
+  const hosts = await startWithGroups(1);
+  const id = (leaderOf(hosts).id % 3) + 1;
+  const revert = copyDisks(hosts, id, ['groupsDisk', 'catalogueDisk']);
+  await hosts.run(groupOn(hosts, id).propose('x'));
+  await hosts.advance(RECORDED_MS);
+  revert();
+  const heal = hosts.isolate(id);
+  const { log } = (await hosts.restart(id)).parts;
+  for (let count = 0; count < 20; count += 1) {
+    await hosts.run(log.compact());
+  }
+  hosts.crash(id, false);
+  heal();
+  const { parts } = await hosts.restart(id);
+  await hosts.until(() => parts.catalogue.isRegistered, 'the registration');
+  assert.ok(parts.log.isLossConfirmed);
+});
+
+test('an idle host stops stamping its log, and keeps the stamp across a checkpoint and a restart', async () => {
+  const hosts = await startWithGroups(1);
+  await hosts.advance(2 * RECORDED_MS);
+  const { log } = hosts.host(1).parts;
+  const { stamp } = log;
+  await hosts.advance(RECORDED_MS);
+  await hosts.run(log.compact());
+  hosts.crash(1, false);
+  assert.equal((await hosts.restart(1)).parts.log.stamp, stamp);
+  assert.doesNotMatch(hosts.logLines.join('\n'), ROLLBACK);
+});

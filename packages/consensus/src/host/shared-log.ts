@@ -70,8 +70,6 @@ export class SharedLog {
   readonly instanceId: string;
   /** Non-fatal problems that the stores found when they were opened, to report to the operator. */
   readonly warnings: readonly string[];
-  /** The end of the journal as it was found on disk. See `durableIndex`. */
-  readonly openedIndex: LogIndex;
   readonly #options: SharedLogStores & SharedLogOptions;
   readonly #parts: RecoveredSharedLog;
   readonly #compactor: Compactor;
@@ -80,13 +78,13 @@ export class SharedLog {
   /** The scrub or removal that is using the large snapshots of a closed group. These promises never reject. */
   readonly #busy = new Map<GroupId, Promise<unknown>>();
   #free: { readonly atMs: number; readonly bytes: Promise<number> } | null = null;
+  #stampedIndex: LogIndex | null = null;
   #closing: Promise<void> | null = null;
 
   private constructor(options: SharedLogStores & SharedLogOptions, parts: RecoveredSharedLog) {
     const { clock, timers, checkpointBytes = CHECKPOINT_BYTES } = options;
     this.instanceId = parts.instanceId;
     this.warnings = parts.warnings;
-    this.openedIndex = parts.openedIndex;
     this.#options = options;
     this.#parts = parts;
     this.#compactor = new Compactor({ ...parts, clock, timers, checkpointBytes });
@@ -120,6 +118,16 @@ export class SharedLog {
   /** True if `mayHaveLostWrites`, and the cause is not just a write that a crash may have interrupted. */
   get isLossConfirmed(): boolean {
     return this.mayHaveLostWrites && this.#parts.loss.last.isConfirmed;
+  }
+
+  /** A durable counter that no ordinary write changes. An older copy thus keeps its lower one, however much it grows. */
+  get stamp(): number {
+    return this.#parts.loss.stamp;
+  }
+
+  /** True if this process has added a stamp, and nothing was written after it. */
+  get endsWithStamp(): boolean {
+    return this.#parts.journal.mark().index === this.#stampedIndex;
   }
 
   /**
@@ -180,22 +188,26 @@ export class SharedLog {
     return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
   }
 
-  /** Resolves with the end of the journal, once that is durable. It grows with every write. */
-  async durableIndex(): Promise<LogIndex> {
-    const { journal } = this.#writable('durableIndex');
-    const { index } = journal.mark();
+  /** Increments `stamp`, and resolves with it once it is durable together with all earlier writes. */
+  async addStamp(): Promise<number> {
+    const { loss, journal } = this.#writable('addStamp');
+    const stamp = loss.stamp + 1;
+    loss.setStamp(stamp);
     await journal.sync();
-    return index;
+    this.#stampedIndex = journal.mark().index;
+    return stamp;
   }
 
   /**
    * Makes every group suspect, because the log is an older copy. An open group is marked when it is opened again.
+   * @param stamp The stamp that the log should have had. It gets that in the same write as the mark.
    * @param bound At least every term and promise that a group may have lost.
    */
-  async markRolledBack(bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
+  async markRolledBack(stamp: number, bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
     const { loss, journal } = this.#writable('markRolledBack');
     loss.cover(bound);
     loss.record(true);
+    loss.setStamp(stamp);
     await journal.acknowledge();
   }
 

@@ -3,7 +3,7 @@ import { CorruptionError } from '../../base/errors.ts';
 import { positionCountOf } from './archive.ts';
 import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
 import type { Journal } from './journal.ts';
-import { decodeHead, encodeHead, encodeRecord, type JournalRecord } from './journal-format.ts';
+import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
 /**
  * A group that is closed and archived is *packed*: it is kept as its encoded head in a one-byte string, the smallest
@@ -107,7 +107,7 @@ export class GroupTable {
   }
 
   /** @throws CorruptionError if the record contradicts the earlier ones */
-  replay(group: GroupId, record: Exclude<JournalRecord, { type: 'loss' }>): void {
+  replay(group: GroupId, record: Exclude<JournalRecord, HostRecord>): void {
     if (record.type === 'head') {
       const image = new GroupImage(decodeHead(record.bytes));
       this.#remove(group);

@@ -11,7 +11,7 @@ import { type HardState, withLossMark } from '../../core/hard-state.ts';
 import { COUNTER_MAX, type NodeId } from '../../core/ids.ts';
 import type { GroupHead, GroupId } from './group-image.ts';
 import type { Journal } from './journal.ts';
-import { encodeRecord, type Loss } from './journal-format.ts';
+import { encodeRecord, type HostRecord, type Loss } from './journal-format.ts';
 
 /** The bound of the terms is a multiple of this. Raising it costs a second write, which few elections should pay. */
 const TERM_STEP = 64;
@@ -24,6 +24,7 @@ export class HostLoss {
   #last: Loss = { number: 0, term: 0, promiseMs: 0, isConfirmed: false, isCleared: true };
   /** Groups without a record that have lost nothing. A restart makes them suspect again, which is safe. */
   readonly #confirmedAbsent = new Set<GroupId>();
+  #stamp = 0;
 
   constructor(journal: Journal, nodeId: NodeId, bound: HardState) {
     this.#journal = journal;
@@ -35,8 +36,22 @@ export class HostLoss {
     return this.#last;
   }
 
-  replay(loss: Loss): void {
-    this.#last = loss;
+  /** See `SharedLog.stamp`. */
+  get stamp(): number {
+    return this.#stamp;
+  }
+
+  replay(record: HostRecord): void {
+    if (record.type === 'loss') {
+      this.#last = record.loss;
+    } else {
+      this.#stamp = record.stamp;
+    }
+  }
+
+  setStamp(stamp: number): void {
+    this.#stamp = stamp;
+    this.restate();
   }
 
   /** Moves a loss mark from the store's hard state into a record, so that the next loss can be told from this one. */
@@ -105,10 +120,13 @@ export class HostLoss {
     this.restate();
   }
 
-  /** Adds the last loss to the journal. */
+  /** Adds the last loss and the stamp to the journal. */
   restate(): void {
     if (this.#last.number > 0) {
       this.#journal.add(encodeRecord(0, { type: 'loss', loss: this.#last }));
+    }
+    if (this.#stamp > 0) {
+      this.#journal.add(encodeRecord(0, { type: 'stamp', stamp: this.#stamp }));
     }
   }
 

@@ -39,13 +39,17 @@ export interface Loss {
   readonly isCleared: boolean;
 }
 
+/** The records that belong to no group. */
+export type HostRecord =
+  | { readonly type: 'loss'; readonly loss: Loss }
+  | { readonly type: 'stamp'; readonly stamp: number };
+
 export type JournalRecord =
   | GroupChange
   /** Creates the group, or replaces all that is known about it. `bytes` are from `encodeHead`. */
   | { readonly type: 'head'; readonly bytes: Uint8Array }
   | { readonly type: 'erase' }
-  /** Belongs to no group. */
-  | { readonly type: 'loss'; readonly loss: Loss };
+  | HostRecord;
 
 export interface EncodedRecord {
   readonly typeNumber: number;
@@ -68,6 +72,7 @@ const TYPES: readonly JournalRecord['type'][] = [
   'move',
   'erase',
   'loss',
+  'stamp',
 ];
 
 const SNAPSHOT_TYPES: readonly SnapshotLocation['type'][] = ['journal', 'archive', 'large'];
@@ -197,6 +202,9 @@ function contentOf(record: JournalRecord): Uint8Array {
     case 'loss':
       writeLoss(writer, record.loss);
       break;
+    case 'stamp':
+      writer.counter(record.stamp);
+      break;
     case 'erase':
       break;
   }
@@ -238,6 +246,8 @@ function readRecord(typeNumber: number, reader: ByteReader): JournalRecord {
       return { type };
     case 'loss':
       return { type, loss: readLoss(reader) };
+    case 'stamp':
+      return { type, stamp: reader.counter() };
     case undefined:
       throw corruption(`unknown type ${typeNumber}`);
   }

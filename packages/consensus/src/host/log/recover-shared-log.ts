@@ -1,6 +1,6 @@
 /** Opens the stores under a shared log, checks that they belong together, and rebuilds the index from the journal. */
 import { CorruptionError, IdentityError } from '../../base/errors.ts';
-import type { LogIndex, NodeId } from '../../core/ids.ts';
+import type { NodeId } from '../../core/ids.ts';
 import type { Clock, Timers } from '../../ports/clock.ts';
 import type { LogStore, LogStoreState, StoreOptions } from '../../ports/log-store.ts';
 import { CORRUPTION_HINT } from '../../system/file-io.ts';
@@ -39,7 +39,6 @@ export interface SharedLogOptions extends StoreOptions {
 
 export interface RecoveredSharedLog {
   readonly instanceId: string;
-  readonly openedIndex: LogIndex;
   readonly warnings: readonly string[];
   readonly journal: Journal;
   readonly archive: Archive;
@@ -66,13 +65,13 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
   const table = new GroupTable(journal);
   const loss = new HostLoss(journal, nodeId, state.hardState);
   await journal.replay((group, record) =>
-    record.type === 'loss' ? loss.replay(record.loss) : table.replay(group, record),
+    record.type === 'loss' || record.type === 'stamp' ? loss.replay(record) : table.replay(group, record),
   );
   table.finishReplay();
 
   const archive = new Archive(options.archive, archiveState);
   const warnings = [state.warning, archiveState.warning].filter((warning) => warning !== undefined);
-  const recovered = { instanceId, openedIndex: state.lastLogId.index, warnings, journal, archive, table, loss };
+  const recovered = { instanceId, warnings, journal, archive, table, loss };
   await recordLostBlocks(recovered, archiveState);
   await loss.recover();
   await removeUnusedSnapshots(recovered, options);
