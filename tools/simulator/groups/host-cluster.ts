@@ -43,6 +43,7 @@ export class HostCluster implements Targets {
   /** The fraction of the batches of replica messages that are delivered a second time, much later. */
   repeatRate = 0;
   startCount = 0;
+  rollbackCount = 0;
   /** Called once, when a host next completes the erasure of a replica. */
   onErasure: ((id: NodeId) => void) | null = null;
   /** The host that has lost its disks during the run, or may have to be replaced because of corruption. */

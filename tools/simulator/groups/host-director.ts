@@ -5,39 +5,27 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
 import type { Replica } from '../../../packages/consensus/src/host/replica.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import type { FaultAction, FaultItem, FaultKind, Target } from '../schedule/fault-item.ts';
+import { FAULT_KINDS, type FaultAction, type FaultItem, type FaultKind, type Target } from '../schedule/fault-item.ts';
 import { startLinkFault } from '../schedule/link-faults.ts';
 import { findTarget, findTargets } from '../schedule/targets.ts';
 import type { Trace } from '../trace.ts';
 import type { HostCluster } from './host-cluster.ts';
 import type { HostOperator } from './host-operator.ts';
+import { HostRollback } from './host-rollback.ts';
+
+const SINGLE_GROUP_KINDS: readonly FaultKind[] = [
+  'slow-apply',
+  'impatience',
+  'wrong-state',
+  'non-member',
+  'move',
+  'oversize',
+  'hostile',
+  'overload',
+];
 
 /** The kinds of faults that apply to hosts. Items of other kinds are ignored. */
-export const HOST_FAULT_KINDS: readonly FaultKind[] = [
-  'loss',
-  'delay',
-  'duplicate',
-  'reorder',
-  'partition',
-  'one-way',
-  'partial',
-  'flap',
-  'crash',
-  'restart',
-  'stall',
-  'clock',
-  'disk-slow',
-  'disk-full',
-  'disk-fail',
-  'disk-low',
-  'disk-loss',
-  'tail-loss',
-  'bit-flip',
-  'membership',
-  'transfer',
-  'elect',
-  'snapshot',
-];
+export const HOST_FAULT_KINDS: readonly FaultKind[] = FAULT_KINDS.filter((kind) => !SINGLE_GROUP_KINDS.includes(kind));
 
 /** The fraction of crashes that hit all hosts at once. */
 const OUTAGE_SHARE = 0.2;
@@ -145,6 +133,9 @@ export class HostDirector {
       case 'restart':
         cluster.restart(id, action.downMs);
         break;
+      case 'rollback':
+        this.#rollBackLater(id, action.forMs, random);
+        break;
       case 'stall':
         process?.stall(action.forMs);
         break;
@@ -190,9 +181,30 @@ export class HostDirector {
     }
   }
 
+  get #mayDestroy(): boolean {
+    return !this.#isOver && !this.#hasDestroyed && this.#deps.cluster.replicationFactor >= 3;
+  }
+
+  #rollBackLater(id: NodeId, afterMs: number, random: SeededRandom): void {
+    const { cluster, trace } = this.#deps;
+    const up = cluster.upNodes().find((each) => each.id === id);
+    if (up === undefined || !this.#mayDestroy) {
+      return;
+    }
+    const rollback = new HostRollback({ cluster, random, trace }, up);
+    const attempt = (): void => {
+      if (this.#mayDestroy) {
+        this.#hasDestroyed = rollback.attempt();
+        cluster.network.timeline.after(random.between(0, cluster.unitMs / 8), attempt);
+      }
+    };
+    // Most runs would end during a longer wait.
+    cluster.network.timeline.after(afterMs % (2 * cluster.unitMs), attempt);
+  }
+
   #operateOn(id: NodeId, action: FaultAction, random: SeededRandom): void {
     const { cluster, operator } = this.#deps;
-    const mayDestroy = !this.#hasDestroyed && cluster.replicationFactor >= 3 && cluster.processOf(id) !== null;
+    const mayDestroy = this.#mayDestroy && cluster.processOf(id) !== null;
     if (action.type === 'demote') {
       operator.drain(id);
     } else if (action.type === 'remove') {

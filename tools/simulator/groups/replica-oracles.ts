@@ -20,8 +20,8 @@ export class ReplicaOracles {
   readonly #onViolation: (property: string, message: string) => void;
   /** By group and host. */
   readonly #seen = new Map<number, Map<NodeId, Seen>>();
-  /** The host that leads each term, by group. */
-  readonly #leaders = new Map<number, NodeId[]>();
+  /** The leader, by group and term. */
+  readonly #leaders = new Map<string, NodeId>();
   /** The latest term in which a replica has hibernated, by group. */
   readonly #hibernatedTerms = new Map<number, number>();
   readonly #erased = new Set<string>();
@@ -37,7 +37,7 @@ export class ReplicaOracles {
 
   /** The number of elections that were won, in all groups. */
   get termCount(): number {
-    return [...this.#leaders.values()].flat().length;
+    return this.#leaders.size;
   }
 
   /** The erasure of a replica is durable. */
@@ -93,11 +93,10 @@ export class ReplicaOracles {
     }
     const { isLeader, term } = runtime.group.core;
     if (isLeader) {
-      const leaders = this.#leaders.get(group) ?? [];
-      leaders[term] ??= host;
-      this.#leaders.set(group, leaders);
-      if (leaders[term] !== host) {
-        this.#onViolation('election safety', `hosts ${leaders[term]} and ${host} lead group ${group} in term ${term}`);
+      const leader = this.#leaders.get(`${group}/${term}`) ?? host;
+      this.#leaders.set(`${group}/${term}`, leader);
+      if (leader !== host) {
+        this.#onViolation('election safety', `hosts ${leader} and ${host} lead group ${group} in term ${term}`);
       }
     }
     if (this.#trace.isOn) {

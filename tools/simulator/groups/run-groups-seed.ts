@@ -92,7 +92,12 @@ class GroupsRun {
       schedule: this.#schedule,
       history: [],
       counts: { ...calls.counts, committed: 0, starts: cluster.startCount, terms: oracles.termCount, memberships: 1 },
-      events: { faults: this.#schedule.length, calls: calls.counts.ok, ...oracles.counts },
+      events: {
+        faults: this.#schedule.length,
+        calls: calls.counts.ok,
+        ...oracles.counts,
+        rollbacks: cluster.rollbackCount,
+      },
       linearizability,
     };
   }
