@@ -55,7 +55,7 @@ interface Progress {
   /** Aborts with the caller's signal or at the deadline. */
   readonly signal: AbortSignal;
   readonly triedAddresses: Set<string>;
-  /** The addresses of the nodes that belong to no cluster, or have been removed. */
+  /** The addresses of the nodes that belong to no cluster or to another, or have been removed. */
   readonly outsiders: Set<string>;
   /** True while a node may have received the request without its response having arrived. */
   isSent: boolean;
@@ -292,8 +292,8 @@ function withoutOutsiderError(error: unknown, addresses: readonly string[], prog
 }
 
 function isFromOutsider(error: unknown): boolean {
-  const isRemoved = error instanceof PeerRefusedError && error.reason === 'node';
-  return isRemoved || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
+  const isNonMember = error instanceof PeerRefusedError && (error.reason === 'node' || error.reason === 'cluster');
+  return isNonMember || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
 }
 
 /** True if the call had no effect, and another node, or the same node a moment later, may succeed. */

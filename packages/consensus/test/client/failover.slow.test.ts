@@ -63,14 +63,16 @@ test('fails with NO_CLUSTER only if every node that it knows belongs to no clust
   }
 });
 
-test('fails with TIMEOUT if only a removed node has responded', async (t) => {
-  const { cluster, client, run } = await startVirtualCluster(t);
-  cluster.node(1).onCall(() => Promise.reject(new PeerRefusedError('node', 'node 1 is not a member')));
-  for (const id of [2, 3, 4]) {
-    cluster.hang(id);
-  }
-  await assert.rejects(run(client.call(null, { timeoutMs: 500 })), { code: 'TIMEOUT' });
-});
+for (const reason of ['node', 'cluster'] as const) {
+  test(`fails with TIMEOUT if only a non-member has responded, with the reason ${reason}`, async (t) => {
+    const { cluster, client, run } = await startVirtualCluster(t);
+    cluster.node(1).onCall(() => Promise.reject(new PeerRefusedError(reason, 'node 1 is not a member')));
+    for (const id of [2, 3, 4]) {
+      cluster.hang(id);
+    }
+    await assert.rejects(run(client.call(null, { timeoutMs: 500 })), { code: 'TIMEOUT' });
+  });
+}
 
 describe('a client fails over from a node that is not ready', () => {
   const causes: Record<string, (cluster: Cluster) => unknown> = {
