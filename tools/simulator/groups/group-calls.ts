@@ -1,6 +1,6 @@
 /** Calls the groups from hosts and from clients, and records the history. */
 
-import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { ConsensusError, PayloadTooLargeError } from '../../../packages/consensus/src/base/errors.ts';
 import { GroupClient, type Host } from '../../../packages/groups/src/index.ts';
 import { HistoryRecorder, type OpenOperation } from '../../../packages/testing/src/linearizability/history.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -32,6 +32,7 @@ interface Call {
   readonly text: string;
   /** `null` for a call that need not be linearizable. */
   readonly input: ListInput | null;
+  readonly isPadded?: boolean;
   readonly run: (signal: AbortSignal | undefined) => Promise<unknown>;
 }
 
@@ -46,6 +47,10 @@ export class GroupCalls {
   readonly keys: readonly string[];
   readonly history: HistoryRecorder<ListInput, string>;
   readonly counts = { ok: 0, failed: 0, unknown: 0 };
+  /** Is added to `ABORT_SHARE`. */
+  impatience = 0;
+  /** Writes are padded up to this size with spaces, which the state machine ignores. */
+  paddingMaxBytes = 0;
   readonly #deps: GroupCallsDeps;
   readonly #clients: readonly Caller[];
   readonly #pending = new Map<Call, Caller>();
@@ -82,7 +87,8 @@ export class GroupCalls {
       const hosts = cluster.upNodes();
       const caller = random.pick<Caller>(hosts.length === 0 || random.chance(0.25) ? this.#clients : hosts);
       const call = this.#draw(caller, random.weighted(weights));
-      void this.#make(caller, call, random.chance(ABORT_SHARE) ? random.between(0, cluster.unitMs / 8) : null);
+      const isAborted = random.chance(ABORT_SHARE + this.impatience);
+      void this.#make(caller, call, isAborted ? random.between(0, cluster.unitMs / 8) : null);
       // Calls come in bursts, so that they race with each other, and with pauses, in which groups hibernate.
       cluster.network.timeline.after(random.between(0, random.chance(0.4) ? 4 : 4 * settings.thinkMs), next);
     };
@@ -107,8 +113,11 @@ export class GroupCalls {
     const text = `${item} ${type} ${key}`;
     const list = host.group('list', key);
     switch (type) {
-      case 'append':
-        return { text, input: { type, key, item }, run: (signal) => list.propose(item, { signal }) };
+      case 'append': {
+        const padded = item.padEnd(random.between(0, this.paddingMaxBytes));
+        const isPadded = padded !== item;
+        return { text, isPadded, input: { type, key, item }, run: (signal) => list.propose(padded, { signal }) };
+      }
       case 'delete':
         return { text, input: { type, key }, run: (signal) => host.delete('list', key, { signal }) };
       case 'alarm': {
@@ -157,13 +166,14 @@ export class GroupCalls {
   }
 
   /** `error` is `null` for the reason of the caller's signal, which means that the call had no effect. */
-  #onError({ id }: Caller, { text }: Call, operation: OpenOperation<string> | null, error: unknown): void {
+  #onError({ id }: Caller, { text, isPadded }: Call, operation: OpenOperation<string> | null, error: unknown): void {
     const retry = ConsensusError.is(error) ? error.retry : 'never';
     const { cluster } = this.#deps;
     const { code } = Object(error);
     const isRemoved = code === 'PEER_REFUSED' && cluster.leaving.has(id);
     const hasTooFewHosts = code === 'MEMBERSHIP' && cluster.mayLackHosts;
-    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts) {
+    const isTooLarge = isPadded === true && error instanceof PayloadTooLargeError;
+    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts || isTooLarge) {
       this.counts.failed += 1;
       operation?.fail();
     } else if (retry === 'unsafe') {

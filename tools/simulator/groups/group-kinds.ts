@@ -46,7 +46,8 @@ export class GroupKinds {
   #list(id: number): SimKinds['list'] {
     return memoryKind({
       initialState: () => ({ text: '' }),
-      apply: (state, item: string, { logId }) => {
+      apply: (state, padded: string, { logId }) => {
+        const item = padded.trimEnd();
         state.text += item;
         this.#check(`entry ${logId.index} of group ${id}`, item, state.text);
         return state.text;

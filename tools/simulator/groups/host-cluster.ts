@@ -186,6 +186,14 @@ export class HostCluster implements Targets {
     this.network.timeline.after(downMs, () => this.start(id));
   }
 
+  /** Kills those of the hosts that have started, and starts them at new addresses after `downMs`. */
+  move(ids: ReadonlySet<NodeId>, downMs: number): void {
+    for (const { id } of this.#up.filter((up) => ids.has(up.id))) {
+      this.crash(id, downMs);
+      this.hosts.machine(id).port += 1;
+    }
+  }
+
   /** Shuts a host down gracefully, and starts it again after `downMs`. */
   restart(id: NodeId, downMs: number): void {
     const up = this.#up.find((other) => other.id === id);

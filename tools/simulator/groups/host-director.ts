@@ -9,20 +9,12 @@ import { FAULT_KINDS, type FaultAction, type FaultItem, type FaultKind, type Tar
 import { startLinkFault } from '../schedule/link-faults.ts';
 import { findTarget, findTargets } from '../schedule/targets.ts';
 import type { Trace } from '../trace.ts';
+import type { GroupCalls } from './group-calls.ts';
 import type { HostCluster } from './host-cluster.ts';
 import type { HostOperator } from './host-operator.ts';
 import { HostRollback } from './host-rollback.ts';
 
-const SINGLE_GROUP_KINDS: readonly FaultKind[] = [
-  'slow-apply',
-  'impatience',
-  'wrong-state',
-  'non-member',
-  'move',
-  'oversize',
-  'hostile',
-  'overload',
-];
+const SINGLE_GROUP_KINDS: readonly FaultKind[] = ['slow-apply', 'wrong-state', 'non-member', 'hostile', 'overload'];
 
 /** The kinds of faults that apply to hosts. Items of other kinds are ignored. */
 export const HOST_FAULT_KINDS: readonly FaultKind[] = FAULT_KINDS.filter((kind) => !SINGLE_GROUP_KINDS.includes(kind));
@@ -35,6 +27,7 @@ const ERASURE_SHARE = 0.3;
 
 export interface HostDirectorDeps {
   readonly cluster: HostCluster;
+  readonly calls: GroupCalls;
   readonly operator: HostOperator;
   readonly random: SeededRandom;
   readonly trace: Trace;
@@ -96,7 +89,12 @@ export class HostDirector {
   }
 
   #act(action: FaultAction, random: SeededRandom): void {
-    const { cluster, operator } = this.#deps;
+    const { cluster, calls, operator } = this.#deps;
+    if (action.type === 'link' && action.condition.maxBytes !== undefined) {
+      this.#during(action.forMs, action.condition.maxBytes, (bytes) => {
+        calls.paddingMaxBytes = 1.5 * bytes;
+      });
+    }
     if (action.type === 'link' && action.condition.duplicateRate !== undefined) {
       this.#during(action.forMs, action.condition.duplicateRate, (rate) => {
         cluster.repeatRate = rate;
@@ -108,6 +106,12 @@ export class HostDirector {
       for (const disk of [...findTargets(cluster, action.targets, random)].flatMap((id) => cluster.disksOf(id))) {
         this.#during(action.forMs, 1, (level) => disk.setLow(level > 0));
       }
+    } else if (action.type === 'impatience') {
+      this.#during(action.forMs, action.rate, (rate) => {
+        calls.impatience = rate;
+      });
+    } else if (action.type === 'move') {
+      cluster.move(findTargets(cluster, action.targets, random), action.downMs);
     } else if (action.type === 'add-node') {
       operator.add(action.isVoter);
     } else if (action.type === 'promote' || action.type === 'add-again') {

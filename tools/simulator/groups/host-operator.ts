@@ -2,7 +2,6 @@
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import type { Trace } from '../trace.ts';
 import type { HostCluster, UpHost } from './host-cluster.ts';
 
@@ -129,7 +128,7 @@ export class HostOperator {
     for (const id of cluster.ids) {
       if (this.#voters.has(id) ? !configs.flat().includes(id) : !nodes.has(id)) {
         const add = this.#voters.has(id) ? 'addVoter' : 'addLearner';
-        return { text: `add ${id}`, run: () => node[add](id, addressOf(id), limit) };
+        return { text: `add ${id}`, run: () => node[add](id, cluster.hosts.addressOf(id), limit) };
       }
     }
     for (const { id, isDraining } of parts.catalogue.state.hosts.values()) {

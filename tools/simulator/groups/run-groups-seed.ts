@@ -104,7 +104,13 @@ class GroupsRun {
 
   async #runPhases(cluster: HostCluster, calls: GroupCalls, operator: HostOperator): Promise<void> {
     const { time } = cluster.hosts;
-    const director = new HostDirector({ cluster, operator, random: this.#random.fork('director'), trace: this.#trace });
+    const director = new HostDirector({
+      cluster,
+      calls,
+      operator,
+      random: this.#random.fork('director'),
+      trace: this.#trace,
+    });
     const onError = (error: unknown): void => this.#end(verdictOf(error));
     director.start(this.#schedule);
     operator.start();

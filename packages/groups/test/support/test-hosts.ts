@@ -25,6 +25,8 @@ export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
 export interface Machine<Of extends Kinds> {
   catalogueDisk: SimDisk;
   groupsDisk: SimDisk;
+  /** The port of its next process. */
+  port: number;
   running: { readonly process: SimProcess; readonly transport: SimTransport; host: Host<Of> | null } | null;
 }
 
@@ -88,6 +90,7 @@ export class TestHosts<Of extends Kinds> {
     const machine = this.#machines.get(id) ?? {
       catalogueDisk: this.newDisk(),
       groupsDisk: this.newDisk(),
+      port: 1,
       running: null,
     };
     this.#machines.set(id, machine);
@@ -100,6 +103,10 @@ export class TestHosts<Of extends Kinds> {
     return host;
   }
 
+  addressOf(id: NodeId): string {
+    return addressOf(id, this.#machines.get(id)?.port);
+  }
+
   newDisk(): SimDisk {
     return new SimDisk({ random: this.#fork(), syncMaxMs: this.#hardware.syncMaxMs });
   }
@@ -108,7 +115,7 @@ export class TestHosts<Of extends Kinds> {
   connect(ids: readonly NodeId[] = this.ids): { readonly client: GroupClient<Of>; readonly process: SimProcess } {
     const { process, transport } = this.#spawn(CLIENT_ID);
     const ports = { network: transport, clock: process, timers: process, random: new SeededRandom(1) };
-    return { process, client: new GroupClient<Of>({ ...ports, endpoints: ids.map((id) => addressOf(id)) }) };
+    return { process, client: new GroupClient<Of>({ ...ports, endpoints: ids.map((id) => this.addressOf(id)) }) };
   }
 
   /** Advances time until the promise has settled. */
@@ -164,7 +171,7 @@ export class TestHosts<Of extends Kinds> {
     // Safe: a test that overrides the kinds calls only those that the host has.
     const builder = new HostBuilder({ ...settings, ...overrides } as HostSettings<Of>);
     const { stateMachine, attach } = builder.instantiate({ clock: process, timers: process });
-    const node = await new ConsensusNodeBuilder(id, addressOf(id))
+    const node = await new ConsensusNodeBuilder(id, this.addressOf(id))
       .withConfig(config)
       .withLogger(this.#logger(id))
       .withPorts({ clock: process, timers: process, random: this.#fork() })
@@ -173,7 +180,7 @@ export class TestHosts<Of extends Kinds> {
     const host = await builder.open(attach(node), (options) =>
       openSharedLog({ ...options, directory: '/groups', fileSystem, segmentBytes: 16_384, checkpointBytes }),
     );
-    await node.bootstrapIfNeeded({ peers: peerIds.map((peer) => addressOf(peer)) });
+    await node.bootstrapIfNeeded({ peers: peerIds.map((peer) => this.addressOf(peer)) });
     await builder.register(host);
     running.host = host;
     return host;
@@ -183,7 +190,7 @@ export class TestHosts<Of extends Kinds> {
     const { network } = this;
     const onSettled = (): void => this.time.checkWaits();
     const process = new SimProcess({ timeline: network.timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
-    const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
+    const transport = new SimTransport({ network, process, nodeId: id, addr: this.addressOf(id), maxInFlight: 1000 });
     return { process, transport };
   }
 

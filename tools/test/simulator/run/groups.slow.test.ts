@@ -20,3 +20,9 @@ test('groups hibernate and move under faults, and a seed repeats exactly', async
     );
   }
 });
+
+test('a host is rolled back, and its groups lose nothing', async () => {
+  const schedule = [{ id: 1, atMs: 100, action: { type: 'rollback', target: 2, forMs: 200 } }] as const;
+  const { outcome, message, events } = await runSeed({ workload: 'groups', seed: 1, durationMs: 600, schedule });
+  assert.deepEqual([outcome, message, events?.['rollbacks']], ['ok', null, 1]);
+});
