@@ -1,4 +1,4 @@
-/** Bugs in the hibernation, creation and deletion of groups. */
+/** Bugs in the hibernation, creation and deletion of groups, and in the detection of rollbacks. */
 import { type Mutant, repeatedFaults } from '../mutant.ts';
 
 const HIBERNATE = 'packages/consensus/src/core/handler/hibernate.ts';
@@ -37,7 +37,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { ...options, faults: ['duplicate'], intensity: 8 },
-    pinned: [5],
+    pinned: [3],
   },
   {
     name: 'promise-dropped-without-hibernation',
@@ -63,7 +63,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [38],
+    pinned: [6],
   },
   {
     name: 'group-id-reused',
@@ -107,7 +107,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [7],
+    pinned: [2],
   },
   {
     name: 'deleted-without-seal',
@@ -121,6 +121,23 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [9],
+    pinned: [79],
+  },
+  {
+    name: 'rollback-not-detected',
+    bug: 'A host votes with an older copy of its shared log, and elects a leader that lacks acknowledged writes.',
+    origin: 'thesis §3.8: a server that has lost persistent state cannot safely rejoin',
+    patches: [{ file: 'packages/groups/src/log-loss.ts', search: 'recorded <= log.stamp', replace: 'recorded >= 0' }],
+    options: {
+      ...options,
+      nodes: 3,
+      durationMs: 1500,
+      schedule: [
+        { id: 1, atMs: 100, action: { type: 'partition', side: [3], isOneWay: false, forMs: 500 } },
+        { id: 2, atMs: 100, action: { type: 'rollback', target: 2, forMs: 450 } },
+        { id: 3, atMs: 600, action: { type: 'partition', side: [1], isOneWay: false, forMs: 900 } },
+      ],
+    },
+    pinned: [1],
   },
 ];
