@@ -49,6 +49,8 @@ export class GroupCalls {
   readonly counts = { ok: 0, failed: 0, unknown: 0 };
   /** Is added to `ABORT_SHARE`. */
   impatience = 0;
+  /** The additional calls, as a multiple of the usual ones. */
+  extraLoad = 0;
   /** Writes are padded up to this size with spaces, which the state machine ignores. */
   paddingMaxBytes = 0;
   readonly #deps: GroupCallsDeps;
@@ -90,7 +92,8 @@ export class GroupCalls {
       const isAborted = random.chance(ABORT_SHARE + this.impatience);
       void this.#make(caller, call, isAborted ? random.between(0, cluster.unitMs / 8) : null);
       // Calls come in bursts, so that they race with each other, and with pauses, in which groups hibernate.
-      cluster.network.timeline.after(random.between(0, random.chance(0.4) ? 4 : 4 * settings.thinkMs), next);
+      const pauseMs = random.between(0, random.chance(0.4) ? 4 : 4 * settings.thinkMs);
+      cluster.network.timeline.after(pauseMs / (1 + this.extraLoad), next);
     };
     this.#isRunning = true;
     next();

@@ -1,5 +1,6 @@
 /** The kinds that simulated hosts run, and the checks that their state machines make. */
 
+import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import { type Kind, type MemoryCalls, memoryKind } from '../../../packages/groups/src/index.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -14,6 +15,8 @@ export type SimKinds = {
 
 export class GroupKinds {
   readonly kinds: SimKinds;
+  /** How long each call of `apply` waits on a host, as for a state machine on another thread. */
+  readonly applyDelaysMs: Map<NodeId, number> = new Map();
   /** The entry at which each item was applied, named by its group's ID and its index. */
   readonly #entries = new Map<string, string>();
   /** The text after each of those entries. */
@@ -26,7 +29,18 @@ export class GroupKinds {
     // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
     this.kinds = {
       list: {
-        instantiate: (host, replica) => this.#list(replica.id).instantiate({ ...host, guard: undefined }, replica),
+        instantiate: async (host, replica) => {
+          const instance = await this.#list(replica.id).instantiate({ ...host, guard: undefined }, replica);
+          const { stateMachine } = instance;
+          const apply = stateMachine.apply.bind(stateMachine);
+          stateMachine.apply = (commands) => {
+            const delayMs = this.applyDelaysMs.get(replica.local.hostId) ?? 0;
+            return delayMs === 0
+              ? apply(commands)
+              : new Promise<void>((resolve) => host.timers?.setTimer(delayMs, resolve)).then(() => apply(commands));
+          };
+          return instance;
+        },
       },
       alarm: {
         instantiate(host, { id }) {

@@ -5,16 +5,18 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
 import type { Replica } from '../../../packages/consensus/src/host/replica.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { messageOf, NON_MEMBER } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { FAULT_KINDS, type FaultAction, type FaultItem, type FaultKind, type Target } from '../schedule/fault-item.ts';
 import { startLinkFault } from '../schedule/link-faults.ts';
 import { findTarget, findTargets } from '../schedule/targets.ts';
 import type { Trace } from '../trace.ts';
 import type { GroupCalls } from './group-calls.ts';
+import type { GroupKinds } from './group-kinds.ts';
 import type { HostCluster } from './host-cluster.ts';
 import type { HostOperator } from './host-operator.ts';
 import { HostRollback } from './host-rollback.ts';
 
-const SINGLE_GROUP_KINDS: readonly FaultKind[] = ['slow-apply', 'wrong-state', 'non-member', 'hostile', 'overload'];
+const SINGLE_GROUP_KINDS: readonly FaultKind[] = ['wrong-state', 'hostile'];
 
 /** The kinds of faults that apply to hosts. Items of other kinds are ignored. */
 export const HOST_FAULT_KINDS: readonly FaultKind[] = FAULT_KINDS.filter((kind) => !SINGLE_GROUP_KINDS.includes(kind));
@@ -25,9 +27,13 @@ const OUTAGE_SHARE = 0.2;
 /** The fraction of delayed crashes that follow the erasure of a replica, which the catalogue may not have stored yet. */
 const ERASURE_SHARE = 0.3;
 
+/** A group has few entries, so only a delay longer than that of a single node outlasts its hibernation or an election. */
+const APPLY_DELAY_FACTOR = 10;
+
 export interface HostDirectorDeps {
   readonly cluster: HostCluster;
   readonly calls: GroupCalls;
+  readonly kinds: GroupKinds;
   readonly operator: HostOperator;
   readonly random: SeededRandom;
   readonly trace: Trace;
@@ -110,6 +116,8 @@ export class HostDirector {
       this.#during(action.forMs, action.rate, (rate) => {
         calls.impatience = rate;
       });
+    } else if (action.type === 'overload') {
+      this.#overload(action);
     } else if (action.type === 'move') {
       cluster.move(findTargets(cluster, action.targets, random), action.downMs);
     } else if (action.type === 'add-node') {
@@ -143,6 +151,12 @@ export class HostDirector {
       case 'stall':
         process?.stall(action.forMs);
         break;
+      case 'slow-apply':
+        this.#delayApplies(id, action.msPerEntry, action.forMs);
+        break;
+      case 'non-member':
+        this.#sendAsNonMember(id, action, random);
+        break;
       case 'clock-rate':
         process?.setRate(action.rate);
         break;
@@ -166,6 +180,31 @@ export class HostDirector {
       default:
         this.#operateOn(id, action, random);
     }
+  }
+
+  #overload({ times, msPerApply, forMs }: Extract<FaultAction, { type: 'overload' }>): void {
+    const { cluster, calls } = this.#deps;
+    this.#during(forMs, times - 1, (load) => {
+      calls.extraLoad = load;
+    });
+    for (const id of cluster.ids) {
+      this.#delayApplies(id, msPerApply, forMs);
+    }
+  }
+
+  #delayApplies(id: NodeId, delayMs: number, forMs: number): void {
+    this.#during(forMs, APPLY_DELAY_FACTOR * delayMs, (ms) => this.#deps.kinds.applyDelaysMs.set(id, ms));
+  }
+
+  #sendAsNonMember(
+    id: NodeId,
+    { claim, ahead }: Extract<FaultAction, { type: 'non-member' }>,
+    random: SeededRandom,
+  ): void {
+    this.#onAnyNode(id, random, ({ raft: { runtime } }) => {
+      const term = Math.min(Status.stateOf(runtime.status).hardState.term + ahead, Number.MAX_SAFE_INTEGER);
+      runtime.inbound.receive(NON_MEMBER, messageOf(claim, term), () => undefined);
+    });
   }
 
   #crash(id: NodeId, { afterCalls, downMs }: Extract<FaultAction, { type: 'crash' }>, random: SeededRandom): void {
@@ -252,12 +291,17 @@ export class HostDirector {
     return intact.length === cluster.ids.length;
   }
 
-  /** Makes an administrative call on one of the host's awake replicas, or on its copy of the catalogue. */
-  #trigger(id: NodeId | undefined, type: 'transfer' | 'elect' | 'snapshot' | 'purge', random: SeededRandom): void {
+  /** Calls `run` with one of the host's awake replicas, or with its copy of the catalogue. */
+  #onAnyNode(id: NodeId | undefined, random: SeededRandom, run: (node: Replica['node']) => void): void {
     const up = this.#deps.cluster.upNodes().find((each) => each.id === id);
     up?.process.io(() => {
       const { parts } = up.host;
-      const { node } = random.pick<Pick<Replica, 'node'>>([parts, ...parts.replicas.awake.values()]);
+      run(random.pick<Pick<Replica, 'node'>>([parts, ...parts.replicas.awake.values()]).node);
+    });
+  }
+
+  #trigger(id: NodeId | undefined, type: 'transfer' | 'elect' | 'snapshot' | 'purge', random: SeededRandom): void {
+    this.#onAnyNode(id, random, (node) => {
       const calls = {
         transfer: () => node.transferLeadership(null),
         elect: () => node.raft.trigger().elect(),

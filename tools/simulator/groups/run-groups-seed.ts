@@ -78,7 +78,7 @@ class GroupsRun {
     this.#nowMs = () => hosts.nowMs;
     const cluster = new HostCluster({ ...own, hosts, settings, random: random.fork('hosts'), trace, oracles, onCrash });
     const calls = new GroupCalls({ cluster, settings, random: random.fork('calls'), trace, onCrash });
-    await this.#runPhases(cluster, calls, new HostOperator({ cluster, trace, onCrash }));
+    await this.#runPhases(cluster, calls, kinds, new HostOperator({ cluster, trace, onCrash }));
     const linearizability = this.#checkHistory(calls, kinds);
     const verdict = this.#verdict ?? { outcome: 'liveness', property: 'calls settle', message: 'the run did not end' };
     return {
@@ -102,11 +102,12 @@ class GroupsRun {
     };
   }
 
-  async #runPhases(cluster: HostCluster, calls: GroupCalls, operator: HostOperator): Promise<void> {
+  async #runPhases(cluster: HostCluster, calls: GroupCalls, kinds: GroupKinds, operator: HostOperator): Promise<void> {
     const { time } = cluster.hosts;
     const director = new HostDirector({
       cluster,
       calls,
+      kinds,
       operator,
       random: this.#random.fork('director'),
       trace: this.#trace,
