@@ -16,6 +16,11 @@ export function nextTurn(): Promise<void> {
   return lastTurn;
 }
 
+/** Calls `action` at the end of this iteration of the event loop. */
+export function soon(action: () => void): void {
+  timers.setImmediate(action);
+}
+
 /** Calls `action` after a delay. Returns a function that cancels the timer. */
 export function after(milliseconds: number, action: () => void): () => void {
   const timer = timers.setTimeout(action, milliseconds);

@@ -31,7 +31,7 @@ export interface HostThreadDeps {
 export interface RunRequest {
   readonly replica: ReplicaInfo;
   readonly access: Parameters<LocalReplica['run']>[0];
-  readonly timeoutMs: number | undefined;
+  readonly timeoutMs: number;
 }
 
 /** Starts the host and registers its handlers. */
@@ -123,7 +123,9 @@ function hostHandlers(host: Host, call: Call): Handlers {
     run: (signal, callId: number, { replica, access, timeoutMs }: RunRequest) =>
       host
         .localReplica(replica)
-        .run(access, { signal, timeoutMs }, (limit: CallOptions) => call('attempt', [callId, limit.timeoutMs]))
+        .run(access, { signal, timeoutMs }, (limit: CallOptions) =>
+          call('attempt', [callId, limit.timeoutMs], { isBatched: true }),
+        )
         .finally(reportChange),
     assertPresent: (_signal, replica: ReplicaInfo) => host.localReplica(replica).assertPresent(),
     retain: (_signal, id: number, replica: ReplicaInfo) => void releases.set(id, host.localReplica(replica).retain()),

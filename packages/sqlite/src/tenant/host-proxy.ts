@@ -17,7 +17,13 @@ import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo }
 import type { Database } from '../database/database.ts';
 import type { UserCode } from '../sql/user-code.ts';
 import { type ApplicationSide, startThread, type Thread } from '../thread/start-thread.ts';
-import { type Call, deserializeError, type Handlers, type SerializedError } from '../thread/thread-rpc.ts';
+import {
+  type Call,
+  type CallSettings,
+  deserializeError,
+  type Handlers,
+  type SerializedError,
+} from '../thread/thread-rpc.ts';
 import type { RunRequest, ThreadHostOptions } from './host-handlers.ts';
 import { digestOf } from './tenant-digest.ts';
 import { TenantFile } from './tenant-file.ts';
@@ -113,7 +119,7 @@ class HostProxy implements ApplicationSide {
 
   async open(name: GroupName, given: OpenOptions): Promise<Database> {
     const { signal, ...options } = checkSignal('open', given);
-    return await this.#route('open', [name, options], signal, (limit, replica) =>
+    return await this.#route('open', [name, options], { signal }, (limit, replica) =>
       this.#kindOf(replica).open({ ...replica, local: this.#hostOf(replica) }, limit),
     );
   }
@@ -143,11 +149,14 @@ class HostProxy implements ApplicationSide {
           presentVersion = this.#catalogueVersion;
         }
       },
-      run: (access, { signal, timeoutMs }, attempt) =>
-        this.#route('run', [{ replica, access, timeoutMs } satisfies RunRequest], signal, (limit) => {
+      run: (access, { signal, timeoutMs = this.#config.proposeTimeoutMs }, attempt) => {
+        // Transactions that start in one tick must also get their attempts in one, or they would not share a log entry.
+        const settings = { signal, isBatched: typeof timeoutMs === 'number' };
+        return this.#route('run', [{ replica, access, timeoutMs } satisfies RunRequest], settings, (limit) => {
           presentVersion = this.#catalogueVersion;
           return attempt(limit);
-        }),
+        });
+      },
       retain: () => {
         const id = this.#nextId();
         send('retain', id, replica);
@@ -163,7 +172,7 @@ class HostProxy implements ApplicationSide {
   #route<T>(
     name: 'open' | 'run',
     args: readonly unknown[],
-    signal: AbortSignal | undefined,
+    settings: CallSettings,
     attempt: (limit: Limit, replica: ReplicaInfo) => Promise<T>,
   ): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
@@ -171,7 +180,7 @@ class HostProxy implements ApplicationSide {
     let latest = Promise.resolve();
     const attemptOnce = async (timeoutMs: number, replica: ReplicaInfo): Promise<void> => {
       try {
-        resolve(await attempt({ signal, timeoutMs }, replica));
+        resolve(await attempt({ signal: settings.signal, timeoutMs }, replica));
       } catch (error) {
         if (ConsensusError.is(error) && error.retry === 'safe') {
           throw error;
@@ -184,7 +193,7 @@ class HostProxy implements ApplicationSide {
       return latest;
     });
     this.#thread()
-      .call(name, [callId, ...args], { signal })
+      .call(name, [callId, ...args], settings)
       .finally(() => this.#attempts.delete(callId))
       // After an abort or the exit of the thread, only the attempt in flight knows whether it has written anything.
       .catch((error: unknown) => Promise.allSettled([latest]).then(() => reject(error)));

@@ -10,6 +10,7 @@ import * as library from 'zlayer-consensus';
 import { ConsensusError, type ErrorCode, TimeoutError } from 'zlayer-consensus';
 import { isError, whenAborted } from 'zlayer-consensus/internal';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
+import { soon } from '../system/pause.ts';
 
 /**
  * Handlers by name. `signal` mirrors the caller's signal. Arguments are not validated, as both sides run the same code.
@@ -24,6 +25,11 @@ export interface CallSettings {
   readonly transfer?: readonly Transferable[];
   /** If true, an aborted call waits for its handler, which alone knows whether the call has changed something. */
   readonly isWrite?: boolean;
+  /**
+   * If true, the call may wait for the end of this iteration of the event loop, and the handlers of such calls then run in
+   * one tick. Their arguments and results must be certain to be cloneable. All messages keep their order.
+   */
+  readonly isBatched?: boolean;
 }
 
 /** Calls a handler. Rejects with the handler's error or with the signal's reason. */
@@ -34,7 +40,7 @@ type Message =
       readonly type: 'call';
       readonly id: number;
       readonly name: string;
-      readonly args: readonly never[];
+      readonly args: readonly unknown[];
       readonly hasSignal: boolean;
       /** Set by `callSync`, which waits for `isDone` and then reads the response from the other end of `port`. */
       readonly sync?: { readonly port: MessagePort; readonly isDone: Int32Array };
@@ -59,16 +65,21 @@ export class ThreadRpc {
   readonly #handlers: Handlers;
   readonly #waiting = new Map<number, Waiting>();
   readonly #running = new Map<number, AbortController | null>();
+  #batch: Message[] = [];
   #lastId = 0;
   #endedBy: Error | null = null;
 
   constructor(port: MessagePort | Worker, handlers: Handlers) {
     this.#port = port;
     this.#handlers = handlers;
-    port.on('message', (message: Message) => this.#receive(message));
+    port.on('message', (received: Message | Message[]) => {
+      for (const message of Array.isArray(received) ? received : [received]) {
+        this.#receive(message, message !== received);
+      }
+    });
   }
 
-  readonly call: Call = async (name, args, { signal, transfer = [], isWrite = false } = {}) => {
+  readonly call: Call = async (name, args, { signal, transfer = [], isWrite = false, isBatched = false } = {}) => {
     signal?.throwIfAborted();
     if (this.#endedBy !== null) {
       throw this.#endedBy;
@@ -77,7 +88,7 @@ export class ThreadRpc {
     const id = this.#lastId;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const onAbort = (): void => {
-      this.#port.postMessage({ type: 'abort', id });
+      this.#post({ type: 'abort', id });
       if (!isWrite) {
         reject(signal?.reason);
       }
@@ -85,7 +96,7 @@ export class ThreadRpc {
     this.#waiting.set(id, { resolve, reject });
     const stopListening = signal && whenAborted(signal, onAbort);
     try {
-      this.#port.postMessage({ type: 'call', id, name, args, hasSignal: signal !== undefined }, transfer);
+      this.#post({ type: 'call', id, name, args, hasSignal: signal !== undefined }, { transfer, isBatched });
       return await promise;
     } catch (error) {
       throw signal?.aborted === true && Object(error).code !== 'INDETERMINATE' ? signal.reason : error;
@@ -103,7 +114,7 @@ export class ThreadRpc {
     const { port1: responses, port2: port } = new MessageChannel();
     const isDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
     try {
-      this.#port.postMessage({ type: 'call', id: 0, name, args, hasSignal: false, sync: { port, isDone } }, [port]);
+      this.#post({ type: 'call', id: 0, name, args, hasSignal: false, sync: { port, isDone } }, { transfer: [port] });
       Atomics.wait(isDone, 0, 0, SYNC_TIMEOUT_MS);
       const response: Response | undefined = receiveMessageOnPort(responses)?.message;
       if (response === undefined) {
@@ -126,10 +137,26 @@ export class ThreadRpc {
     }
   }
 
-  #receive(message: Message): void {
+  #post(message: Message, { transfer, isBatched }: CallSettings = {}): void {
+    if (isBatched !== true) {
+      this.#flush();
+      this.#port.postMessage(message, transfer);
+    } else if (this.#batch.push(message) === 1) {
+      soon(() => this.#flush());
+    }
+  }
+
+  #flush(): void {
+    if (this.#batch.length > 0) {
+      this.#port.postMessage(this.#batch);
+      this.#batch = [];
+    }
+  }
+
+  #receive(message: Message, isBatched: boolean): void {
     const { type, id } = message;
     if (type === 'call') {
-      void this.#handle(message);
+      void this.#handle(message, isBatched);
     } else if (type === 'abort') {
       this.#running.get(id)?.abort();
     } else if (type === 'result') {
@@ -139,15 +166,19 @@ export class ThreadRpc {
     }
   }
 
-  async #handle({ id, name, args, hasSignal, sync }: Extract<Message, { type: 'call' }>): Promise<void> {
-    const port = sync?.port ?? this.#port;
+  async #handle(
+    { id, name, args, hasSignal, sync }: Extract<Message, { type: 'call' }>,
+    isBatched: boolean,
+  ): Promise<void> {
+    const respond = (response: Response, settings?: CallSettings): void =>
+      sync === undefined ? this.#post(response, settings) : sync.port.postMessage(response);
     const controller = hasSignal ? new AbortController() : null;
     this.#running.set(id, controller);
     try {
-      const value = await this.#handlers[name]?.(controller?.signal, ...args);
-      port.postMessage({ type: 'result', id, value });
+      const value = await this.#handlers[name]?.(controller?.signal, ...(args as never[]));
+      respond({ type: 'result', id, value }, { isBatched });
     } catch (error) {
-      port.postMessage({ type: 'error', id, error: serializeError(error) });
+      respond({ type: 'error', id, error: serializeError(error) });
     } finally {
       this.#running.delete(id);
       if (sync !== undefined) {

@@ -39,6 +39,14 @@ test('each tenant has a database of its own, which every host reads and writes',
   assert.deepEqual(await (await shops.open(3, 'b')).read(textsOf), ['b']);
 });
 
+test('transactions that start in one tick run in one batch', async (t) => {
+  const alone = await Shops.start(1, { hibernateAfterMs: 3_600_000 });
+  t.after(() => alone.close());
+  const database = await alone.open(1, 'a');
+  const writes = Array.from({ length: 10 }, () => insert(database, 'a').then(() => textsOf(database).length));
+  assert.deepEqual(new Set(await Promise.all(writes)), new Set([10]));
+});
+
 test('hibernation checkpoints and closes the files, although a handle is open', async () => {
   const database = await shops.open(1, 'closed');
   const directory = shops.directoryOf(1, 'closed');
