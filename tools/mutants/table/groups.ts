@@ -12,7 +12,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.4.1: a lease relies on voters withholding their votes',
     patches: [{ file: HIBERNATE, search: 'role.leader;\n  enterHibernation(core);', replace: 'role.leader;' }],
     options,
-    pinned: [2],
+    pinned: [1],
   },
   {
     name: 'hibernate-from-earlier-term',
@@ -37,7 +37,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { ...options, faults: ['duplicate'], intensity: 8 },
-    pinned: [3],
+    pinned: [1],
   },
   {
     name: 'promise-dropped-without-hibernation',
@@ -107,7 +107,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [2],
+    pinned: [4],
   },
   {
     name: 'deleted-without-seal',
@@ -121,7 +121,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [79],
+    pinned: [41],
   },
   {
     name: 'rollback-not-detected',
