@@ -1,6 +1,6 @@
 /** Checks that the entry points and type declarations of each published package resolve. Run `npm run build` first. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -8,7 +8,8 @@ import { publishedWorkspaces } from './workspaces.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'exports-'));
 try {
-  await Promise.all(publishedWorkspaces().map((workspace) => checkPackage(workspace.folder)));
+  const paths = publishedWorkspaces().map((workspace) => workspace.folder);
+  await Promise.all([...paths.map(checkPackage), checkDeclarations(paths)]);
 } finally {
   rmSync(folder, { recursive: true });
 }
@@ -19,6 +20,13 @@ async function checkPackage(path: string): Promise<void> {
   await run('attw', join(folder, tarball.trim()), '--profile', 'esm-only');
   // Lint the folder rather than the tarball, which lacks the sources that the `zlayer-source` condition refers to.
   await run('publint', '--strict', '--pack', 'false', path);
+}
+
+/** The build strips internal declarations, even if another one refers to them. */
+async function checkDeclarations(paths: readonly string[]): Promise<void> {
+  const files = paths.map((path) => join(path, 'dist/index.d.ts')).filter(existsSync);
+  const options = ['--ignoreConfig', '--noEmit', '--module', 'nodenext', '--types', 'node'];
+  await run('npm', 'run', '-s', 'tsc', '--', ...options, ...files);
 }
 
 /** Returns the standard output of a command. The output is printed only if the command fails. */

@@ -80,7 +80,6 @@ export interface PeerReplica {
   call(argument: unknown, limit: { readonly signal: AbortSignal; readonly timeoutMs: number }): Promise<unknown>;
 }
 
-/** @internal */
 export interface LocalReplicaDeps {
   readonly node: ConsensusNode<CatalogueRequest, CatalogueResponse>;
   readonly catalogue: Catalogue;
