@@ -7,8 +7,8 @@ import {
   type Worker,
 } from 'node:worker_threads';
 import * as library from 'zlayer-consensus';
-import { ConsensusError, type ErrorCode, TimeoutError } from 'zlayer-consensus';
-import { isError, whenAborted } from 'zlayer-consensus/internal';
+import { ConsensusError, type ErrorCode, IndeterminateError, TimeoutError } from 'zlayer-consensus';
+import { describeValue, isError, whenAborted } from 'zlayer-consensus/internal';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 import { soon } from '../system/pause.ts';
 
@@ -23,7 +23,10 @@ export interface CallSettings {
   readonly signal?: AbortSignal | undefined;
   /** Objects whose ownership moves to the other thread. */
   readonly transfer?: readonly Transferable[];
-  /** If true, an aborted call waits for its handler, which alone knows whether the call has changed something. */
+  /**
+   * Set it if the call changes something. Only the handler knows whether it has, so an aborted call waits for the
+   * handler, and the call fails with `INDETERMINATE` if the other thread exits.
+   */
   readonly isWrite?: boolean;
   /**
    * If true, the call may wait for the end of this iteration of the event loop, and the handlers of such calls then run in
@@ -55,6 +58,7 @@ type Response =
 interface Waiting {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: unknown) => void;
+  readonly isWrite: boolean;
 }
 
 /** A thread that is blocked in `callSync` cannot notice that the other thread has exited. */
@@ -93,10 +97,10 @@ export class ThreadRpc {
         reject(signal?.reason);
       }
     };
-    this.#waiting.set(id, { resolve, reject });
+    this.#waiting.set(id, { resolve, reject, isWrite });
     const stopListening = signal && whenAborted(signal, onAbort);
     try {
-      this.#post({ type: 'call', id, name, args, hasSignal: signal !== undefined }, { transfer, isBatched });
+      this.#sendCall({ type: 'call', id, name, args, hasSignal: signal !== undefined }, { transfer, isBatched });
       return await promise;
     } catch (error) {
       throw signal?.aborted === true && Object(error).code !== 'INDETERMINATE' ? signal.reason : error;
@@ -114,7 +118,10 @@ export class ThreadRpc {
     const { port1: responses, port2: port } = new MessageChannel();
     const isDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
     try {
-      this.#post({ type: 'call', id: 0, name, args, hasSignal: false, sync: { port, isDone } }, { transfer: [port] });
+      this.#sendCall(
+        { type: 'call', id: 0, name, args, hasSignal: false, sync: { port, isDone } },
+        { transfer: [port] },
+      );
       Atomics.wait(isDone, 0, 0, SYNC_TIMEOUT_MS);
       const response: Response | undefined = receiveMessageOnPort(responses)?.message;
       if (response === undefined) {
@@ -129,11 +136,19 @@ export class ThreadRpc {
     }
   };
 
-  /** Rejects all pending and future calls with `error`. Call it when the other thread has exited. */
+  /** Rejects all pending and future calls. Call it when the other thread has exited. */
   end(error: Error): void {
     this.#endedBy ??= error;
-    for (const { reject } of this.#waiting.values()) {
-      reject(error);
+    for (const { reject, isWrite } of this.#waiting.values()) {
+      reject(isWrite ? new IndeterminateError(error.message, { cause: error }) : error);
+    }
+  }
+
+  #sendCall(call: Message, settings: CallSettings): void {
+    try {
+      this.#post(call, settings);
+    } catch (cause) {
+      throw new TypeError(`options and arguments must be plain data: ${Object(cause).message}`, { cause });
     }
   }
 
@@ -192,36 +207,61 @@ export class ThreadRpc {
 /** An error in transit between threads. `structuredClone` would drop its class, and properties such as `code`. */
 export type SerializedError =
   | { readonly type: 'cloned'; readonly error: unknown; readonly code: string | null }
-  | { readonly type: 'file'; readonly code: ReplicaFileErrorCode; readonly message: string }
-  | {
+  | (Explanation & { readonly type: 'file'; readonly code: ReplicaFileErrorCode })
+  | (Explanation & {
       readonly type: 'library';
       readonly code: ErrorCode;
-      readonly message: string;
       readonly fields: object;
       readonly hasSubclass: boolean;
-    };
+    });
 
-export function serializeError(error: unknown): SerializedError {
+interface Explanation {
+  readonly message: string;
+  readonly cause: SerializedError | undefined;
+}
+
+/** A chain of causes may be a cycle. */
+const CAUSES_MAX = 8;
+
+/** Omits whatever cannot be cloned, so that the result can always be sent. */
+export function serializeError(error: unknown, depth = 0): SerializedError {
+  const explain = ({ message, cause }: Error): Explanation => ({
+    message,
+    cause: cause === undefined || depth === CAUSES_MAX ? undefined : serializeError(cause, depth + 1),
+  });
   if (error instanceof ReplicaFileError) {
-    return { type: 'file', code: error.code, message: error.message };
+    return { type: 'file', code: error.code, ...explain(error) };
   }
   if (ConsensusError.is(error)) {
-    const { code, message } = error;
-    return { type: 'library', code, message, fields: { ...error }, hasSubclass: error instanceof classOf(error) };
+    const all = { ...error };
+    const fields = isCloneable(all) ? all : Object.fromEntries(Object.entries(all).filter(isCloneable));
+    const hasSubclass = error instanceof classOf(error);
+    return { type: 'library', code: error.code, ...explain(error), fields, hasSubclass };
   }
   const code = isError(error) && 'code' in error && typeof error.code === 'string' ? error.code : null;
-  return { type: 'cloned', error, code };
+  const cloneable = isCloneable(error) ? error : new Error(isError(error) ? error.message : describeValue(error));
+  return { type: 'cloned', error: cloneable, code };
 }
 
 export function deserializeError(sent: SerializedError): unknown {
-  if (sent.type === 'file') {
-    return new ReplicaFileError(sent.code, sent.message);
-  }
   if (sent.type === 'cloned') {
     return sent.code === null ? sent.error : Object.assign(Object(sent.error), { code: sent.code });
   }
-  const error = Object.assign(new ConsensusError(sent.code, sent.message), sent.fields);
+  const cause = sent.cause && deserializeError(sent.cause);
+  if (sent.type === 'file') {
+    return new ReplicaFileError(sent.code, sent.message, cause);
+  }
+  const error = Object.assign(new ConsensusError(sent.code, sent.message, cause), sent.fields);
   return sent.hasSubclass ? Object.setPrototypeOf(error, classOf(error).prototype) : error;
+}
+
+function isCloneable(value: unknown): boolean {
+  try {
+    structuredClone(value);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /** The name of an error follows from its code, so it is the same in minified code. */
