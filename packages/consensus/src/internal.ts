@@ -44,6 +44,7 @@ export { toRemoteFailure } from './codec/remote-error.ts';
 export { wrapPlain } from './codec/session-bytes.ts';
 export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
 export { entryBytes } from './core/entry.ts';
+export { frozen } from './core/frozen.ts';
 export { COUNTER_MAX } from './core/ids.ts';
 export {
   ACCESS_OPTIONS,

@@ -50,7 +50,7 @@ export async function serveHost({ kindNames, ...options }: ThreadHostOptions, de
   return host;
 }
 
-/** Returns the kind of all tenants. Each wake has an ID, so that a late call never reaches the next one. */
+/** Returns the stand-in for every `sqliteKind`. Each wake has an ID, so that a late call never reaches a later wake. */
 function serveReplicas(hostId: number, { call, register }: HostThreadDeps): Kind {
   const replicas = new Map<number, Handlers>();
   let lastWakeId = 0;
@@ -116,9 +116,11 @@ function hostHandlers(host: Host, call: Call): Handlers {
     },
     open: (signal, callId: number, name: GroupName, options: OpenOptions) =>
       host
-        .openWith(name, { ...options, signal }, (replica, limit) =>
-          call('attempt', [callId, limit.timeoutMs, infoOf(replica)]),
-        )
+        .openWith(name, { ...options, signal }, (replica, limit) => {
+          // It may have been removed while it woke.
+          replica.local.assertPresent();
+          return call('attempt', [callId, limit.timeoutMs, infoOf(replica)]);
+        })
         .finally(reportChange),
     run: (signal, callId: number, { replica, access, timeoutMs }: RunRequest) =>
       host
@@ -138,8 +140,8 @@ function hostHandlers(host: Host, call: Call): Handlers {
 }
 
 /**
- * Calls `onChange` soon after the catalogue has changed. The returned function calls it at once if it is due, so that the
- * application never gets the result of a call before it knows of the changes that the call has seen.
+ * Calls `onChange` soon after the catalogue has changed. The returned function reports a pending change at once. Call it
+ * before sending a result, so that a synchronous read after `await host.delete()` fails, for example.
  */
 function watchCatalogue(host: Host, onChange: () => void): () => void {
   const { runtime } = host.parts.node.raft;

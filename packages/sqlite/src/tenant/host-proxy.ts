@@ -1,7 +1,7 @@
 /**
  * The application's proxy for a host that runs on a consensus thread (host-handlers.ts). That thread keeps sending
- * heartbeats and replicating entries while a statement blocks this one. It never blocks on this thread, so the
- * synchronous methods of a host can block on it.
+ * heartbeats and replicating entries while a statement blocks this one. It never waits synchronously for this thread, so
+ * the synchronous methods of the proxy cannot deadlock.
  */
 import {
   type CallOptions,
@@ -16,6 +16,7 @@ import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/internal';
 import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
 import type { Database } from '../database/database.ts';
 import type { UserCode } from '../sql/user-code.ts';
+import { deserializeMetrics } from '../thread/database-node.ts';
 import { type ApplicationSide, startThread, type Thread } from '../thread/start-thread.ts';
 import {
   type Call,
@@ -133,7 +134,7 @@ class HostProxy implements ApplicationSide {
     }
   }
 
-  /** Call it only in a handler for which the host has just found the replica present. */
+  /** The replica counts as present until the catalogue changes, because the host checks it before each `attempt`. */
   #hostOf(replica: ReplicaInfo): TenantHost {
     const { call, callSync } = this.#thread();
     let presentVersion = this.#catalogueVersion;
@@ -166,8 +167,8 @@ class HostProxy implements ApplicationSide {
   }
 
   /**
-   * Lets the host wake the replica and decide about retries, and makes each attempt on this thread. Results and errors of
-   * the application stay here, since they may not be cloneable.
+   * Lets the host wake the replica and decide about retries, and makes each attempt on this thread. The host gets no result,
+   * and a copy of an error only if a retry is safe. The caller gets the originals, which may not be cloneable.
    */
   #route<T>(
     name: 'open' | 'run',
@@ -196,7 +197,12 @@ class HostProxy implements ApplicationSide {
       .call(name, [callId, ...args], settings)
       .finally(() => this.#attempts.delete(callId))
       // After an abort or the exit of the thread, only the attempt in flight knows whether it has written anything.
-      .catch((error: unknown) => Promise.allSettled([latest]).then(() => reject(error)));
+      .catch((error: unknown) =>
+        latest.then(
+          () => reject(error),
+          (original: ConsensusError) => reject(isCopyOf(original, error) ? original : error),
+        ),
+      );
     return promise;
   }
 
@@ -233,10 +239,7 @@ function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, addres
     address,
     signal: proxy.stopping.signal,
     events: () => proxy.events.iterate(),
-    metrics() {
-      const metrics = Object(callSync('metrics', []));
-      return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) };
-    },
+    metrics: () => deserializeMetrics(callSync('metrics', [])),
     health: () => get('node', 'health'),
     isLeader: () => get('node', 'isLeader'),
     leaderId: () => get('node', 'leaderId'),
@@ -267,6 +270,10 @@ function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, addres
     shutdown,
     [Symbol.asyncDispose]: shutdown,
   };
+}
+
+function isCopyOf(original: ConsensusError, error: unknown): boolean {
+  return ConsensusError.is(error) && error.code === original.code && error.message === original.message;
 }
 
 /** The host checks the other options. */

@@ -13,7 +13,7 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
-import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/internal';
+import { checkOptions, frozen, type OptionRules, SIGNAL } from 'zlayer-consensus/internal';
 import { ContinuousBackup } from '../backup/continuous-backup.ts';
 import type { Leadership, LogRead, RemoteLogSource } from '../backup/log-source.ts';
 import type { BackupConfig } from '../backup/options.ts';
@@ -21,7 +21,7 @@ import type { View } from '../database/view.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import type { Call } from './thread-rpc.ts';
-import { deserializeError, type SerializedError } from './thread-rpc.ts';
+import { deserializeError } from './thread-rpc.ts';
 
 /** The result of `DatabaseNode.metrics`. */
 export interface DatabaseMetrics extends RaftMetrics {
@@ -32,6 +32,12 @@ export interface DatabaseMetrics extends RaftMetrics {
    * null without the option `backup`.
    */
   readonly backupLagMs: number | null;
+}
+
+/** Restores the result of a `metrics` handler. Without `frozen`, `JSON.stringify` would print its cloned maps as `{}`. */
+export function deserializeMetrics(sent: unknown): RaftMetrics {
+  const metrics = Object(sent);
+  return frozen({ ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) });
 }
 
 /** The part of the state that reads need. */
@@ -95,8 +101,7 @@ export class DatabaseNode {
 
   /** Returns the node's current Raft metrics. */
   async metrics(): Promise<DatabaseMetrics> {
-    const metrics = (await this.#call('metrics', [])) as { readonly stopped: SerializedError | null };
-    return { ...metrics, stopped: metrics.stopped && deserializeError(metrics.stopped) } as DatabaseMetrics;
+    return deserializeMetrics(await this.#call('metrics', [])) as DatabaseMetrics;
   }
 
   /** Adds a non-voting member. See `ConsensusNode.addLearner`. */
@@ -177,6 +182,6 @@ export class DatabaseNode {
   }
 
   async #change(name: string, args: readonly unknown[], { signal, ...options }: CallOptions = {}): Promise<void> {
-    await this.#call(name, [...args, options], { signal, isWrite: name !== 'waitUntilFresh' });
+    await this.#call(name, [...args, options], { signal, isWrite: name !== 'waitUntilFresh' && name !== 'shutdown' });
   }
 }

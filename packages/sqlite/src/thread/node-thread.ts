@@ -19,18 +19,20 @@ interface Start {
   /** The options that are not functions. A host has its own in addition to those of a node. */
   readonly plain: NodeOptions & ThreadHostOptions;
   readonly outcomes: Outcomes;
-  readonly has: Record<'logger' | 'authorize', boolean>;
+  /** The methods of the option `logger`, if it is set. The node rejects a logger that lacks one. */
+  readonly logLevels: readonly (keyof Logger)[] | null;
+  readonly hasAuthorize: boolean;
 }
 
 let outcomes: Outcomes = {};
 const handlers: { [name: string]: Handlers[string] } = {
   /** Starts the node or the host, and registers its handlers. */
-  async start(signal, { program, plain, outcomes: first, has }: Start): Promise<void> {
+  async start(signal, { program, plain, outcomes: first, logLevels, hasAuthorize }: Start): Promise<void> {
     outcomes = first;
     const functions = {
       ...standIns(() => outcomes),
-      ...(has.authorize && { authorize }),
-      ...(has.logger && { logger }),
+      ...(hasAuthorize && { authorize }),
+      ...(logLevels && { logger: loggerWith(logLevels) }),
     };
     const options = { ...plain, ...functions, signal };
     const onFatal = (): void => void calls.call('onNodeFatal', []);
@@ -62,9 +64,7 @@ const forward =
     void calls
       .call('log', [level, JSON.parse(JSON.stringify(withPlainErrors(fields))), message])
       .catch(() => undefined);
-const logger: Logger = {
-  debug: forward('debug'),
-  info: forward('info'),
-  warn: forward('warn'),
-  error: forward('error'),
-};
+
+function loggerWith(levels: readonly (keyof Logger)[]): Logger {
+  return Object(Object.fromEntries(levels.map((level) => [level, forward(level)])));
+}

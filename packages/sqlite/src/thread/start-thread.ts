@@ -8,6 +8,8 @@ import { callFunctions, refreshFunctions } from './function-options.ts';
 import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
 import { WORKER_PROGRAM } from './worker-program.ts';
 
+const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
+
 /** A consensus thread. It exits after the call `shutdown`. */
 export interface Thread extends Pick<ThreadRpc, 'call' | 'callSync'> {
   /** Rejects with the error of `startNode` or `startHost`, after the thread has exited. */
@@ -70,8 +72,10 @@ export function startThread(
     try {
       const outcomes = callFunctions(options);
       const plain = Object.fromEntries(Object.entries(options).filter(([name]) => !(name in outcomes)));
-      const has = { logger: logger !== undefined, authorize: authorize !== undefined };
-      await calls.call('start', [{ program, plain, outcomes, has }], { signal });
+      const logLevels = logger === undefined ? null : LOG_LEVELS.filter((name) => typeof logger?.[name] === 'function');
+      await calls.call('start', [{ program, plain, outcomes, logLevels, hasAuthorize: authorize !== undefined }], {
+        signal,
+      });
     } catch (error) {
       await worker.terminate();
       throw error;

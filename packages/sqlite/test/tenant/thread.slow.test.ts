@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import type { Worker } from 'node:worker_threads';
-import { MembershipError } from 'zlayer-consensus';
+import { MembershipError, TimeoutError } from 'zlayer-consensus';
 import { GroupClient } from 'zlayer-groups';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { sql } from '../../src/index.ts';
@@ -54,17 +54,21 @@ test('all databases of a host share one thread, through which the methods of the
   assert.deepEqual(host.locate('shop', 'kept'), shops.peers);
   assert.deepEqual([host.node.voterIds(), host.node.metrics().stopped], [[1], null]);
   assert.equal((await host.status()).groupCount, 2);
+  for (const metrics of [host.node.metrics(), await kept.node.metrics()]) {
+    assert.match(JSON.stringify(metrics), /"nodes":\{"1":/);
+  }
 
   assert.throws(() => host.locate('shop', ''), RangeError);
   assert.throws(() => host.group('shop', 'kept'), /use `host.open`/);
   await assert.rejects(host.list(Object({ signal: 1 })), TypeError);
   await assert.rejects(host.open('shop', 'a', Object({ creates: false })), TypeError);
   await assert.rejects(host.drain(7), MembershipError);
-  const thrown = Object.assign(new Error('from the application'), { notCloneable: () => null });
-  await assert.rejects(
-    kept.transaction(() => assert.fail(thrown)),
-    (error) => error === thrown,
-  );
+  for (const thrown of [new Error('from the application'), new TimeoutError('another call', 1)]) {
+    await assert.rejects(
+      kept.transaction(() => assert.fail(Object.assign(thrown, { notCloneable: () => null }))),
+      (error) => error === thrown,
+    );
+  }
 
   assert.equal(await host.delete('shop', 'deleted'), true);
   assert.throws(() => textsOf(deleted), { code: 'NO_GROUP' });
@@ -73,6 +77,25 @@ test('all databases of a host share one thread, through which the methods of the
   assert.deepEqual((await events).at(-1), { type: 'stopped', error: null });
   assert.deepEqual([host.signal.reason.code, workers[0]?.threadId], ['STOPPED', -1]);
   await assert.rejects(insert(kept, 'a'), { code: 'STOPPED' });
+});
+
+test('a host with a thread rejects a logger that lacks methods', async (t) => {
+  const shops = await Shops.create(1, { thread: 'worker', logger: Object({ info: () => undefined }) });
+  t.after(() => shops.close());
+  await assert.rejects(shops.start(1), { code: 'CONFIG', message: /must have debug, warn, error/ });
+});
+
+test('`open` returns no handle for a database that was deleted while it woke', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const host = shops.host(1);
+  await shops.open(1, 'a');
+  await shops.untilHibernated('a');
+  const wake = host.parts.replicas.wake.bind(host.parts.replicas);
+  t.mock.method(host.parts.replicas, 'wake', (...args: Parameters<typeof wake>) =>
+    wake(...args).finally(() => host.delete('shop', 'a', { force: true })),
+  );
+  await assert.rejects(host.open('shop', 'a', { create: false }), { code: 'NO_GROUP' });
 });
 
 test('`authorize` runs on the thread of the application, for calls and for the groups in a result', async (t) => {
