@@ -168,7 +168,7 @@ class HostProxy implements ApplicationSide {
 
   /**
    * Lets the host wake the replica and decide about retries, and makes each attempt on this thread. The host gets no result,
-   * and a copy of an error only if a retry is safe. The caller gets the originals, which may not be cloneable.
+   * and a copy of a `ConsensusError` only if the attempt had no effect. The caller gets the originals.
    */
   #route<T>(
     name: 'open' | 'run',
@@ -183,7 +183,7 @@ class HostProxy implements ApplicationSide {
       try {
         resolve(await attempt({ signal: settings.signal, timeoutMs }, replica));
       } catch (error) {
-        if (ConsensusError.is(error) && error.retry === 'safe') {
+        if (ConsensusError.is(error) && error.retry !== 'unsafe') {
           throw error;
         }
         reject(error);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import type { Worker } from 'node:worker_threads';
-import { MembershipError, TimeoutError } from 'zlayer-consensus';
+import { ConsensusError, MembershipError, TimeoutError } from 'zlayer-consensus';
 import { GroupClient } from 'zlayer-groups';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { sql } from '../../src/index.ts';
@@ -96,6 +96,16 @@ test('`open` returns no handle for a database that was deleted while it woke', a
     wake(...args).finally(() => host.delete('shop', 'a', { force: true })),
   );
   await assert.rejects(host.open('shop', 'a', { create: false }), { code: 'NO_GROUP' });
+});
+
+test('a read is repeated if the leader refuses it, as it does while the replica is being removed', async (t) => {
+  const shops = await Shops.start(1, STAY_AWAKE);
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  const { node } = shops.host(1).parts.replicas.awake.get(shops.groupOf('a')) ?? assert.fail('not awake');
+  const { mock } = t.mock.method(node, 'read');
+  mock.mockImplementationOnce(() => Promise.reject(new ConsensusError('PEER_REFUSED', 'not a member')));
+  assert.deepEqual(await database.read(textsOf), []);
 });
 
 test('`authorize` runs on the thread of the application, for calls and for the groups in a result', async (t) => {
