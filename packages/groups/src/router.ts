@@ -88,6 +88,9 @@ const relayed = is.object<Relayed>({
 /** The identity for calls that the application makes on a host. */
 const HOST_IDENTITY: Identity = { name: 'host', role: 'peer', address: 'unknown' };
 
+/** The error codes of a replica that has stopped, or whose host was replaced. */
+const UNUSABLE_REPLICA: readonly string[] = ['STOPPED', 'FATAL', 'PEER_REFUSED'];
+
 /** The attempts of one call so far. */
 interface Attempts {
   /** The hosts that were tried since the last pause. */
@@ -254,16 +257,17 @@ export class Router {
     attempts.error = error;
   }
 
-  /** Replaces errors that would mislead: a group's leader has no real address, and only a replica has stopped. */
+  /** Replaces errors that would mislead: a group's leader has no real address, and the others concern one replica. */
   #finalError({ name }: GroupCall<unknown>, { error, failed }: Attempts): unknown {
-    if (!ConsensusError.is(error) || !['NOT_LEADER', 'STOPPED', 'FATAL'].includes(error.code)) {
+    if (!ConsensusError.is(error) || !['NOT_LEADER', ...UNUSABLE_REPLICA].includes(error.code)) {
       return error;
     }
     const [failure] = failed.values();
     if (failure !== undefined) {
       return failure;
     }
-    const hint = `${labelOf(name)} has no leader that can be reached; retry after an election`;
+    const refusal = error.code === 'PEER_REFUSED' ? ` (${error.message})` : '';
+    const hint = `${labelOf(name)} has no leader that can be reached${refusal}; retry after an election`;
     return new NotLeaderError(this.#deps.node.context.nodeId, null, null, hint);
   }
 
@@ -387,5 +391,5 @@ function isAboutReplica(error: ConsensusError): boolean {
   if (error instanceof BusyError) {
     return error.limit === 'maxAwakeGroups' || error.limit === 'deletion' || error.limit === 'version';
   }
-  return isLeaderChange(error) || ['STOPPED', 'FATAL', 'PEER_REFUSED'].includes(error.code);
+  return isLeaderChange(error) || UNUSABLE_REPLICA.includes(error.code);
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { PeerRefusedError } from 'zlayer-consensus';
 import { sleep } from 'zlayer-consensus/internal';
 import { memoryKind } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -88,6 +89,18 @@ test('a function runs only where a replica is, and elsewhere the error has the a
       await assert.rejects(reading, { code: 'NO_REPLICA', addresses });
     }
   }
+});
+
+test('a call can be retried if its last attempt was refused by a replaced host', async (t) => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 4 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const addresses = hosts.host(1).locate('list', 'a');
+  const host = hosts.running.find(({ node }) => !addresses.includes(node.address)) ?? assert.fail();
+  t.mock.method(host.parts.replicas.network, 'call', () =>
+    Promise.reject(new PeerRefusedError('instance', 'replaced')),
+  );
+  const proposing = hosts.run(host.group('list', 'a').propose('y', { timeoutMs: 500 }));
+  await assert.rejects(proposing, { code: 'NOT_LEADER', message: /replaced/ });
 });
 
 test('a stale read wakes only one replica', async () => {
