@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -128,6 +128,26 @@ test('replicas that all want a copy in order to start do not wait for each other
   const database = await shops.open(1, 'a');
   assert.deepEqual(textsOf(database), TEXTS);
   assert.deepEqual({ ...database.get(sql`PRAGMA integrity_check`) }, { integrity_check: 'ok' });
+});
+
+test('a host that starts on an older copy of its data directory detects that, and repairs its tenants', async (t) => {
+  const shops = await start(t, 3);
+  const [directory, copy] = [join(shops.root, '3'), join(shops.root, 'copy')];
+  await shops.open(3, 'a');
+  await shops.host(3).shutdown();
+  cpSync(directory, copy, { recursive: true });
+  await shops.start(3);
+  await fill(shops, 'a');
+  await shops.open(3, 'a');
+  await shops.host(3).parts.logLoss.recordEndNow();
+  await shops.host(3).shutdown();
+  await shops.untilHibernated('a');
+
+  rmSync(directory, { recursive: true });
+  cpSync(copy, directory, { recursive: true });
+  await shops.start(3);
+  await until(() => shops.logLines.some((line) => /^host 3: the shared log is an older copy/.test(line)), 'a warning');
+  assert.deepEqual(textsOf(await shops.open(3, 'a')), TEXTS);
 });
 
 test('kill -9 of all hosts loses no acknowledged transaction', async (t) => {
