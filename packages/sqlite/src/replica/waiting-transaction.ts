@@ -87,6 +87,8 @@ export function awaitTransaction<T>(
 
 export const nothing = (): void => undefined;
 
+export const WAITING_DEFAULT = 10_000;
+
 export interface WaitQueueOptions {
   /** Maximum number of queued transactions. Further ones are rejected with `BUSY`. Default: 10,000. */
   readonly waitingMax?: number;
@@ -101,7 +103,7 @@ export class WaitQueue {
   #batchLimit: number;
   #all: WaitingTransaction[] = [];
 
-  constructor({ waitingMax = 10_000, batchMax = 256 }: WaitQueueOptions) {
+  constructor({ waitingMax = WAITING_DEFAULT, batchMax = 256 }: WaitQueueOptions) {
     this.#waitingMax = waitingMax;
     this.#batchMax = batchMax;
     this.#batchLimit = batchMax;

@@ -4,6 +4,7 @@
  * the synchronous methods of the proxy cannot deadlock.
  */
 import {
+  BusyError,
   type CallOptions,
   type ConsensusConfig,
   ConsensusError,
@@ -15,6 +16,7 @@ import {
 import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/internal';
 import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
 import type { Database } from '../database/database.ts';
+import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';
 import type { UserCode } from '../sql/user-code.ts';
 import { deserializeMetrics } from '../thread/database-node.ts';
 import { type ApplicationSide, startThread, type Thread } from '../thread/start-thread.ts';
@@ -70,6 +72,8 @@ class HostProxy implements ApplicationSide {
   readonly #states = new Map<number, TenantState>();
   /** The function that makes an attempt, for each call that the host is routing. */
   readonly #attempts = new Map<number, (timeoutMs: number, replica: ReplicaInfo) => Promise<void>>();
+  /** The number of those calls for each tenant that has any. */
+  readonly #callCounts = new Map<string, number>();
   #lastId = 0;
   /** Changes whenever a replica may have been deleted or moved. */
   #catalogueVersion = 0;
@@ -120,7 +124,7 @@ class HostProxy implements ApplicationSide {
 
   async open(name: GroupName, given: OpenOptions): Promise<Database> {
     const { signal, ...options } = checkSignal('open', given);
-    return await this.#route('open', [name, options], { signal }, (limit, replica) =>
+    return await this.#route(name, ['open', name, options], { signal }, (limit, replica) =>
       this.#kindOf(replica).open({ ...replica, local: this.#hostOf(replica) }, limit),
     );
   }
@@ -150,13 +154,18 @@ class HostProxy implements ApplicationSide {
           presentVersion = this.#catalogueVersion;
         }
       },
-      run: (access, { signal, timeoutMs = this.#config.proposeTimeoutMs }, attempt) => {
+      run: async (access, { signal, timeoutMs = this.#config.proposeTimeoutMs }, attempt) => {
         // Transactions that start in one tick must also get their attempts in one, or they would not share a log entry.
         const settings = { signal, isBatched: typeof timeoutMs === 'number' };
-        return this.#route('run', [{ replica, access, timeoutMs } satisfies RunRequest], settings, (limit) => {
-          presentVersion = this.#catalogueVersion;
-          return attempt(limit);
-        });
+        return await this.#route(
+          replica,
+          ['run', { replica, access, timeoutMs } satisfies RunRequest],
+          settings,
+          (limit) => {
+            presentVersion = this.#catalogueVersion;
+            return attempt(limit);
+          },
+        );
       },
       retain: () => {
         const id = this.#nextId();
@@ -171,11 +180,12 @@ class HostProxy implements ApplicationSide {
    * and a copy of a `ConsensusError` only if the attempt had no effect. The caller gets the originals.
    */
   #route<T>(
-    name: 'open' | 'run',
-    args: readonly unknown[],
+    { kind, key }: GroupName,
+    [name, ...args]: readonly ['open' | 'run', ...unknown[]],
     settings: CallSettings,
     attempt: (limit: Limit, replica: ReplicaInfo) => Promise<T>,
   ): Promise<T> {
+    const release = this.#admit(`${kind}/${key}`);
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const callId = this.#nextId();
     let latest = Promise.resolve();
@@ -203,7 +213,18 @@ class HostProxy implements ApplicationSide {
           (original: ConsensusError) => reject(isCopyOf(original, error) ? original : error),
         ),
       );
-    return promise;
+    return promise.finally(release);
+  }
+
+  /** Counts a call until the returned function is called. One tenant's flood must not occupy the consensus thread. */
+  #admit(tenant: string): () => void {
+    const counts = this.#callCounts;
+    const count = (): number => counts.get(tenant) ?? 0;
+    if (count() >= WAITING_DEFAULT) {
+      throw new BusyError('transactions', `overloaded: ${count()} calls to this database are in flight; retry later`);
+    }
+    counts.set(tenant, count() + 1);
+    return () => void (count() > 1 ? counts.set(tenant, count() - 1) : counts.delete(tenant));
   }
 
   #nextId(): number {

@@ -47,6 +47,16 @@ test('transactions that start in one tick run in one batch', async (t) => {
   assert.deepEqual(new Set(await Promise.all(writes)), new Set([10]));
 });
 
+test("one tenant's flood of calls fails with BUSY before it reaches the host", async (t) => {
+  const alone = await Shops.start(1);
+  t.after(() => alone.close());
+  const [flooded, other] = [await alone.open(1, 'flooded'), await alone.open(1, 'other')];
+  const admitted = Array.from({ length: 10_000 }, () => flooded.transaction(() => null));
+  await assert.rejects(insert(flooded, 'a'), { code: 'BUSY', message: /in flight/ });
+  await Promise.all([insert(other, 'a'), ...admitted]);
+  await insert(flooded, 'a');
+});
+
 test('hibernation checkpoints and closes the files, although a handle is open', async () => {
   const database = await shops.open(1, 'closed');
   const directory = shops.directoryOf(1, 'closed');
