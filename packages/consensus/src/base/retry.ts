@@ -3,7 +3,7 @@
 import type { Timers } from '../ports/clock.ts';
 import { abortable } from './abort.ts';
 import type { Deadline } from './deadline.ts';
-import { ConsensusError } from './errors.ts';
+import { ConsensusError, PeerRefusedError } from './errors.ts';
 
 /** Decides which errors `retry` retries, and when. */
 export interface RetryPolicy {
@@ -68,6 +68,11 @@ export function isLeaderChange(error: unknown): boolean {
     ConsensusError.is(error) &&
     (error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE' || error.code === 'QUORUM_NOT_ENOUGH')
   );
+}
+
+/** True if a node has refused a call because an ID, a store or a cluster is not the expected one. */
+export function isIdentityMismatch(error: unknown): error is PeerRefusedError {
+  return error instanceof PeerRefusedError && ['node', 'instance', 'cluster'].includes(error.reason);
 }
 
 /**

@@ -2,15 +2,9 @@
 
 import { abortable } from '../base/abort.ts';
 import { type Deadline, withTimeout } from '../base/deadline.ts';
-import {
-  ConsensusError,
-  IndeterminateError,
-  type NotLeaderError,
-  PeerRefusedError,
-  TimeoutError,
-} from '../base/errors.ts';
+import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
-import { isLeaderChange, retry, sleep } from '../base/retry.ts';
+import { isIdentityMismatch, isLeaderChange, retry, sleep } from '../base/retry.ts';
 import type { PeerRequest, PeerResponse } from '../ports/network.ts';
 import {
   callError,
@@ -292,8 +286,7 @@ function withoutOutsiderError(error: unknown, addresses: readonly string[], prog
 }
 
 function isFromOutsider(error: unknown): boolean {
-  const isNonMember = error instanceof PeerRefusedError && (error.reason === 'node' || error.reason === 'cluster');
-  return isNonMember || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
+  return isIdentityMismatch(error) || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
 }
 
 /** True if the call had no effect, and another node, or the same node a moment later, may succeed. */

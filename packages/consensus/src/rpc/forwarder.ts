@@ -2,6 +2,7 @@
 
 import { type TimeLimit, withTimeout } from '../base/deadline.ts';
 import { ConsensusError, IndeterminateError, NotLeaderError, TimeoutError, UnreachableError } from '../base/errors.ts';
+import { isIdentityMismatch } from '../base/retry.ts';
 import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Proposals } from '../engine/proposals.ts';
@@ -191,6 +192,10 @@ export class Forwarder {
     if (code === 'INDETERMINATE' && leaderId !== null && leaderId !== call.leaderId) {
       const reason = `the response of node ${call.leaderId}, the former leader, was lost`;
       return callError(method, new IndeterminateError(reason, { leaderId, leaderNode, cause: error }), call.addr);
+    }
+    // Another process has the leader's address, so the cluster will elect a new leader or find the old one elsewhere.
+    if (isIdentityMismatch(error)) {
+      return new UnreachableError(call.addr, error.message, error);
     }
     return callError(method, error, call.addr);
   }

@@ -63,7 +63,7 @@ test('fails with NO_CLUSTER only if every node that it knows belongs to no clust
   }
 });
 
-for (const reason of ['node', 'cluster'] as const) {
+for (const reason of ['node', 'instance', 'cluster'] as const) {
   test(`fails with TIMEOUT if only a non-member has responded, with the reason ${reason}`, async (t) => {
     const { cluster, client, run } = await startVirtualCluster(t);
     cluster.node(1).onCall(() => Promise.reject(new PeerRefusedError(reason, 'node 1 is not a member')));

@@ -5,6 +5,7 @@ import {
   BusyError,
   IndeterminateError,
   NotLeaderError,
+  PeerRefusedError,
   StorageError,
   TimeoutError,
   UnreachableError,
@@ -233,4 +234,14 @@ test('a write that is aborted just before the tick that notices a new leader has
   controller.abort(new Error('the caller has left'));
   kit.forwarder.tick();
   await assert.rejects(call, IndeterminateError);
+});
+
+test('reports the leader as unreachable if another process has its address', async () => {
+  const { forwarder, peer } = makeKit();
+  for (const reason of ['node', 'instance', 'cluster'] as const) {
+    peer(2).onRequest = () => Promise.reject(new PeerRefusedError(reason, 'it was replaced'));
+    await assert.rejects(forwarder.call('readIndex', {}, OPTIONS), { code: 'UNREACHABLE', message: /replaced/ });
+  }
+  peer(2).onRequest = async () => failed(new PeerRefusedError('node', 'the caller is not a member'));
+  await assert.rejects(forwarder.call('readIndex', {}, OPTIONS), PeerRefusedError);
 });
