@@ -229,7 +229,8 @@ export class Router {
       throw new NoReplicaError(`host ${nodeId} has no replica of ${labelOf(record)}: ${advice}`, addresses);
     }
     if (targets.every(({ host }) => attempts.failed.has(host))) {
-      throw attempts.error;
+      // The latest error may be that of a replica that has since been removed.
+      throw [...attempts.failed.values()].at(-1);
     }
     await sleep(
       replicas.shared.timers,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PeerRefusedError } from 'zlayer-consensus';
+import { NoReplicaError, PeerRefusedError } from 'zlayer-consensus';
 import { sleep } from 'zlayer-consensus/internal';
 import { memoryKind } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -101,6 +101,17 @@ test('a call can be retried if its last attempt was refused by a replaced host',
   );
   const proposing = hosts.run(host.group('list', 'a').propose('y', { timeoutMs: 500 }));
   await assert.rejects(proposing, { code: 'NOT_LEADER', message: /replaced/ });
+
+  // Two replicas have failed, and the third is removed while it is tried.
+  const record = host.parts.catalogue.find({ kind: 'list', key: 'a' }) ?? assert.fail();
+  t.mock.method(host.parts.replicas.network, 'call', async (to: number) => {
+    if (to !== record.replicas[2]?.host) {
+      throw new NoReplicaError('failed');
+    }
+    t.mock.method(host.parts.catalogue, 'find', () => ({ ...record, replicas: record.replicas.slice(0, 2) }));
+    throw new PeerRefusedError('instance', 'replaced');
+  });
+  await assert.rejects(hosts.run(host.group('list', 'a').propose('y')), { code: 'NO_REPLICA' });
 });
 
 test('a stale read wakes only one replica', async () => {
