@@ -60,7 +60,8 @@ export class Dispatcher implements LeaderJob {
   }
 
   #poll(): void {
-    if (this.#replica.runtime.leaderWork.phase !== 'leading') {
+    // `wake` is ignored until `update` reports the end of a pause, so that call must find a poll due.
+    if (!this.#isLeading || this.#replica.runtime.leaderWork.phase !== 'leading') {
       this.#sleepUntil(Number.NEGATIVE_INFINITY);
       return;
     }
