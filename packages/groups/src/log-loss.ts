@@ -39,7 +39,7 @@ export class LogLoss {
     if (recorded <= log.stamp) {
       return;
     }
-    // During a shutdown the log may be closed. No replica starts any more, and the next start repeats this check.
+    // During a shutdown the log may be closed. No further replica starts, and a restart repeats this check.
     replicas.closing.throwIfAborted();
     const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
