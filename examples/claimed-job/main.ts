@@ -1,6 +1,6 @@
 /** One of three nodes sends a report every minute. Run `node examples/claimed-job/main.ts ID` with 1, 2 and 3. */
 import { setInterval, setTimeout } from 'node:timers/promises';
-import { startNode } from 'zlayer-consensus';
+import { startNode, stopOnSignals } from 'zlayer-consensus';
 import { applyClaim, type Claims, runOnce } from './claims.ts';
 
 const id = Number(process.argv[2]);
@@ -11,10 +11,10 @@ const node = await startNode({
   address: peers[id - 1] ?? '',
   peers,
   directory: `${DATA}/jobs-${id}`,
-  stopOnSignals: true,
   initialState: (): Claims => new Map(),
   apply: applyClaim,
 });
+stopOnSignals(() => node.shutdown());
 
 for await (const _ of setInterval(1000)) {
   const job = `report of ${new Date().toISOString().slice(0, 16)}`;

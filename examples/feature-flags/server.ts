@@ -6,7 +6,7 @@
 import { readFile } from 'node:fs/promises';
 import type { ServerResponse } from 'node:http';
 import fastify from 'fastify';
-import { startNode } from 'zlayer-consensus';
+import { startNode, stopOnSignals } from 'zlayer-consensus';
 
 type Flags = Map<string, boolean>;
 
@@ -21,7 +21,6 @@ const node = await startNode({
   address: peers[id - 1] ?? '',
   peers,
   directory: `${DATA}/flags-${id}`,
-  stopOnSignals: true,
   initialState: (): Flags =>
     new Map([
       ['dark-mode', false],
@@ -83,5 +82,6 @@ app.get('/', (_request, reply) => reply.type('text/html').send(page));
 // Keeps proxies from closing idle connections, and sends changes that arrived in a snapshot rather than by `apply`.
 setInterval(push, 15_000).unref();
 
+stopOnSignals(() => node.shutdown());
 await app.listen({ port: Number(PORT), host: '127.0.0.1' });
 console.log(`node ${id}: http://127.0.0.1:${PORT}`);

@@ -1,6 +1,6 @@
 // server.ts
 import Fastify from 'fastify';
-import { gracefulShutdown, startNode } from 'zlayer-consensus';
+import { startNode, stopOnSignals } from 'zlayer-consensus';
 import { appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
 import { z } from 'zod';
 
@@ -39,5 +39,5 @@ http.get('/seats', () => node.queries.list());
 http.get('/leader', () => node.metrics().currentLeader);
 http.get('/ready', (_request, reply) => reply.code(node.health().ready ? 200 : 503).send());
 
-gracefulShutdown({ server: http.server, stop: () => node.shutdown() });
+stopOnSignals(() => node.shutdown(), { server: http.server });
 console.log(`node ${id} serves ${await http.listen({ host: '127.0.0.1', port: Number(`800${id}`) })}`);

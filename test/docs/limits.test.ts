@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
+import { DEFAULT_CONFIG, NODE_TUNING } from '../../packages/consensus/src/config.ts';
 import { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from '../../packages/consensus/src/network/http/index.ts';
+import { HTTP_TUNING } from '../../packages/consensus/src/network/http/options.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
 const sections = findSections(readRepositoryFile('docs/reference/limits.md'), 2);
@@ -16,6 +17,7 @@ describe('docs/reference/limits.md', () => {
     ['A node', DEFAULT_CONFIG],
     ['HttpNetwork', DEFAULT_HTTP_NETWORK],
     ['raftService', DEFAULT_RAFT_SERVICE],
+    ['Replication and streams', { ...NODE_TUNING, ...HTTP_TUNING }],
   ] as const) {
     test(`lists every limit of ${heading} with default and unit, and no other`, () => {
       const limits = Object.entries(defaults).filter(([name]) => LIMIT.test(name));

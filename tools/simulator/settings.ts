@@ -2,8 +2,9 @@
  * The settings of a run, apart from its faults. They are drawn from the seed, so that seeds cover many configurations.
  */
 
+import { withTuning } from '../../packages/consensus/src/base/tuning.ts';
 import type { AutopilotOptions } from '../../packages/consensus/src/cluster/autopilot.ts';
-import type { ConsensusConfig } from '../../packages/consensus/src/config.ts';
+import type { NodeConfig } from '../../packages/consensus/src/config.ts';
 import type { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 
 /** The drawn or given settings of a run. */
@@ -12,7 +13,7 @@ export interface SimSettings {
   readonly nodes: number;
   /** If true, one node bootstraps and the others are added one by one. Otherwise all bootstrap together. */
   readonly isGrownOneByOne: boolean;
-  readonly config: Partial<ConsensusConfig>;
+  readonly config: Partial<NodeConfig>;
   /** Each time that a node starts, its election timeouts are multiplied by one of these factors. */
   readonly timeoutFactors: readonly number[];
   /** True if the state machine stores its state on disk, rather than rebuilding it from the snapshot and the log. */
@@ -45,17 +46,14 @@ export function timeUnitMs({ config, timeoutFactors }: SimSettings): number {
 }
 
 /** Draws the configuration of one process. Operators change settings node by node, so nodes may disagree. */
-export function drawNodeConfig(
-  { config, timeoutFactors }: SimSettings,
-  random: SeededRandom,
-): Partial<ConsensusConfig> {
+export function drawNodeConfig({ config, timeoutFactors }: SimSettings, random: SeededRandom): Partial<NodeConfig> {
   const factor = random.pick(timeoutFactors);
   const { electionTimeoutMinMs = 1500, electionTimeoutMaxMs = 3000 } = config;
-  return {
+  return withTuning({
     ...config,
     electionTimeoutMinMs: factor * electionTimeoutMinMs,
     electionTimeoutMaxMs: factor * electionTimeoutMaxMs,
-  };
+  });
 }
 
 /** Clusters of three and five nodes are the most common in practice. */
@@ -94,12 +92,12 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
  * With a tiny replication window, every few entries wait for a sync. Keep syncs fast enough for a new member to catch
  * up in time.
  */
-function syncLimitMs({ maxPayloadEntries = 300, maxInflightAppends = 32 }: Partial<ConsensusConfig>): number {
+function syncLimitMs({ maxPayloadEntries = 300, maxInflightAppends = 32 }: Partial<NodeConfig>): number {
   return maxPayloadEntries * maxInflightAppends <= 4 ? 10 : Number.POSITIVE_INFINITY;
 }
 
 /** Small limits trigger snapshots, backpressure and cache misses with little load. */
-function drawLimits(random: SeededRandom, electionTimeoutMinMs: number): Partial<ConsensusConfig> {
+function drawLimits(random: SeededRandom, electionTimeoutMinMs: number): Partial<NodeConfig> {
   return {
     snapshotLogsSinceLast: random.pick([0, 5, 20, 100, 1000]),
     maxInSnapshotLogToKeep: random.pick([0, 2, 10, 1000]),

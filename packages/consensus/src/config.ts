@@ -1,7 +1,18 @@
 /** The configuration of a node, with its defaults and validation. */
 
 import { ConfigError, type ConfigProblem } from './base/errors.ts';
-import { BOOLEAN, COUNT, invalidFields, type OptionRules, POSITIVE, rule, STRING } from './base/validation.ts';
+import { tuningProblems } from './base/tuning.ts';
+import {
+  BOOLEAN,
+  COUNT,
+  invalidFields,
+  type OptionRules,
+  POSITIVE,
+  type Rule,
+  rule,
+  STRING,
+} from './base/validation.ts';
+import { MAX_FRAME_BYTES } from './ports/network.ts';
 
 /** The settings of a node. Times are in ms and sizes in bytes. docs/reference/configuration.md explains tuning. */
 export interface ConsensusConfig {
@@ -32,28 +43,14 @@ export interface ConsensusConfig {
   readonly maxInSnapshotLogToKeep: number;
   /** Maximum log indexes per append; a larger batch of requests is sent alone. Default 300. */
   readonly maxPayloadEntries: number;
-  /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
-  readonly maxPayloadBytes: number;
-  /** Maximum unacknowledged appends per peer. Default 32. */
-  readonly maxInflightAppends: number;
-  /** Maximum unacknowledged bytes per peer. Default 16 MiB, which allows 160 MB/s at a round-trip time of 100 ms. */
-  readonly maxInflightBytes: number;
-  /**
-   * During a burst of small writes, a follower that is not needed for the commit quorum receives one append per
-   * interval, unless it forwards writes or reads itself. That follower lags by up to this time, and one write is
-   * delayed by as much if another follower fails. 0 sends every write to every follower immediately. Default 2.
-   */
-  readonly deferredAppendIntervalMs: number;
   /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
   readonly maxUncommittedBytes: number;
   /** Requests that would queue for longer than this fail with `BUSY`. Default 500. */
   readonly maxQueueDelayMs: number;
-  /** The maximum size of an encoded request. Default 8 MiB. */
+  /** The maximum size of an encoded request, at most 31 MiB. Default 8 MiB. */
   readonly maxRequestBytes: number;
   /** Maximum reads that are waiting for leadership confirmation. Default 65,536. */
   readonly maxPendingReads: number;
-  /** The size of the in-memory cache of recent entries. Default 32 MiB. */
-  readonly logCacheBytes: number;
   /** The timeout of a single request to a peer. Default 5000. */
   readonly rpcTimeoutMs: number;
   /** A snapshot transfer that stalls for this long is aborted. Default 60,000. */
@@ -72,14 +69,10 @@ export interface ConsensusConfig {
    * disables the check, so that a node stops when its disk is full. Default 256 MiB.
    */
   readonly minFreeDiskBytes: number;
-  /** The size of the chunks in which a snapshot is sent. Default 256 KiB. */
+  /** The size of the chunks in which a snapshot is sent, at most 16 MiB. Default 256 KiB. */
   readonly snapshotChunkBytes: number;
   /** The default `timeoutMs` of writes, reads and membership changes. Default 10,000. */
   readonly proposeTimeoutMs: number;
-  /** Runs a pre-vote before each election, so that a rejoining node cannot disrupt (thesis §9.6). Default true. */
-  readonly preVote: boolean;
-  /** Makes a leader step down when it loses contact with a quorum (thesis §6.2). Default true. */
-  readonly checkQuorum: boolean;
   /**
    * A leader transfers leadership to a healthy voter with a higher value. A node with 0 campaigns only if no other voter
    * wins, and then transfers leadership as soon as it can. It may differ from node to node. Default 1.
@@ -97,6 +90,31 @@ export interface ConsensusConfig {
   readonly enableElect: boolean;
 }
 
+/** The parameters that only `withTuning` can change. */
+interface NodeTuning {
+  /** Maximum bytes per append; a larger entry is sent alone. Default 1 MiB. */
+  readonly maxPayloadBytes: number;
+  /** Maximum unacknowledged appends per peer. Default 32. */
+  readonly maxInflightAppends: number;
+  /** Maximum unacknowledged bytes per peer. Default 16 MiB, which allows 160 MB/s at a round-trip time of 100 ms. */
+  readonly maxInflightBytes: number;
+  /**
+   * During a burst of small writes, a follower that is not needed for the commit quorum receives one append per
+   * interval, unless it forwards writes or reads itself. That follower lags by up to this time, and one write is
+   * delayed by as much if another follower fails. 0 sends every write to every follower immediately. Default 2.
+   */
+  readonly deferredAppendIntervalMs: number;
+  /** The size of the in-memory cache of recent entries. Default 32 MiB. */
+  readonly logCacheBytes: number;
+  /** Runs a pre-vote before each election, so that a rejoining node cannot disrupt (thesis §9.6). Default true. */
+  readonly preVote: boolean;
+  /** Makes a leader step down when it loses contact with a quorum (thesis §6.2). Default true. */
+  readonly checkQuorum: boolean;
+}
+
+/** All settings of a running node. */
+export interface NodeConfig extends ConsensusConfig, NodeTuning {}
+
 /** The default configuration. Fields that the Rust crate also has use its defaults. */
 export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   clusterName: 'zlayer',
@@ -107,15 +125,10 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   snapshotLogBytesSinceLast: 64 * 1024 * 1024,
   maxInSnapshotLogToKeep: 1000,
   maxPayloadEntries: 300,
-  maxPayloadBytes: 1024 * 1024,
-  maxInflightAppends: 32,
-  maxInflightBytes: 16 * 1024 * 1024,
-  deferredAppendIntervalMs: 2,
   maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
   maxRequestBytes: 8 * 1024 * 1024,
   maxPendingReads: 65_536,
-  logCacheBytes: 32 * 1024 * 1024,
   rpcTimeoutMs: 5000,
   snapshotTimeoutMs: 60_000,
   storageTimeoutMs: 30_000,
@@ -123,8 +136,6 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   minFreeDiskBytes: 256 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
   proposeTimeoutMs: 10_000,
-  preVote: true,
-  checkQuorum: true,
   leaderPriority: 1,
   autoPromote: true,
   leaseReads: false,
@@ -134,7 +145,29 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   enableElect: true,
 });
 
-const RULES: OptionRules<ConsensusConfig> = {
+export const NODE_TUNING: NodeTuning = Object.freeze({
+  maxPayloadBytes: 1024 * 1024,
+  maxInflightAppends: 32,
+  maxInflightBytes: 16 * 1024 * 1024,
+  deferredAppendIntervalMs: 2,
+  logCacheBytes: 32 * 1024 * 1024,
+  preVote: true,
+  checkQuorum: true,
+});
+
+/** An entry that does not fit in a frame would block replication permanently. The margin is for headers. */
+const REQUEST_SIZE = sizeInFrame(MAX_FRAME_BYTES - 1024 * 1024);
+/** Appends and snapshot chunks need a larger margin, because they also carry the metadata of the members. */
+const PAYLOAD_SIZE = sizeInFrame(MAX_FRAME_BYTES / 2);
+
+function sizeInFrame(maxBytes: number): Rule<number> {
+  return {
+    expected: `a positive integer of at most ${maxBytes}, to fit in a frame of the peer protocol`,
+    accepts: (value) => POSITIVE.accepts(value) && value <= maxBytes,
+  };
+}
+
+const RULES: OptionRules<NodeConfig> = {
   clusterName: STRING,
   electionTimeoutMinMs: POSITIVE,
   electionTimeoutMaxMs: POSITIVE,
@@ -143,13 +176,13 @@ const RULES: OptionRules<ConsensusConfig> = {
   snapshotLogBytesSinceLast: COUNT,
   maxInSnapshotLogToKeep: COUNT,
   maxPayloadEntries: POSITIVE,
-  maxPayloadBytes: POSITIVE,
+  maxPayloadBytes: PAYLOAD_SIZE,
   maxInflightAppends: POSITIVE,
   maxInflightBytes: POSITIVE,
   deferredAppendIntervalMs: COUNT,
   maxUncommittedBytes: POSITIVE,
   maxQueueDelayMs: POSITIVE,
-  maxRequestBytes: POSITIVE,
+  maxRequestBytes: REQUEST_SIZE,
   maxPendingReads: POSITIVE,
   logCacheBytes: POSITIVE,
   rpcTimeoutMs: POSITIVE,
@@ -157,7 +190,7 @@ const RULES: OptionRules<ConsensusConfig> = {
   storageTimeoutMs: POSITIVE,
   handoverTimeoutMs: COUNT,
   minFreeDiskBytes: COUNT,
-  snapshotChunkBytes: POSITIVE,
+  snapshotChunkBytes: PAYLOAD_SIZE,
   proposeTimeoutMs: POSITIVE,
   preVote: BOOLEAN,
   checkQuorum: BOOLEAN,
@@ -184,8 +217,23 @@ export function gracePeriodMs({ electionTimeoutMaxMs }: ConsensusConfig): number
  * @throws ConfigError (`CONFIG`) that lists every problem, with field, value and rule
  */
 export function resolveConfig(partial: Partial<ConsensusConfig> = {}): ConsensusConfig {
-  const config: ConsensusConfig = { ...DEFAULT_CONFIG, ...partial };
-  const problems = [...unknownFields(partial), ...invalidFields(config, RULES)];
+  return publicConfig(resolveNodeConfig(partial));
+}
+
+/** Omits the tuning parameters, so that the result is a valid configuration for another node. */
+export function publicConfig(config: NodeConfig): ConsensusConfig {
+  const fields = Object.entries(config).filter(([field]) => Object.hasOwn(DEFAULT_CONFIG, field));
+  return Object.freeze({ ...DEFAULT_CONFIG, ...Object.fromEntries(fields) });
+}
+
+/** Like `resolveConfig`, but the result includes the tuning parameters. */
+export function resolveNodeConfig(partial: Partial<NodeConfig> = {}): NodeConfig {
+  const config: NodeConfig = { ...DEFAULT_CONFIG, ...NODE_TUNING, ...partial };
+  const problems = [
+    ...unknownFields(partial),
+    ...tuningProblems(partial, NODE_TUNING),
+    ...invalidFields(config, RULES),
+  ];
   const invalid = new Set(problems.map(({ field }) => field));
   problems.push(...conflicts(config, (...fields) => fields.every((field) => !invalid.has(field))));
   if (problems.length > 0) {

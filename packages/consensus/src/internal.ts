@@ -64,7 +64,7 @@ export { recoveryIndex } from './offline/new-cluster.ts';
 export type { Caller, Identity } from './ports/access.ts';
 export { checkAccess, checkRole, limitRole, PendingDecision, requestAccess } from './ports/access.ts';
 export { assertSynchronous, entryFailure } from './ports/apply-function.ts';
-export { envelopeTo, MESSAGE_OVERHEAD_BYTES } from './ports/network.ts';
+export { envelopeTo } from './ports/network.ts';
 export { COMMON_NODE_OPTIONS } from './start-node.ts';
 export { checkStoreOwner, storeName } from './storage/store-identity.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './storage/wal/high-water-mark.ts';

@@ -1,6 +1,6 @@
 /** Starts a node with the key-value store in one call. */
 import { join } from 'node:path';
-import { type CommonNodeOptions, startNode, stopOnSignals } from 'zlayer-consensus';
+import { type CommonNodeOptions, startNode } from 'zlayer-consensus';
 import { type CoordinateOptions, type Coordination, coordinate } from './client/coordination.ts';
 import { diskStateMachine } from './state-machine/disk-state-machine.ts';
 import { memoryStateMachine } from './state-machine/memory-state-machine.ts';
@@ -27,18 +27,12 @@ export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions,
  * ```
  */
 export async function startCoordination(options: StartOptions): Promise<Coordination> {
-  const { retainedRevisions, stopOnSignals: isStoppedBySignals = false, ...nodeOptions } = options;
+  const { retainedRevisions, ...nodeOptions } = options;
   const { directory, lockTimeoutMs, allowUnlocked } = options;
   const state =
     directory === undefined
       ? memoryStateMachine()
       : diskStateMachine({ directory: join(directory, 'state'), lockTimeoutMs, allowUnlocked });
   const node = await startNode({ ...nodeOptions, stateMachine: state });
-  const keys = coordinate(node, state, { retainedRevisions, logger: options.logger });
-  if (isStoppedBySignals) {
-    // Shut down through `keys`, not the node, so that locks and leases are released first.
-    const forget = stopOnSignals(() => keys.shutdown());
-    node.signal.addEventListener('abort', forget, { once: true });
-  }
-  return keys;
+  return coordinate(node, state, { retainedRevisions, logger: options.logger });
 }

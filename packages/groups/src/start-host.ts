@@ -18,7 +18,6 @@ import {
   rule,
   SharedLog,
   type SharedLogOptions,
-  stopOnSignals,
 } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import {
@@ -91,12 +90,7 @@ export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Pro
   // With `listen`, peers reach the host through the application's event loop, so a worker must not keep leading without it.
   const start = startInThread !== undefined && others.length === 0 && listen === undefined ? startInThread : startHere;
   // Safe: both functions take these options, and the proxy has every public member of a host.
-  const host = (await start({ ...options, stopOnSignals: false } as never)) as Host<Of>;
-  if (options.stopOnSignals === true && !host.signal.aborted) {
-    const stopListening = stopOnSignals(() => host.shutdown());
-    host.signal.addEventListener('abort', stopListening, { once: true });
-  }
-  return host;
+  return (await start(options as never)) as Host<Of>;
 }
 
 async function startHere(options: HostOptions): Promise<Host> {

@@ -437,7 +437,7 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
    */
   apply(transaction: StateTransaction, request: Request, context: ApplyContext): Synchronous<Response>;
   /**
-   * Rejects a request that is invalid in any state, by throwing or by returning a failure such as `false` (see
+   * Rejects a request that is invalid in any state, by throwing or by returning `false` (see
    * `StateMachine.validate`). It runs synchronously on the leader before the request is appended, and the caller gets
    * an `InvalidRequestError`. `apply` must still handle such requests, because an older release may have accepted them.
    */

@@ -151,9 +151,6 @@ class RecordingNetwork implements Network {
       onUnreachable: (error) => events.onUnreachable(error),
     });
     return {
-      get maxMessageBytes() {
-        return connection.maxMessageBytes ?? null;
-      },
       send: (message) => {
         this.#onMessage(message);
         return connection.send(message);

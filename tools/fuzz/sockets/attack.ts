@@ -6,13 +6,12 @@ import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { decodeHandshakeResponse } from '../../../packages/consensus/src/codec/peer-bytes.ts';
 import { FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import { nodeHeaders, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
+import { NODE_HEADERS, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
 import { type Envelope, envelopeTo, type HandshakeResponse } from '../../../packages/consensus/src/ports/network.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { FrameOutcome } from '../run/target.ts';
 
 const PREFIX = '/raft';
-const MAX_FRAME_BYTES = 1024 * 1024;
 
 export interface Target {
   readonly addr: string;
@@ -52,7 +51,7 @@ function start(
 ): ClientRequest {
   const [host, port] = addr.split(':');
   const bearer = authToken === undefined ? {} : { authorization: `Bearer ${authToken}` };
-  const all = { ...nodeHeaders({ maxFrameBytes: MAX_FRAME_BYTES }), ...bearer, ...headers };
+  const all = { ...NODE_HEADERS, ...bearer, ...headers };
   return request({ host, port, method, path: PREFIX + route, headers: all, agent: false }).end();
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import { startTestCluster, type TestCluster } from '../../../packages/testing/src/cluster/test-cluster.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { DEFAULT_DURATION_MS, type SimOptions, type SimResult } from '../run/sim-options.ts';
@@ -50,7 +51,12 @@ class AppRun {
       effectMaxMs: 40,
       onViolation: (property, message) => this.#end({ outcome: 'safety', property, message }),
     });
-    const cluster = await startTestCluster({ app, seed, nodes: this.#settings.nodes, config: this.#settings.config });
+    const cluster = await startTestCluster({
+      app,
+      seed,
+      nodes: this.#settings.nodes,
+      config: withTuning(this.#settings.config),
+    });
     try {
       while (this.#nowMs < durationMs && this.#verdict === null) {
         await this.#load(cluster, this.#random.between(0.2, 1.5) * this.#unitMs);

@@ -1,6 +1,6 @@
 /** Calls the groups from hosts and from clients, and records the history. */
 
-import { ConsensusError, PayloadTooLargeError } from '../../../packages/consensus/src/base/errors.ts';
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { GroupClient, type Host } from '../../../packages/groups/src/index.ts';
 import { HistoryRecorder, type OpenOperation } from '../../../packages/testing/src/linearizability/history.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -32,7 +32,6 @@ interface Call {
   readonly text: string;
   /** `null` for a call that need not be linearizable. */
   readonly input: ListInput | null;
-  readonly isPadded?: boolean;
   readonly run: (signal: AbortSignal | undefined) => Promise<unknown>;
 }
 
@@ -51,8 +50,6 @@ export class GroupCalls {
   impatience = 0;
   /** The additional calls, as a multiple of the usual ones. */
   extraLoad = 0;
-  /** Writes are padded up to this size with spaces, which the state machine ignores. */
-  paddingMaxBytes = 0;
   readonly #deps: GroupCallsDeps;
   readonly #clients: readonly Caller[];
   readonly #pending = new Map<Call, Caller>();
@@ -116,11 +113,8 @@ export class GroupCalls {
     const text = `${item} ${type} ${key}`;
     const list = host.group('list', key);
     switch (type) {
-      case 'append': {
-        const padded = item.padEnd(random.between(0, this.paddingMaxBytes));
-        const isPadded = padded !== item;
-        return { text, isPadded, input: { type, key, item }, run: (signal) => list.propose(padded, { signal }) };
-      }
+      case 'append':
+        return { text, input: { type, key, item }, run: (signal) => list.propose(item, { signal }) };
       case 'delete':
         return { text, input: { type, key }, run: (signal) => host.delete('list', key, { signal }) };
       case 'alarm': {
@@ -169,14 +163,13 @@ export class GroupCalls {
   }
 
   /** `error` is `null` for the reason of the caller's signal, which means that the call had no effect. */
-  #onError({ id }: Caller, { text, isPadded }: Call, operation: OpenOperation<string> | null, error: unknown): void {
+  #onError({ id }: Caller, { text }: Call, operation: OpenOperation<string> | null, error: unknown): void {
     const retry = ConsensusError.is(error) ? error.retry : 'never';
     const { cluster } = this.#deps;
     const { code } = Object(error);
     const isRemoved = code === 'PEER_REFUSED' && cluster.leaving.has(id);
     const hasTooFewHosts = code === 'MEMBERSHIP' && cluster.mayLackHosts;
-    const isTooLarge = isPadded === true && error instanceof PayloadTooLargeError;
-    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts || isTooLarge) {
+    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts) {
       this.counts.failed += 1;
       operation?.fail();
     } else if (retry === 'unsafe') {

@@ -60,8 +60,7 @@ export class GroupKinds {
   #list(id: number): SimKinds['list'] {
     return memoryKind({
       initialState: () => ({ text: '' }),
-      apply: (state, padded: string, { logId }) => {
-        const item = padded.trimEnd();
+      apply: (state, item: string, { logId }) => {
         state.text += item;
         this.#check(`entry ${logId.index} of group ${id}`, item, state.text);
         return state.text;

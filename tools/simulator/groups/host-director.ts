@@ -96,11 +96,6 @@ export class HostDirector {
 
   #act(action: FaultAction, random: SeededRandom): void {
     const { cluster, calls, operator } = this.#deps;
-    if (action.type === 'link' && action.condition.maxBytes !== undefined) {
-      this.#during(action.forMs, action.condition.maxBytes, (bytes) => {
-        calls.paddingMaxBytes = 1.5 * bytes;
-      });
-    }
     if (action.type === 'link' && action.condition.duplicateRate !== undefined) {
       this.#during(action.forMs, action.condition.duplicateRate, (rate) => {
         cluster.repeatRate = rate;

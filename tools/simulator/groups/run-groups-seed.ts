@@ -1,5 +1,6 @@
 /** Runs one seed of the workload `groups`: hosts whose groups are created, hibernate, move and are deleted under faults. */
 
+import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
@@ -74,7 +75,14 @@ class GroupsRun {
     trace.line(null, `seed ${seed} ${JSON.stringify({ ...own, ...settings })}`);
     const { nodes: hostCount, config } = settings;
     const hardware = { ...settings, checkpointBytes: random.pick([1024, 16_384]) };
-    const hosts = await TestHosts.start({ ...own, kinds: kinds.kinds, seed, hostCount, config, hardware });
+    const hosts = await TestHosts.start({
+      ...own,
+      kinds: kinds.kinds,
+      seed,
+      hostCount,
+      config: withTuning(config),
+      hardware,
+    });
     this.#nowMs = () => hosts.nowMs;
     const cluster = new HostCluster({ ...own, hosts, settings, random: random.fork('hosts'), trace, oracles, onCrash });
     const calls = new GroupCalls({ cluster, settings, random: random.fork('calls'), trace, onCrash });

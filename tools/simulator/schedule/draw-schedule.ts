@@ -51,7 +51,6 @@ const RATES: Readonly<Record<FaultKind, number>> = {
   'non-member': 10,
   move: 5,
   'disk-low': 7.5,
-  oversize: 7.5,
   hostile: 15,
   overload: 1.5,
   'tail-loss': 15,
@@ -183,10 +182,6 @@ function drawAction(kind: FaultKind, sampler: ActionSampler): FaultAction {
       return { type: 'move', targets: sampler.targets(), downMs: forMs };
     case 'disk-low':
       return { type: 'disk-low', targets: [...sampler.targets(), ...sampler.targets()], forMs };
-    case 'oversize': {
-      const links = { type: 'to', targets: sampler.targets() } as const;
-      return { type: 'link', links, condition: { maxBytes: random.pick([1024, 2000]) }, forMs };
-    }
     case 'impatience':
       return { type: 'impatience', rate: random.pick([0.1, 0.5, 1]), forMs };
     default:
@@ -207,7 +202,6 @@ type NodeKind = Exclude<
   | 'impatience'
   | 'move'
   | 'disk-low'
-  | 'oversize'
   | 'overload'
 >;
 

@@ -153,7 +153,6 @@ export const FAULT_KINDS = [
   'non-member',
   'move',
   'disk-low',
-  'oversize',
   'hostile',
   'overload',
   'tail-loss',

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { ConsensusError, FatalError } from '../../../packages/consensus/src/base/errors.ts';
-import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
+import type { NodeConfig } from '../../../packages/consensus/src/config.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
@@ -27,7 +27,7 @@ export interface FaultMember {
 const FIRST_ID: NodeId = 1;
 const OTHER_IDS: readonly NodeId[] = [2, 3];
 
-const CONFIG: Partial<ConsensusConfig> = Object.freeze({
+const CONFIG: Partial<NodeConfig> = Object.freeze({
   clusterName: 'faults',
   proposeTimeoutMs: 5000,
   rpcTimeoutMs: 500,
@@ -46,7 +46,7 @@ export class FaultCluster extends NodeCluster<FaultMember> {
   readonly #random: SeededRandom;
   #requestCount = 0;
 
-  constructor(config: Partial<ConsensusConfig> = {}, seed: number = 1) {
+  constructor(config: Partial<NodeConfig> = {}, seed: number = 1) {
     const [time, random] = [new FakeTime(), new SeededRandom(seed)];
     super({ ports: { clock: time, timers: time, random }, steppedTime: time, config: { ...CONFIG, ...config } });
     this.time = time;

@@ -1,7 +1,7 @@
 /** Runs one disk fault against a node of a cluster, and checks how the node reacts. */
 import assert from 'node:assert/strict';
 import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
-import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
+import type { NodeConfig } from '../../../packages/consensus/src/config.ts';
 import { causesOf, FaultCluster, type FaultMember } from './fault-cluster.ts';
 
 export type FaultRole = 'leader' | 'follower';
@@ -25,7 +25,7 @@ export interface FaultSeen {
 export interface FaultScenario {
   readonly fault: string;
   readonly roles: readonly FaultRole[];
-  readonly config?: Partial<ConsensusConfig>;
+  readonly config?: Partial<NodeConfig>;
   readonly expected: FaultOutcome | Readonly<Record<FaultRole, FaultOutcome>>;
   /** The pattern that the error must match, or `null` if no error is expected. */
   readonly cause: RegExp | null;

@@ -238,7 +238,7 @@ export class PayloadTooLargeError extends ConsensusError {
   /** @param limit - The name of the limit, for the message. */
   constructor(sizeBytes: number, limitBytes: number, limit = 'maxRequestBytes', isResponse = false) {
     const [what, remedy] = isResponse
-      ? ['response', 'request less data at a time, or raise that limit']
+      ? ['response', 'request less data at a time']
       : ['request', 'split it, or store the data elsewhere and propose a reference'];
     super(
       'PAYLOAD_TOO_LARGE',

@@ -3,7 +3,6 @@
 import { hasTakenOver } from '../base/cluster-id.ts';
 import { withTimeout } from '../base/deadline.ts';
 import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } from '../base/errors.ts';
-import { DEFAULT_CONFIG } from '../config.ts';
 import {
   clientId,
   type HandshakeResponse,
@@ -78,7 +77,7 @@ export class ConnectionPool {
 
   async #connect(address: string): Promise<PeerConnection> {
     const { network, timers, onMembers } = this.#deps;
-    this.#opening ??= network.open(this.#inbound(), { ...DEFAULT_CONFIG, rpcTimeoutMs: IDLE_TIMEOUT_MS });
+    this.#opening ??= network.open(this.#inbound(), { rpcTimeoutMs: IDLE_TIMEOUT_MS });
     await this.#opening;
     const limit = { signal: this.#closing.signal, timeoutMs: HANDSHAKE_TIMEOUT_MS };
     const response = await withTimeout(timers, limit, (signal) =>

@@ -1,7 +1,7 @@
 /** The options of a core, which are fixed for its lifetime. */
 import type { NodeId } from './ids.ts';
 
-/** `ConsensusConfig` documents most of these options. Times are in milliseconds, sizes in bytes. */
+/** `NodeConfig` documents most of these options. Times are in milliseconds, sizes in bytes. */
 export interface CoreOptions {
   readonly nodeId: NodeId;
   /** Identifies this node's store in the membership. */

@@ -8,7 +8,7 @@ import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { ResultCodec } from '../apply/result-codec.ts';
 import type { ConsensusError } from '../base/errors.ts';
 import type { Identity } from '../cluster/identity.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { NodeConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Input } from '../core/input.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
@@ -34,7 +34,7 @@ interface ProcessContext {
   readonly address: string;
   /** Absent unless the node is a replica of a host. */
   readonly host?: ReplicaHost | undefined;
-  readonly config: ConsensusConfig;
+  readonly config: NodeConfig;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;

@@ -30,7 +30,6 @@ export { isClientId } from '../ports/network.ts';
 export { waitUntil } from '../rpc/leadership.ts';
 export { callPeer, decodeReply, decodeRequest, encodeReply, encodeRequest } from '../rpc/methods.ts';
 export { checkedFileSystem, isMissing } from '../system/file-io.ts';
-export { stopOnSignals } from '../system/stop-on-signals.ts';
 export type { GroupMetrics } from '../telemetry/metrics.ts';
 export type { SharedLogOptions } from './log/recover-shared-log.ts';
 export { memberOf, Replica } from './replica.ts';

@@ -1,7 +1,7 @@
 /** Creates what the replicas of one host share: timers, the turn for their steps, metrics, log limits and memory budgets. */
 
 import { ByteBudget } from '../base/byte-budget.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { NodeConfig } from '../config.ts';
 import type { ReplicaHost } from '../engine/runtime-deps.ts';
 import type { Clock, Timers } from '../ports/clock.ts';
 import { LineLimiter } from '../telemetry/line-limiter.ts';
@@ -12,7 +12,7 @@ export interface ReplicaHostDeps extends Pick<ReplicaHost, 'metrics' | 'hasDiskS
   readonly clock: Clock;
   readonly timers: Timers;
   /** These limits apply to all replicas together. */
-  readonly config: Pick<ConsensusConfig, 'logCacheBytes' | 'maxUncommittedBytes'>;
+  readonly config: Pick<NodeConfig, 'logCacheBytes' | 'maxUncommittedBytes'>;
 }
 
 export function createReplicaHost({ clock, timers, config, metrics, hasDiskSpace }: ReplicaHostDeps): ReplicaHost {

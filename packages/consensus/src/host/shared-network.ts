@@ -17,18 +17,11 @@ import { ByteReader, ByteWriter, protocolErrorIn } from '../codec/bytes.ts';
 import { decodePooledMessage, encodeMessage } from '../codec/message-bytes.ts';
 import { decodePeerRequest, encodePeerRequest } from '../codec/peer-bytes.ts';
 import { fromRemoteFailure } from '../codec/remote-error.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { NodeConfig } from '../config.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { Message } from '../core/message.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
-import {
-  MESSAGE_OVERHEAD_BYTES,
-  type Network,
-  type PeerConnection,
-  type PeerEvents,
-  type PeerRequest,
-  type PeerResponse,
-} from '../ports/network.ts';
+import type { Network, PeerConnection, PeerEvents, PeerRequest, PeerResponse } from '../ports/network.ts';
 import type { GroupId } from './shared-log.ts';
 
 /** Identifies one replica of a group on a given host. */
@@ -51,7 +44,7 @@ export interface SharedNetworkDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  readonly config: Pick<ConsensusConfig, 'rpcTimeoutMs' | 'maxPayloadBytes' | 'electionTimeoutMaxMs'>;
+  readonly config: Pick<NodeConfig, 'rpcTimeoutMs' | 'maxPayloadBytes' | 'electionTimeoutMaxMs'>;
   /** Returns `null` if the host is not a member. */
   readonly connection: (host: NodeId) => PeerConnection | null;
   readonly inbound: ReplicaInbound;
@@ -80,6 +73,8 @@ export const REPLICA_MESSAGES = 'replica-messages';
 export const REPLICA_REQUEST = 'replica-request';
 
 const FRAME_HEADER_BYTES = 29;
+/** The most bytes that precede the body of a request to a replica. */
+const REQUEST_HEADER_BYTES = 256;
 const NO_BYTES = new Uint8Array(0);
 
 const invalid = protocolErrorIn('frame for a replica');
@@ -140,7 +135,7 @@ export class SharedNetwork {
   /** Returns a function that makes remote calls to a replica. */
   requester(host: NodeId, { group, generation }: ReplicaId): PeerConnection['request'] {
     return (request, { signal }) => {
-      const writer = new ByteWriter(request.body.byteLength + MESSAGE_OVERHEAD_BYTES);
+      const writer = new ByteWriter(request.body.byteLength + REQUEST_HEADER_BYTES);
       writer.counter(group);
       writer.counter(generation);
       writer.chunks(encodePeerRequest(request));
@@ -180,13 +175,8 @@ export class SharedNetwork {
   }
 
   #connect(channel: Channel, addr: string): PeerConnection {
-    const maxBytes = (): number | null => this.#maxBatchBytes(channel.host);
     this.#channels.set(channel.number, channel);
     return {
-      get maxMessageBytes() {
-        const bytes = maxBytes();
-        return bytes === null ? null : bytes - FRAME_HEADER_BYTES;
-      },
       send: (message) => {
         if (this.#channels.has(channel.number)) {
           this.#add(channel, message, channel);
@@ -202,11 +192,6 @@ export class SharedNetwork {
     };
   }
 
-  #maxBatchBytes(host: NodeId): number | null {
-    const limitBytes = this.#deps.connection(host)?.maxMessageBytes ?? null;
-    return limitBytes === null ? null : limitBytes - MESSAGE_OVERHEAD_BYTES;
-  }
-
   /** Copies a message into a batch. `sender` is `null` for a reply. */
   #add(route: Omit<Channel, 'events'>, message: Message, sender: Channel | null): void {
     const { host } = route;
@@ -215,8 +200,7 @@ export class SharedNetwork {
     const lane = message.type === 'append-request' && message.entries.length > 0 ? 'bulk' : 'urgent';
     const outbox = this.#outboxOf(host);
     const full = outbox[lane];
-    const limitBytes = Math.min(this.#deps.config.maxPayloadBytes, this.#maxBatchBytes(host) ?? Infinity);
-    if (full !== null && full.writer.length + bytes > limitBytes) {
+    if (full !== null && full.writer.length + bytes > this.#deps.config.maxPayloadBytes) {
       outbox[lane] = null;
       void this.#send(host, full, lane === 'urgent');
     }

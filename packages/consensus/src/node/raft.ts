@@ -6,7 +6,7 @@ import { checkFunction, checkOptions, type OptionRules, SIGNAL } from '../base/v
 import { initialize, isInitialized } from '../cluster/bootstrap.ts';
 import { type AddLearnerOptions, Members, resolveInstanceIds, warnIfNoFaultTolerance } from '../cluster/members.ts';
 import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cluster/node-info.ts';
-import type { ConsensusConfig } from '../config.ts';
+import { type ConsensusConfig, publicConfig } from '../config.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { MembershipChange, StoredMembership } from '../core/membership/membership.ts';
@@ -26,7 +26,7 @@ import type { Status } from '../core/status.ts';
 import { assertInCluster } from '../engine/group.ts';
 import type { ResultMapper } from '../engine/proposals.ts';
 import type { Runtime } from '../engine/runtime.ts';
-import type { InboundHandler, NetworkSettings } from '../ports/network.ts';
+import type { InboundHandler } from '../ports/network.ts';
 import type { SnapshotHeader, SnapshotReader } from '../ports/snapshot-store.ts';
 import type { Observer } from '../ports/telemetry.ts';
 import type { NodeEvent } from '../telemetry/events.ts';
@@ -123,11 +123,6 @@ export class Raft<Request, Response> {
   /** Records measurements in this node's metrics, and passes them on to the application's observer. */
   get observer(): Observer {
     return this.#runtime.context.observer;
-  }
-
-  /** The node's size and time limits. `raftService` checks that its own limits accommodate them. */
-  get settings(): NetworkSettings {
-    return this.#runtime.context.config;
   }
 
   /** Aborts when the node stops for any reason. `raftService` then closes the peers' connections. */
@@ -308,7 +303,7 @@ export class Raft<Request, Response> {
 
   /** Returns the node's configuration, with the defaults filled in. */
   config(): ConsensusConfig {
-    return this.#runtime.context.config;
+    return publicConfig(this.#runtime.context.config);
   }
 
   /** Returns the node's current role, term, log positions and membership. It also works after the node has stopped. */
@@ -352,7 +347,7 @@ export class Raft<Request, Response> {
    */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
     checkOptions('wait', options, { signal: SIGNAL });
-    return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.config().proposeTimeoutMs));
+    return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.#runtime.context.config.proposeTimeoutMs));
   }
 
   /**

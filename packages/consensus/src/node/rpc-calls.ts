@@ -82,7 +82,7 @@ export class RpcCalls {
       return await streamSnapshot({
         header: checked,
         chunks: (fromOffset) => checkedChunks(chunks(fromOffset)),
-        maxChunkBytes: () => snapshotChunkBytes,
+        maxChunkBytes: snapshotChunkBytes,
         send: (chunk) => snapshots.receiver.take(from, chunk, timeoutMs),
       });
     } catch (error) {

@@ -12,8 +12,8 @@ export const PROTOCOL_MIN = 1;
 /** The newest peer protocol version that this release supports. */
 export const PROTOCOL_MAX = 1;
 
-/** The most bytes that a message or a remote call adds to its payload. */
-export const MESSAGE_OVERHEAD_BYTES = 256;
+/** The largest frame of the peer protocol. Every network must carry messages and remote calls up to this size. */
+export const MAX_FRAME_BYTES: number = 32 * 1024 * 1024;
 
 /** Clients pick a random ID at or above this value. */
 const CLIENT_IDS_FROM = 2 ** 52;
@@ -40,10 +40,6 @@ export interface Network {
 export interface NetworkSettings {
   /** How long a peer may stay silent while a response is outstanding, in ms. */
   readonly rpcTimeoutMs: number;
-  /** The size of the largest proposal. It is sent in one message, plus `MESSAGE_OVERHEAD_BYTES`. */
-  readonly maxRequestBytes: number;
-  /** The maximum total size of the entries in a message that has more than one. */
-  readonly maxPayloadBytes: number;
 }
 
 /** The target of a connection. The peer rejects the connection if the ID of its store is not `instanceId`. */
@@ -55,8 +51,6 @@ export interface Peer {
 
 /** A connection to one peer. It connects on first use and reconnects after a failure. */
 export interface PeerConnection {
-  /** The largest encoded message that the peer accepts; `null` while unknown. Omit it if there is no limit. */
-  readonly maxMessageBytes?: number | null;
   /**
    * Sends a Raft message without waiting. Messages stay in order, except that others may overtake appends with entries.
    * @returns `false` if the queue is full and the message was dropped

@@ -148,10 +148,8 @@ export interface StateMachine<Request, Response, View = unknown> {
    * the leader and has no access to the state. `apply` cannot rely on it, because an older release may have accepted a
    * request that this release rejects. Without this method, every request that can be decoded is appended.
    *
-   * The request is accepted only if this returns nothing, `true`, a result with `success`, `ok` or `valid` set to `true`,
-   * or the request itself, of which a copy may omit properties. Throwing or any other result rejects it, including a
-   * promise and a copy with `success`, `ok` or `valid` set to `false`. If a parser adds defaults or converts values, do
-   * not return its result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
+   * The request is accepted only if this returns nothing or `true`. Throwing, `false` and any other result reject it, so
+   * do not return a parser's result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
    */
   validate?(request: Request): unknown;
   /** Set this if `validate` neither modifies nor retains the request. The leader then decodes it once, not twice. */

@@ -19,8 +19,7 @@ export interface SnapshotStreamOptions {
   readonly header: SnapshotHeader;
   /** Reads the snapshot from the given offset. */
   readonly chunks: (fromOffset: number) => AsyncIterable<Uint8Array>;
-  /** Returns the largest chunk that the receiver is currently known to accept. */
-  readonly maxChunkBytes: () => number;
+  readonly maxChunkBytes: number;
   readonly send: (chunk: SnapshotChunk) => Promise<SnapshotResponse>;
 }
 
@@ -57,7 +56,7 @@ async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Pro
   const { header, chunks, maxChunkBytes, send } = options;
   const inFlight: SentChunk[] = [];
   let offsetBytes = fromOffset;
-  for await (const bytes of rechunk(chunks(fromOffset), maxChunkBytes())) {
+  for await (const bytes of rechunk(chunks(fromOffset), maxChunkBytes)) {
     const response = send({ header, offsetBytes, bytes });
     // Some responses are never awaited. Their failures must not become unhandled rejections.
     response.catch(() => undefined);

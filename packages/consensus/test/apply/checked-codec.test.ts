@@ -6,42 +6,13 @@ import { CheckedCodec, validateRequest } from '../../src/apply/checked-codec.ts'
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 
-const ISSUES = [{ message: 'cents must be an integer' }];
-const validateWith = (result: unknown, request: unknown = { cents: 1 }): void =>
-  validateRequest({ validate: () => result }, request);
+const REQUEST = { cents: 1 };
+const validateWith = (result: unknown): void => validateRequest({ validate: () => result }, REQUEST);
 
-test('rejects a request for which validate returns a failure, with its message', () => {
-  const error = new RangeError('cents must be an integer');
-  const failures = [
-    error,
-    runInNewContext('new Error("cents must be an integer")'),
-    'cents must be an integer',
-    ISSUES,
-    { success: false, error },
-    { typed: false, success: false, output: {}, issues: ISSUES },
-    { issues: ISSUES },
-    { value: {}, error },
-    { valid: false, errors: ISSUES },
-  ];
-  for (const result of failures) {
-    assert.throws(
-      () => validateWith(result),
-      { code: 'INVALID_REQUEST', message: /must be an integer/ },
-      inspect(result),
-    );
-  }
-});
-
-test('rejects a request for which validate returns a failure without a message', () => {
-  for (const result of [false, null, 0, '', () => true, { success: false }, { ok: false }, { _tag: 'Left' }]) {
-    assert.throws(
-      () => validateWith(result),
-      { code: 'INVALID_REQUEST', message: /validate returned/ },
-      inspect(result),
-    );
-  }
-  assert.throws(() => validateWith(false, false), { code: 'INVALID_REQUEST' });
-  assert.throws(() => validateWith({ success: false }, { success: false }), { code: 'INVALID_REQUEST' });
+test('accepts a request for which validate returns nothing or true, and rejects it for false', () => {
+  validateWith(undefined);
+  validateWith(true);
+  assert.throws(() => validateWith(false), { code: 'INVALID_REQUEST', message: /validate returned false/ });
 });
 
 test('rejects a request for which validate returns a promise, of any realm', () => {
@@ -54,32 +25,11 @@ test('rejects a request for which validate returns a promise, of any realm', () 
   }
 });
 
-test('rejects a request for which validate returns anything that is not a known success', () => {
-  const cases = [
-    [[new Error('bad')], ['set', 'key']],
-    [ISSUES, [1]],
-    [['bad item'], [1]],
-    [{ isValid: false }, {}],
-    [{ key: 'is required' }, {}],
-    [{ cents: 'is negative' }, { cents: -1 }],
-    [new Set(['bad']), {}],
-    [{ cents: 1, currency: 'a default' }, { cents: 1 }],
-  ];
-  for (const [result, request] of cases) {
-    assert.throws(() => validateWith(result, request), { code: 'INVALID_REQUEST' }, inspect(result));
+test('rejects a request for which validate returns anything else, and states the rule', () => {
+  const expected = { code: 'INVALID_REQUEST', message: /must throw, or return nothing or a boolean/ };
+  for (const result of [null, 0, 1, '', 'bad', [], new Error('bad'), { success: false }, { success: true }, REQUEST]) {
+    assert.throws(() => validateWith(result), expected, inspect(result));
   }
-  assert.throws(() => validateWith({ cents: '1' }), /use a block body/);
-});
-
-test('accepts a request for which validate returns nothing, a success, or the parsed request', () => {
-  for (const result of [undefined, true, { success: true, data: {} }, { valid: true, errors: [] }, { cents: 1 }]) {
-    validateWith(result);
-  }
-  for (const request of ['take', 0, null, [1, 2], { error: 'a field of the request', at: new Date(1) }]) {
-    validateWith(request, request);
-    validateWith(structuredClone(request), request);
-  }
-  validateWith({ items: [{ id: 1 }] }, { items: [{ id: 1, stripped: true }], stripped: true });
 });
 
 const RAW: Codec<unknown, unknown> = {

@@ -1,8 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { ConfigError } from '../../src/base/errors.ts';
+import { withTuning } from '../../src/base/tuning.ts';
 import { checkNode } from '../../src/cluster/node-info.ts';
-import { type ConsensusConfig, DEFAULT_CONFIG, resolveConfig } from '../../src/config.ts';
+import {
+  type ConsensusConfig,
+  DEFAULT_CONFIG,
+  NODE_TUNING,
+  resolveConfig,
+  resolveNodeConfig,
+} from '../../src/config.ts';
 import { MemHub } from '../../src/network/memory/index.ts';
 
 function problemsOf(config: object): string[] {
@@ -28,7 +35,7 @@ test('lists invalid values, unknown fields and conflicts in one error', () => {
   const config = {
     maxPayloadEntries: 0,
     clusterName: '',
-    preVote: 'yes',
+    snapshotChunkBytes: 'yes',
     clockDriftBound: 1,
     heartBeatInterval: 5,
     electionTimeoutMinMs: 4000,
@@ -42,8 +49,20 @@ test('lists invalid values, unknown fields and conflicts in one error', () => {
     'heartBeatInterval',
     'maxPayloadEntries',
     'maxRequestBytes',
-    'preVote',
+    'snapshotChunkBytes',
   ]);
+});
+
+test('rejects sizes that may not fit in a frame', () => {
+  for (const [field, maxMib] of Object.entries({ maxRequestBytes: 31, maxPayloadBytes: 16, snapshotChunkBytes: 16 })) {
+    assert.deepEqual(problemsOf(withTuning({ [field]: maxMib * 2 ** 20 })), []);
+    assert.deepEqual(problemsOf(withTuning({ [field]: maxMib * 2 ** 20 + 1 })), [field]);
+  }
+});
+
+test('accepts tuning parameters only through withTuning', () => {
+  assert.deepEqual(problemsOf(NODE_TUNING), Object.keys(NODE_TUNING).sort());
+  assert.equal(resolveNodeConfig({ ...withTuning({ preVote: false }) }).preVote, false);
 });
 
 test('does not also report an invalid field as a conflict', () => {

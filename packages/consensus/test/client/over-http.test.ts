@@ -10,6 +10,7 @@ import { ConsensusClient } from '../../src/client/index.ts';
 import { BACKOFF_MS } from '../../src/client/node-selector.ts';
 import { type CommonNodeOptions, ConfigError, startNode } from '../../src/index.ts';
 import { HttpNetwork } from '../../src/network/http/index.ts';
+import { MAX_FRAME_BYTES } from '../../src/ports/network.ts';
 import { makeCertificate } from '../network/http/self-signed.ts';
 import { SILENT } from '../support/cluster.ts';
 import { FakeTime } from '../support/fake-time.ts';
@@ -86,12 +87,12 @@ describe('a client over HTTP', () => {
     let asked = 0;
     node.onQuery(() => {
       asked += 1;
-      return new Uint8Array(10_000_000);
+      return new Uint8Array(MAX_FRAME_BYTES);
     });
-    const network = new HttpNetwork({ authToken: 'the-cluster-secret', maxFrameBytes: 9_000_000 });
+    const network = new HttpNetwork({ authToken: 'the-cluster-secret' });
     const client = new ConsensusClient({ endpoints: [address], network });
     t.after(() => client.close());
-    const message = /than the caller's maxFrameBytes \(9000000\); request less data at a time, or raise that limit/;
+    const message = /than the frame limit \(33554432\); request less data at a time/;
     await assert.rejects(client.query('all'), { code: 'PAYLOAD_TOO_LARGE', message });
     assert.equal(asked, 1);
   });

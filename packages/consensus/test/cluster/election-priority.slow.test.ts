@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ConsensusConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/config.ts';
 import { withLossMark } from '../../src/core/hard-state.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
@@ -9,7 +9,7 @@ const ELECTION_TIMEOUT_MS = 600;
 
 function form(
   priorities: Readonly<Record<NodeId, number>>,
-  config: Partial<ConsensusConfig> = {},
+  config: Partial<NodeConfig> = {},
   seed = 1,
 ): Promise<FakeCluster> {
   return new FakeCluster({ config, seed, configOf: (id) => ({ leaderPriority: priorities[id] ?? 1 }) }).form();

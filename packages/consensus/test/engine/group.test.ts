@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CorruptionError, NotLeaderError } from '../../src/base/errors.ts';
-import { resolveConfig } from '../../src/config.ts';
+import { resolveNodeConfig } from '../../src/config.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { InitialState } from '../../src/core/state.ts';
@@ -32,7 +32,7 @@ async function makeKit(found: Partial<InitialState> = {}) {
     {
       nodeId: 1,
       instanceId: 'store-1',
-      config: resolveConfig(),
+      config: resolveNodeConfig(),
       clock: time,
       timers: time,
       random: START_PORTS.random,
@@ -40,7 +40,6 @@ async function makeKit(found: Partial<InitialState> = {}) {
       hint: () => ({ nodeId: 1, leaderId: null, leaderNode: null }),
       notLeader: () => new NotLeaderError(1, null, null),
       forward: async () => undefined,
-      maxEntryBytes: () => Number.POSITIVE_INFINITY,
       responses: { copy: () => null, encode: () => new Uint8Array(0) },
       codec: { encodeInto: () => undefined },
       check: () => undefined,

@@ -43,14 +43,12 @@ function makeKit() {
     logStore: new FakeLogStore(),
     cache: new LogCache(0, 1e9),
     config: { maxPayloadBytes: 1e6 },
-    configs: () => [[1, 2, 3]],
     leaderId: () => 4,
     isCurrent: () => true,
     onSent: () => undefined,
     onReadFailure: (error) => {
       throw error;
     },
-    onTooLarge: () => undefined,
     onLost: (peer) => lost.push(peer),
     onMessage: (from) => messages.push(from),
   });

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { SerializationError } from '../../src/base/errors.ts';
-import type { ConsensusConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/config.ts';
 import { logId } from '../../src/core/ids.ts';
 import { drive, type FakeNode, type Watched, watch } from '../support/fake-node.ts';
 import { settle } from '../support/fake-time.ts';
 import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';
 
 /** A leader with two applied entries. Without a quorum, it appends proposals but does not commit them. */
-async function startLeader(config: Partial<ConsensusConfig> = {}, hasQuorum: boolean = true) {
+async function startLeader(config: Partial<NodeConfig> = {}, hasQuorum: boolean = true) {
   const peers = await new ScriptedPeers(config).lead();
   if (!hasQuorum) {
     peers.silent.add(2).add(3);

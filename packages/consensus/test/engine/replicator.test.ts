@@ -29,7 +29,6 @@ async function makeKit() {
       isCurrent: ({ term }) => term === kit.currentTerm,
       onSent: () => undefined,
       onReadFailure: (error) => kit.failures.push(error),
-      onTooLarge: () => undefined,
       onLost: (peer) => kit.lost.push(peer),
     },
     2,
@@ -147,20 +146,4 @@ test('reports a lost message when the send queue is full', async () => {
   kit.connection.isFull = true;
   kit.replicator.replicate(replicate(11, 16));
   assert.deepEqual(kit.lost, [2]);
-});
-
-test('splits an append for a peer with a lower message limit', async () => {
-  const { replicator, connection } = await makeKit();
-  // Each entry has a few bytes of payload and 48 bytes of overhead.
-  connection.maxMessageBytes = 256 + 200;
-  replicator.replicate(replicate(11, 21));
-  const messages = connection.take();
-  assert.ok(messages.length > 1);
-  let nextIndex = 11;
-  for (const message of messages) {
-    assert.ok(message.type === 'append-request');
-    assert.deepEqual(message.prevLogId, logId(1, nextIndex - 1));
-    nextIndex += message.entries.length;
-  }
-  assert.equal(nextIndex, 21);
 });

@@ -2,31 +2,43 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
-import { gracefulShutdown } from '../../src/index.ts';
+import { startNode, stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */
 const STUCK_SERVICE = `
 import { createServer, get } from 'node:http';
-import { gracefulShutdown } from '${new URL('../../src/index.ts', import.meta.url)}';
+import { stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
 
 const server = createServer(() => process.kill(process.pid, 'SIGTERM'));
 async function stop() {
   console.log('stopping:', stopping.aborted, 'listening:', server.listening);
   throw new Error('cannot stop');
 }
-const stopping = gracefulShutdown({ server, stop, requestTimeoutMs: 1 });
+const stopping = stopOnSignals(stop, { server, requestTimeoutMs: 1 });
 server.listen(0, '127.0.0.1', () => get({ host: '127.0.0.1', port: server.address().port }).on('error', () => {}));
 `;
 
-test('gracefulShutdown ends the process despite an endless response, and reports a failure of stop', async (t) => {
+test('stopOnSignals ends the process despite an endless response, and reports a failure of stop', async (t) => {
   const service = new NodeProcess(t, ['--input-type=module', '--eval', STUCK_SERVICE], { env: { NO_COLOR: '1' } });
   assert.equal(await service.nextLine(), 'stopping: true listening: true');
   await assert.rejects(service.nextLine(), /SIGTERM[\s\S]*the graceful shutdown failed: Error: cannot stop/);
 });
 
-test('gracefulShutdown rejects invalid options', () => {
+test('stopOnSignals rejects invalid options', () => {
   const stop = async (): Promise<void> => undefined;
   // @ts-expect-error A framework's application is not a server.
-  assert.throws(() => gracefulShutdown({ server: {}, stop }), /server must be a server of node:http/);
-  assert.throws(() => gracefulShutdown({ server: createServer(), stop, delayMs: -1 }), /delayMs/);
+  assert.throws(() => stopOnSignals(stop, { server: {} }), /server must be a server of node:http/);
+  assert.throws(() => stopOnSignals(stop, { server: createServer(), delayMs: -1 }), /delayMs/);
+});
+
+test('startNode rejects the option stopOnSignals, and names the function', async () => {
+  const options = {
+    id: 1,
+    address: 'a:1',
+    peers: ['a:1'],
+    initialState: () => ({}),
+    apply: () => 0,
+    stopOnSignals: true,
+  };
+  await assert.rejects(startNode(options), { code: 'CONFIG', message: /call stopOnSignals\(/ });
 });

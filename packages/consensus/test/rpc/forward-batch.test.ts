@@ -2,13 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { TimeLimit } from '../../src/base/deadline.ts';
-import {
-  BusyError,
-  IndeterminateError,
-  PayloadTooLargeError,
-  SerializationError,
-  UnreachableError,
-} from '../../src/base/errors.ts';
+import { BusyError, IndeterminateError, SerializationError, UnreachableError } from '../../src/base/errors.ts';
 import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import type { ConsensusConfig } from '../../src/config.ts';
 import type { LogId } from '../../src/core/ids.ts';
@@ -209,28 +203,13 @@ test('rejects the bad requests of a batch even if their errors together exceed t
   assert.deepEqual(await kit.outcomes(...calls), ['SERIALIZATION', 'SERIALIZATION', 'SERIALIZATION', '3: done a']);
 });
 
-test("splits a batch that exceeds the leader's limit, and keeps to that limit afterwards", async (t) => {
+test('rejects a batch that is larger than any node would build', async (t) => {
   const kit = await start(t);
   t.mock.getter(kit.cluster.leader.runtime.group.proposals, 'maxBatchBytes', () => 200);
   const texts = [...'abcd'].map((letter) => letter.repeat(60));
-  for (const firstIndex of [3, 7]) {
-    assert.deepEqual(
-      await kit.outcomes(...texts.map((text) => kit.propose(text))),
-      texts.map((text, at) => `${firstIndex + at}: done ${text}`),
-    );
-  }
-  assert.deepEqual(
-    kit.requests.map(({ count }) => count),
-    [4, 2, 2, 2, 2],
-  );
-});
-
-test('halves its batches if the limit in the rejection does not explain it', async (t) => {
-  const kit = await start(t);
-  const tooLarge = new PayloadTooLargeError(2000, 1000, 'the frame limit');
-  kit.intercept = (send, attempt) => (attempt === 1 ? Promise.reject(tooLarge) : send());
-  await kit.outcomes(...[...'abcdef'].map((letter) => kit.propose(letter.repeat(60))));
-  assert.deepEqual(await kit.batchSizes(), [2, 2, 2]);
+  const outcomes = await kit.outcomes(...texts.map((text) => kit.propose(text)));
+  assert.deepEqual(outcomes, Array(4).fill('PAYLOAD_TOO_LARGE'));
+  assert.deepEqual(await kit.outcomes(kit.propose('e')), ['3: done e']);
 });
 
 test("completes a call that does not wait for the local state with the leader's result", async (t) => {

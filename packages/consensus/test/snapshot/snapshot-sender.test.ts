@@ -1,13 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { IndeterminateError, SnapshotError, UnreachableError } from '../../src/base/errors.ts';
-import { encodeSnapshotHeader } from '../../src/codec/peer-bytes.ts';
 import { toRemoteFailure } from '../../src/codec/remote-error.ts';
 import { logId } from '../../src/core/ids.ts';
 import type { Input } from '../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';
-import { MESSAGE_OVERHEAD_BYTES } from '../../src/ports/network.ts';
 import type { SnapshotResponse } from '../../src/rpc/methods.ts';
 import { SnapshotSender } from '../../src/snapshot/snapshot-sender.ts';
 import { FakeConnection } from '../support/fake-network.ts';
@@ -204,24 +202,6 @@ test('leaves the retry to the core when a connection fails without progress', as
   sender.send(2, 3, 9);
   await time.runTurns();
   assert.deepEqual(posted, [FAILED]);
-});
-
-test("limits chunks to the peer's message size", async () => {
-  const { time, sender, connection } = await makeKit();
-  const sizes: number[] = [];
-  let headerBytes = 0;
-  connection.onSnapshot = async ({ header, offsetBytes, bytes }) => {
-    headerBytes = encodeSnapshotHeader(header).byteLength;
-    // The limit is known only once the connection is open.
-    connection.maxMessageBytes = headerBytes + MESSAGE_OVERHEAD_BYTES + 2;
-    if (bytes.byteLength > 0) {
-      sizes.push(bytes.byteLength);
-    }
-    return offsetBytes === 5 ? SETTLED : { type: 'snapshot-arrived', offsetBytes: offsetBytes + bytes.byteLength };
-  };
-  sender.send(2, 3, 9);
-  await time.runTurns();
-  assert.deepEqual(sizes, [2, 2, 1]);
 });
 
 test('aborts all transfers when leadership is lost', async () => {

@@ -94,7 +94,7 @@ class Source {
   }.bind(this);
 }
 
-const CHUNKS = { maxChunkBytes: (): number => 100 };
+const CHUNKS = { maxChunkBytes: 100 };
 
 describe('a snapshot transfer', () => {
   for (const sizeBytes of [0, 1, 100, 10_001]) {

@@ -1,5 +1,5 @@
 /** A `node:cluster` worker that starts a counter node with the options in `NODE_START`, and increments it once. */
-import { startNode } from '../../src/index.ts';
+import { startNode, stopOnSignals } from '../../src/index.ts';
 
 const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 const counter = { initialState: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count };
@@ -10,10 +10,10 @@ try {
     id: 1,
     peers: [options.address],
     logger,
-    stopOnSignals: true,
     ...counter,
     ...options,
   });
+  stopOnSignals(() => node.shutdown());
   process.send?.(await node.propose(null));
 } catch (error) {
   process.send?.(String(error));

@@ -5,13 +5,15 @@
  * Most tests call `startCluster`, which has a key-value state and in-memory stores. It runs in virtual time with seeded
  * randomness, so a test takes the same course on every machine.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
-import type { ConsensusConfig } from '../../src/config.ts';
+import { withTuning } from '../../src/base/tuning.ts';
+import type { NodeConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
@@ -43,7 +45,7 @@ const nothing = (): void => undefined;
 export const SILENT: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
 
 /** Short timeouts for nodes in virtual time. */
-export const VIRTUAL_TIME_CONFIG: Partial<ConsensusConfig> = Object.freeze({
+export const VIRTUAL_TIME_CONFIG: Partial<NodeConfig> = Object.freeze({
   heartbeatIntervalMs: 50,
   electionTimeoutMinMs: 300,
   electionTimeoutMaxMs: 600,
@@ -54,7 +56,7 @@ export interface NodeClusterOptions {
   /** The clock of `ports`, if it does not run freely. The methods of the cluster then advance it while they wait. */
   readonly steppedTime?: FakeTime;
   /** Overrides `REAL_TIME_CONFIG` or `VIRTUAL_TIME_CONFIG`. */
-  readonly config?: Partial<ConsensusConfig> | undefined;
+  readonly config?: Partial<NodeConfig> | undefined;
   /** The logger of all nodes. Default: silent. */
   readonly logger?: Logger | undefined;
   /** The test at whose end the cluster is closed. */
@@ -70,7 +72,7 @@ export interface NodeParts<Request, Response, View> {
   /** Default: the hub's network for the address. */
   readonly network?: Network;
   /** Overrides the configuration of the cluster. */
-  readonly config?: Partial<ConsensusConfig> | undefined;
+  readonly config?: Partial<NodeConfig> | undefined;
 }
 
 /** The part of a node that does not depend on its state machine. */
@@ -132,7 +134,7 @@ export class NodeCluster<M extends { readonly node: AnyNode }> {
     const { storage, stateMachine, address = addressOf(id), network = this.hub.network(address), config } = parts;
     const timeouts = this.ports.timers === systemTimers ? REAL_TIME_CONFIG : VIRTUAL_TIME_CONFIG;
     const builder = new ConsensusNodeBuilder<Request, Response>(id, address)
-      .withConfig({ ...timeouts, ...this.#options.config, ...config })
+      .withConfig(withTuning({ ...timeouts, ...this.#options.config, ...config }))
       .withPorts(this.ports)
       .withLogger(this.#options.logger ?? SILENT);
     const node = await this.run(builder.buildWith(storage, stateMachine, network));
@@ -252,7 +254,7 @@ export interface ClusterOptions {
   readonly spares?: readonly NodeId[];
   /** If `false`, the cluster is not initialized. */
   readonly isFormed?: boolean;
-  readonly config?: Partial<ConsensusConfig>;
+  readonly config?: Partial<NodeConfig>;
   /** Default: `virtualPorts(t)`. */
   readonly ports?: Partial<ClusterPorts>;
   /** The logger of all nodes. Default: silent. */

@@ -43,7 +43,6 @@ export class FakeConnection implements PeerConnection {
   readonly requests: PeerRequest[] = [];
   isFull = false;
   isClosed = false;
-  maxMessageBytes: number | null = null;
   onSend: (message: Message) => void = () => undefined;
   onRequest: (request: PeerRequest, options: Options) => Promise<PeerResponse> = async () => {
     throw new UnreachableError(this.peer.addr, 'no request handler');

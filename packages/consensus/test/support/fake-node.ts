@@ -1,9 +1,10 @@
 /** Complete nodes whose stores and state machine a test can hold or fail, alone or in a `NodeCluster`. */
 
 import { TEST_SEED } from '../../../../test/support/random.ts';
+import { withTuning } from '../../src/base/tuning.ts';
 import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
 import { requestIn, wrapPlain } from '../../src/codec/session-bytes.ts';
-import type { ConsensusConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode } from '../../src/core/membership/membership.ts';
@@ -19,13 +20,13 @@ import { encodeText, FakeStateMachine } from './fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from './fake-stores.ts';
 import { FakeTime } from './fake-time.ts';
 
-const FAKE_CONFIG: Partial<ConsensusConfig> = Object.freeze({ ...VIRTUAL_TIME_CONFIG, proposeTimeoutMs: 5000 });
+const FAKE_CONFIG: Partial<NodeConfig> = Object.freeze({ ...VIRTUAL_TIME_CONFIG, proposeTimeoutMs: 5000 });
 
 export interface FakeNodeOptions {
   readonly nodeId?: NodeId;
   readonly time: FakeTime;
   readonly network: Network;
-  readonly config?: Partial<ConsensusConfig>;
+  readonly config?: Partial<NodeConfig>;
   readonly seed?: number;
 }
 
@@ -68,7 +69,7 @@ export class FakeNode {
     const { time, config } = this.options;
     const { logStore, snapshotStore } = this;
     const starting = new ConsensusNodeBuilder(this.id, addressOf(this.id))
-      .withConfig({ ...FAKE_CONFIG, ...config })
+      .withConfig(withTuning({ ...FAKE_CONFIG, ...config }))
       .withCodec(textCodec)
       .withPorts({ clock: time, timers: time, random: this.#random })
       .withLogger(this.logger)
@@ -137,10 +138,10 @@ export function watch<T>(promise: Promise<T>): Watched<T> {
 
 export interface FakeClusterOptions {
   readonly ids?: readonly NodeId[];
-  readonly config?: Partial<ConsensusConfig>;
+  readonly config?: Partial<NodeConfig>;
   readonly seed?: number;
   /** Overrides `config` for one node. */
-  readonly configOf?: (id: NodeId) => Partial<ConsensusConfig>;
+  readonly configOf?: (id: NodeId) => Partial<NodeConfig>;
   /** Wraps a node's network. */
   readonly wrap?: (network: Network, id: NodeId) => Network;
 }

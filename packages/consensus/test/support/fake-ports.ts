@@ -2,7 +2,7 @@
 
 import type { TestContext } from 'node:test';
 import { seededRandom, TEST_SEED } from '../../../../test/support/random.ts';
-import { DEFAULT_CONFIG } from '../../src/config.ts';
+import { resolveNodeConfig } from '../../src/config.ts';
 import type { RuntimeDeps } from '../../src/engine/runtime-deps.ts';
 import type { Random } from '../../src/ports/clock.ts';
 import type { Codec } from '../../src/ports/codec.ts';
@@ -96,7 +96,7 @@ type StartPorts = Pick<RuntimeDeps, 'nodeId' | 'config' | 'clock' | 'timers' | '
 /** The ports that a start needs in addition to the stores and the state machine. They use real time. */
 export const START_PORTS: StartPorts = {
   nodeId: 1,
-  config: DEFAULT_CONFIG,
+  config: resolveNodeConfig(),
   clock: systemClock,
   timers: systemTimers,
   random: new SeededRandom(1),

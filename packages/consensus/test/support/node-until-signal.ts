@@ -1,15 +1,15 @@
 /** A test process that runs a node until it receives a signal. */
-import { startNode } from '../../src/index.ts';
+import { startNode, stopOnSignals } from '../../src/index.ts';
 
 const [address = ''] = process.argv.slice(2);
 const node = await startNode({
   id: 1,
   address,
   peers: [address],
-  stopOnSignals: true,
   initialState: () => [] as string[],
   apply: (lines, line: string) => lines.push(line),
 });
+stopOnSignals(() => node.shutdown());
 process.send?.('started');
 for await (const { type } of node.events()) {
   if (type === 'stopped') {

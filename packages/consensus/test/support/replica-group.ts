@@ -2,7 +2,7 @@
 
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
 import { wrapPlain } from '../../src/codec/session-bytes.ts';
-import { type ConsensusConfig, DEFAULT_CONFIG } from '../../src/config.ts';
+import { type NodeConfig, resolveNodeConfig } from '../../src/config.ts';
 import { firstEntry } from '../../src/core/handler/change-membership.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { Runtime } from '../../src/engine/runtime.ts';
@@ -33,13 +33,13 @@ export class ReplicaGroup {
   readonly logger: RecordingLogger = new RecordingLogger();
   readonly fullDisks: Set<NodeId> = new Set();
   readonly ids: readonly NodeId[];
-  readonly config: ConsensusConfig;
+  readonly config: NodeConfig;
   readonly #parts = new Map<NodeId, ReplicaParts>();
   readonly #runtimes = new Map<NodeId, Runtime>();
 
-  constructor(ids: readonly NodeId[] = [1, 2, 3], config: Partial<ConsensusConfig> = {}) {
+  constructor(ids: readonly NodeId[] = [1, 2, 3], config: Partial<NodeConfig> = {}) {
     this.ids = ids;
-    this.config = { ...DEFAULT_CONFIG, ...VIRTUAL_TIME_CONFIG, ...config };
+    this.config = { ...resolveNodeConfig(), ...VIRTUAL_TIME_CONFIG, ...config };
     for (const id of ids) {
       this.#parts.set(id, {
         logStore: new FakeLogStore(new MemLogStore(), basicNode(id).instanceId),

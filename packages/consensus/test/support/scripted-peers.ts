@@ -1,6 +1,6 @@
 /** One complete node with scripted peers, which grant votes and acknowledge appends unless a test silences them. */
 
-import type { ConsensusConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
 import { ELECTION_MIN_MS, heartbeatResponse, voteResponse } from './core-kit.ts';
@@ -16,7 +16,7 @@ export class ScriptedPeers {
   /** The peers that accept messages without responding. */
   readonly silent: Set<NodeId> = new Set();
 
-  constructor(config: Partial<ConsensusConfig> = {}) {
+  constructor(config: Partial<NodeConfig> = {}) {
     this.node = new FakeNode({ nodeId: 1, time: this.time, network: this.network, config });
   }
 

@@ -1,6 +1,5 @@
 /** Starts the Raft node of a database, normally in a worker thread. */
 
-import { stopOnSignals } from 'zlayer-consensus';
 import { checkOptions, SYNC_FUNCTION } from 'zlayer-consensus/internal';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -14,21 +13,17 @@ import { type Call, callHere } from './thread-rpc.ts';
 export type NodeThread = 'worker' | 'application';
 
 export async function startDatabaseNode(
-  { stopOnSignals: stopsOnSignals = false, ...options }: NodeOptions,
+  options: NodeOptions,
   state: SqliteStateMachine,
   thread: NodeThread,
 ): Promise<DatabaseNode> {
   const call = await (thread === 'worker' ? startInThread : startHere)(options, state);
-  const node: DatabaseNode = new DatabaseNode(async (name, ...rest) => {
+  return new DatabaseNode(async (name, ...rest) => {
     if (name === 'shutdown') {
-      removeSignalHandlers?.();
       state.endWatches();
     }
     return await call(name, ...rest);
   }, state);
-  // Only the main thread receives process signals.
-  const removeSignalHandlers = stopsOnSignals ? stopOnSignals(() => node.shutdown()) : null;
-  return node;
 }
 
 async function startHere(options: NodeOptions, state: SqliteStateMachine): Promise<Call> {

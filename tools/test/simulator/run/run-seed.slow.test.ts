@@ -42,16 +42,6 @@ test('does not wipe a disk that is needed by a membership which survives only in
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
-test('rejects values that are too large for a majority, without blocking other writes', async () => {
-  const condition = { maxBytes: 1024 };
-  const action = { type: 'link', links: { type: 'all' }, condition, forMs: 3000 } as const;
-  const { outcome, counts, history } = await runSeed({ seed: 4, nodes: 3, schedule: [{ id: 1, atMs: 0, action }] });
-  const rejected = history.filter(({ input, error }) => {
-    return error === 'PAYLOAD_TOO_LARGE' && input.type === 'write' && input.request.padding < 2000;
-  });
-  assert.deepEqual([outcome, counts.unknown, rejected.length > 0], ['ok', 0, true]);
-});
-
 test('finds the history linearizable, and finds a violation if one result is altered', async (t) => {
   const result = await runSeed({ seed: 5, durationMs: 3000, nodes: 3, checksLinearizability: true });
   const { history } = result;

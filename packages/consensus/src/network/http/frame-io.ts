@@ -1,9 +1,11 @@
 /** Reads frames from a socket and writes frames to it, with flow control in both directions. */
+
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { encodeFrame, type Frame, FrameReader, frameBytes, type OutgoingFrame } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
 import type { Timers } from '../../ports/clock.ts';
+import { MAX_FRAME_BYTES } from '../../ports/network.ts';
 import { releaseBuffer } from '../../system/release-buffer.ts';
 
 /** The read budget per event-loop tick, shared by all inbound streams: about 500 small frames, or a few large ones. */
@@ -21,7 +23,6 @@ const FLOOD_MESSAGES = 256;
 const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
 
 export interface FrameReceiverOptions {
-  readonly maxFrameBytes: number;
   readonly timers: Pick<Timers, 'scheduleImmediate'>;
   /** Returns this stream's read budget for one tick. */
   readonly budgetBytes: () => number;
@@ -49,7 +50,10 @@ export class FrameReceiver {
     this.#options = options;
     // A `Socket` allocates a new buffer for each read, which can be freed. Other streams may share theirs with a
     // writer.
-    this.#reader = new FrameReader(socket instanceof Socket ? { ...options, onUnused: releaseBuffer } : options);
+    this.#reader = new FrameReader({
+      maxFrameBytes: MAX_FRAME_BYTES,
+      ...(socket instanceof Socket && { onUnused: releaseBuffer }),
+    });
     socket.on('drain', () => this.#take());
   }
 

@@ -30,9 +30,8 @@ import { type PeerStreams, ServerStream } from './server-stream.ts';
 import {
   HEADERS,
   KEEP_ALIVE_DELAY_MS,
-  maxFrameBytesOf,
   NO_STREAM,
-  nodeHeaders,
+  NODE_HEADERS,
   nodeIdIn,
   ROUTES,
   requireProtocol,
@@ -91,13 +90,6 @@ function callerIn(headers: IncomingHttpHeaders): Peer {
   return { nodeId: nodeIdIn(headers, 'from'), instanceId: stringIn(headers, 'fromInstanceId'), addr };
 }
 
-/** A stream to a peer that has accepted this node. */
-export interface OpenedStream {
-  readonly socket: Duplex;
-  /** The largest frame that both ends accept. */
-  readonly maxSendBytes: number;
-}
-
 /** The dependencies of a connection to one peer. */
 export interface ConnectionDeps {
   readonly config: HttpNetworkConfig;
@@ -117,10 +109,7 @@ const PROXY_HINT =
  * Performs the handshake and the upgrade, and checks the peer's identity.
  * @throws UnreachableError, PeerRefusedError, UnauthenticatedError, or the signal's reason
  */
-export async function openStream(
-  { config, peer, identity }: ConnectionDeps,
-  signal: AbortSignal,
-): Promise<OpenedStream> {
+export async function openStream({ config, peer, identity }: ConnectionDeps, signal: AbortSignal): Promise<Duplex> {
   const own = identity();
   const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
   const attempt = { config, addr: peer.addr, expected, signal };
@@ -128,9 +117,8 @@ export async function openStream(
   const { socket, headers } = await upgrade(attempt, envelopeTo(peer, own));
   try {
     requireIdentity(handshakeResponse, peer, own);
-    const maxSendBytes = Math.min(config.maxFrameBytes, maxFrameBytesOf(headers));
     requireProtocol(headers);
-    return { socket, maxSendBytes };
+    return socket;
   } catch (error) {
     socket.destroy();
     throw error;
@@ -176,7 +164,7 @@ export function acceptStream(
   }
   const envelope = envelopeIn(headers);
   const inbound = nodeFor(envelope?.from ?? null);
-  const lines = Object.entries({ ...UPGRADE, ...nodeHeaders(streams.config) }).map((line) => line.join(': '));
+  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS }).map((line) => line.join(': '));
   const responseHead = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
   if (envelope === null) {
     socket.end(responseHead, () => socket.destroy());

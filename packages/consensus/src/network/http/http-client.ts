@@ -17,7 +17,7 @@ import { addressProblem, parseAddress } from './peer-address.ts';
 import type { HttpHeaders } from './rejection.ts';
 import { readTls } from './tls.ts';
 import { bearerHeaders } from './tokens.ts';
-import { HEADERS, KEEP_ALIVE_DELAY_MS, nodeHeaders } from './wire.ts';
+import { HEADERS, KEEP_ALIVE_DELAY_MS, NODE_HEADERS } from './wire.ts';
 
 /** The target of a connection attempt, and the signal that aborts it. */
 export interface Attempt {
@@ -109,7 +109,7 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
     method,
     path: prefix + route,
     agent: false,
-    headers: { ...nodeHeaders(config), ...headers, ...bearerHeaders(authToken) },
+    headers: { ...NODE_HEADERS, ...headers, ...bearerHeaders(authToken) },
   };
   const request = (tls === undefined ? http : https()).request(options);
   request.setNoDelay(true);

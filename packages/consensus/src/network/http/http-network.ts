@@ -1,9 +1,10 @@
 /** The client side of the HTTP network: one reconnecting connection per peer. `raftService` is the server side. */
+import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { abortable } from '../../base/abort.ts';
 import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import { encodeMessage } from '../../codec/message-bytes.ts';
-import { FRAME_HEADER_BYTES, frameBytes } from '../../codec/peer-frame.ts';
+import { frameBytes } from '../../codec/peer-frame.ts';
 import type { Message } from '../../core/message.ts';
 import type { TimerHandle } from '../../ports/clock.ts';
 import type {
@@ -21,7 +22,7 @@ import type {
 import { systemClock } from '../../system/system-ports.ts';
 import { ClientStream } from './client-stream.ts';
 import { queueOf } from './frame-io.ts';
-import { type ConnectionDeps, type OpenedStream, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { type ConnectionDeps, openStream, requestHandshake, upgrade } from './handshake.ts';
 import { toUnreachable } from './http-client.ts';
 import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
@@ -52,8 +53,7 @@ export class HttpNetwork implements Network {
 
   /**
    * Called by the node when it starts.
-   * @param settings The node's timeouts and size limits. They apply where the network's own options are not set.
-   * @throws ConfigError (`CONFIG`) if `maxFrameBytes` is too small for the node's largest request
+   * @param settings The node's settings. They apply where the network's own options are not set.
    */
   async open(inbound: InboundHandler, settings: Partial<NetworkSettings> = {}): Promise<void> {
     this.#inbound = inbound;
@@ -113,8 +113,6 @@ export class HttpNetwork implements Network {
  * peer can then withdraw the old credentials without interrupting a call.
  */
 class HttpConnection implements PeerConnection {
-  /** The message size limit that was negotiated when the peer was last connected. */
-  maxMessageBytes: number | null = null;
   readonly #deps: ConnectionDeps;
   readonly #onClose: () => void;
   readonly #closing = new AbortController();
@@ -215,8 +213,8 @@ class HttpConnection implements PeerConnection {
   async #connect(): Promise<void> {
     try {
       const credentials = credentialsOf(this.#deps.config);
-      const opened = await openStream(this.#deps, this.#closing.signal);
-      const stream: ClientStream = new ClientStream(this.#deps, opened, (error) => this.#onLost(stream, error));
+      const socket = await openStream(this.#deps, this.#closing.signal);
+      const stream: ClientStream = new ClientStream(this.#deps, socket, (error) => this.#onLost(stream, error));
       if (this.#isClosed) {
         stream.close(this.#lastError);
         return;
@@ -225,8 +223,7 @@ class HttpConnection implements PeerConnection {
       this.#retired = this.#stream;
       this.#opening = null;
       this.#stream = stream;
-      this.#watchCredentials(credentials, opened);
-      this.maxMessageBytes = opened.maxSendBytes - FRAME_HEADER_BYTES;
+      this.#watchCredentials(credentials, socket);
       // Reset the last error, so that a rejection is reported again if it recurs.
       this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was lost');
       for (const message of this.#takeQueued()) {
@@ -250,7 +247,7 @@ class HttpConnection implements PeerConnection {
   }
 
   /** Replaces the stream once the credentials differ from `used`, or the peer's certificate has expired. */
-  #watchCredentials(used: object | null, opened: OpenedStream): void {
+  #watchCredentials(used: object | null, socket: Duplex): void {
     const { config } = this.#deps;
     if (config.tls === undefined && typeof (config.authToken ?? '') === 'string') {
       return;
@@ -260,14 +257,14 @@ class HttpConnection implements PeerConnection {
         this.#retired.close(this.#lastError);
         this.#retired = null;
       }
-      const certificate = verifiedCertificate(opened.socket);
+      const certificate = verifiedCertificate(socket);
       const isExpired = certificate !== null && hasExpired(certificate, systemClock.wallMs());
       // A peer accepts only two streams, so the next replacement waits until the retired one is closed.
       const isOutdated = this.#retired === null && !isDeepStrictEqual(credentialsOf(config, used) ?? used, used);
       if (isExpired || isOutdated) {
         void this.#open();
       } else {
-        this.#watchCredentials(used, opened);
+        this.#watchCredentials(used, socket);
       }
     });
   }

@@ -26,7 +26,7 @@ import { type HttpHeaders, HttpRejection } from './rejection.ts';
 import { PeerStreams, type RaftServiceStats } from './server-stream.ts';
 import type { TlsRotation } from './tls.ts';
 import { listenForUpgrades, serverOf, type UpgradeService } from './upgrade-listener.ts';
-import { NO_STREAM, nodeHeaders, ROUTES } from './wire.ts';
+import { NO_STREAM, NODE_HEADERS, ROUTES } from './wire.ts';
 
 /** A request handler for `node:http`, with methods for mounting and closing it. */
 export interface RaftService {
@@ -98,7 +98,7 @@ class HttpService {
       next();
       return;
     }
-    const headers = { ...nodeHeaders(this.#config), 'content-type': 'application/octet-stream' };
+    const headers = { ...NODE_HEADERS, 'content-type': 'application/octet-stream' };
     this.#onRequest(request).then(
       (handshakeResponse) => send(response, 200, headers, handshakeResponse),
       (error: unknown) => this.#reject(request, response, error),
@@ -172,7 +172,7 @@ class HttpService {
   #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {
     const rejection = this.#streams.counters.onRejected(error, request);
     // Reveal nothing about this node to an unauthenticated caller.
-    const known = rejection.kind === 'unauthenticated' ? { 'www-authenticate': 'Bearer' } : nodeHeaders(this.#config);
+    const known = rejection.kind === 'unauthenticated' ? { 'www-authenticate': 'Bearer' } : NODE_HEADERS;
     const headers = { ...known, ...rejection.headers, 'content-type': 'application/json' };
     send(response, rejection.status, headers, Buffer.from(JSON.stringify(toRemoteFailure(rejection.error))));
   }

@@ -1,4 +1,5 @@
 /** The server end of inbound streams, and the limits that they share. `client-stream.ts` describes the frames. */
+
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
@@ -19,6 +20,7 @@ import {
   type Envelope,
   type InboundHandler,
   isClientId,
+  MAX_FRAME_BYTES,
   type PeerRequest,
   type PeerResponse,
 } from '../../ports/network.ts';
@@ -26,7 +28,7 @@ import { isWithdrawn } from './callers.ts';
 import { FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
 import type { RaftServiceConfig } from './options.ts';
 import { type HttpRejection, type RejectionKind, STATUSES, toRejection } from './rejection.ts';
-import { maxFrameBytesOf, NO_REQUEST } from './wire.ts';
+import { NO_REQUEST } from './wire.ts';
 
 /** How long a rejected stream stays open, so that the error can reach the peer. */
 const LINGER_MS = 1000;
@@ -57,8 +59,6 @@ interface ServerStreamOptions {
 export class ServerStream implements PeerStream {
   readonly from: NodeId;
   readonly #options: ServerStreamOptions;
-  /** The largest frame that the peer accepts. */
-  readonly #maxSendBytes: number;
   readonly #receiver: FrameReceiver;
   readonly #writer: FrameWriter;
   /** The requests that are being handled, by ID. */
@@ -75,10 +75,9 @@ export class ServerStream implements PeerStream {
   #arrivingSinceMs: number | null = null;
 
   constructor(options: ServerStreamOptions) {
-    const { request, socket, streams, inbound, from } = options;
+    const { socket, streams, inbound, from } = options;
     this.from = from;
     this.#options = options;
-    this.#maxSendBytes = maxFrameBytesOf(request.headers);
     this.#writer = new FrameWriter(socket, streams.config, (bytes) => inbound.countBytes?.(from, 'sent', bytes));
     this.#receiver = new FrameReceiver(socket, {
       ...streams.config,
@@ -120,7 +119,7 @@ export class ServerStream implements PeerStream {
     this.#stalledMs = isStalled ? this.#stalledMs + lostMs : 0;
     if (this.#stalledMs >= frameTimeoutMs) {
       const what = isBlocked ? 'responses were not read' : 'a frame was not finished';
-      this.reject(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms (frameTimeoutMs)`));
+      this.reject(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms`));
     }
   }
 
@@ -230,12 +229,12 @@ export class ServerStream implements PeerStream {
   #encode(request: PeerRequest, response: PeerResponse): readonly Uint8Array[] {
     const body = encodePeerResponse(response);
     const bytes = frameBytes(body);
-    const isTooLarge = bytes > this.#maxSendBytes;
+    const isTooLarge = bytes > MAX_FRAME_BYTES;
     if (!isTooLarge && (bytes <= LARGE_RESPONSE_BYTES || bytes <= this.#options.streams.responseBytesMax(this))) {
       return body;
     }
     const rejection = isTooLarge
-      ? new PayloadTooLargeError(bytes, this.#maxSendBytes, "the caller's maxFrameBytes", true)
+      ? new PayloadTooLargeError(bytes, MAX_FRAME_BYTES, 'the frame limit', true)
       : new BusyError(
           'maxQueueBytes',
           `cannot buffer a response of ${bytes} bytes: send fewer large requests at a time`,

@@ -3,7 +3,6 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { PeerRefusedError, ProtocolError } from '../../base/errors.ts';
 import { isNodeId, type NodeId } from '../../core/ids.ts';
 import { type Envelope, PROTOCOL_MAX, PROTOCOL_MIN } from '../../ports/network.ts';
-import { DEFAULT_HTTP_NETWORK } from './options.ts';
 import type { HttpHeaders } from './rejection.ts';
 
 /** The value of the `upgrade` header for the binary stream. */
@@ -31,8 +30,6 @@ export const HEADERS = {
   toInstanceId: 'x-zlayer-to-instance',
   /** The address at which the sender must be reachable before it gets a response. */
   callBack: 'x-zlayer-call-back',
-  /** The largest frame that the sender of this header accepts. */
-  maxFrameBytes: 'x-zlayer-max-frame-bytes',
 } as const;
 
 /** The maximum length of a header value that contains an ID or an address. */
@@ -53,15 +50,7 @@ export function toHeaders(fields: { readonly [field in Field]?: string | number 
 }
 
 /** The headers that a node includes in every request and response. */
-export function nodeHeaders({ maxFrameBytes }: { readonly maxFrameBytes: number }): HttpHeaders {
-  return toHeaders({ protocol: OWN_PROTOCOL, maxFrameBytes });
-}
-
-/** The largest frame that the sender of these headers accepts. */
-export function maxFrameBytesOf(headers: IncomingHttpHeaders): number {
-  const value = headers[HEADERS.maxFrameBytes];
-  return typeof value === 'string' && /^\d{1,15}$/.test(value) ? Number(value) : DEFAULT_HTTP_NETWORK.maxFrameBytes;
-}
+export const NODE_HEADERS: HttpHeaders = toHeaders({ protocol: OWN_PROTOCOL });
 
 /**
  * Returns the range of protocol versions that the other side supports.

@@ -13,6 +13,7 @@ import { connect as connectTls, type PeerCertificate } from 'node:tls';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError } from '../../../src/base/errors.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { identifyByAltName } from '../../../src/network/http/auth.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
@@ -183,7 +184,7 @@ describe('a token', () => {
     let accepted: () => readonly string[] = () => ['the-old-cluster-secret', 'the-new-cluster-secret'];
     const { addr, raft } = await start(t, { authToken: () => accepted(), clock: time, timers: time });
     let shown = 'the-old-cluster-secret';
-    const network = await openNetwork(t, { authToken: () => shown, backoffMinMs: 1, backoffMaxMs: 1 });
+    const network = await openNetwork(t, withTuning({ authToken: () => shown, backoffMinMs: 1, backoffMaxMs: 1 }));
     const events = new RecordingEvents();
     const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
     const beat = async (round: number): Promise<void> => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { heartbeat, heartbeatReply, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 import { reserveAddr, serve } from './http-fixture.ts';
@@ -11,7 +12,9 @@ test('doubles the backoff up to its limit, randomizes its upper half, and resets
   const setTimer = t.mock.method(time, 'setTimer');
   let drawn = 1;
   const random = { next: () => drawn };
-  const network = new HttpNetwork({ backoffMinMs: 100, backoffMaxMs: 1000, clock: time, timers: time, random });
+  const network = new HttpNetwork(
+    withTuning({ backoffMinMs: 100, backoffMaxMs: 1000, clock: time, timers: time, random }),
+  );
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
   const addr = await reserveAddr();

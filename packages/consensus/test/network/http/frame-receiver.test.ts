@@ -32,7 +32,6 @@ function start(
   const taken: number[] = [];
   let ended: (() => void)[] = [];
   const receiver = new FrameReceiver(socket, {
-    maxFrameBytes: TICK_BYTES,
     timers: { scheduleImmediate: (callback) => ended.push(callback) },
     budgetBytes: () => TICK_BYTES,
     isServer: true,
@@ -132,7 +131,6 @@ test('frees socket buffers once they are copied or their messages are handled, b
   const leftOf = (socket: Duplex, chunks: readonly Uint8Array[]): number[] => {
     const bodies: Uint8Array[] = [];
     const receiver = new FrameReceiver(socket, {
-      maxFrameBytes: TICK_BYTES,
       timers: { scheduleImmediate: () => undefined },
       budgetBytes: () => TICK_BYTES,
       isServer: false,

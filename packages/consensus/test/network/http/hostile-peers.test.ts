@@ -7,11 +7,12 @@ import { type TestContext, test } from 'node:test';
 import { append, bulkRequest, heartbeat, URGENT_REQUEST } from '../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ApplyFailedError } from '../../../src/base/errors.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame, type Frame, FrameReader } from '../../../src/codec/peer-frame.ts';
 import type { Message } from '../../../src/core/message.ts';
-import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
+import type { HttpTuning, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import type { PeerRequest } from '../../../src/ports/network.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 import { type Served, serve } from './http-fixture.ts';
@@ -24,9 +25,9 @@ interface Started extends Served {
   readonly handler: RecordingHandler;
 }
 
-async function start(t: TestContext, options: RaftServiceOptions): Promise<Started> {
+async function start(t: TestContext, options: RaftServiceOptions & Partial<HttpTuning>): Promise<Started> {
   const handler = new RecordingHandler(2);
-  const served = await serve(handler, options);
+  const served = await serve(handler, withTuning(options));
   served.service.attach(served.server);
   t.after(async () => await served.close());
   return { ...served, handler };

@@ -6,6 +6,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
 import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { upgrade } from '../../../src/network/http/handshake.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import { type RaftServiceOptions, resolveNetworkOptions } from '../../../src/network/http/options.ts';
@@ -200,7 +201,7 @@ describe('admission of peers', () => {
 
   test('reports a wrong token once and does not retry immediately', async (t) => {
     const { addr, service } = await start(t, { authToken: 'the-cluster-secret' });
-    const network = new HttpNetwork({ authToken: 'wrong', backoffMinMs: 1, backoffMaxMs: 1 });
+    const network = new HttpNetwork(withTuning({ authToken: 'wrong', backoffMinMs: 1, backoffMaxMs: 1 }));
     t.after(async () => await network.close());
     await network.open(new RecordingHandler(1));
     const events = new RecordingEvents();
@@ -248,7 +249,7 @@ describe('admission of peers', () => {
     const service = raftService(target);
     const server = createServer(service);
     const addr = await listen(server);
-    const network = new HttpNetwork({ backoffMinMs: 1, backoffMaxMs: 1 });
+    const network = new HttpNetwork(withTuning({ prefix: '/raft', backoffMinMs: 1, backoffMaxMs: 1 }));
     t.after(async () => {
       await network.close();
       await service.close();
@@ -278,16 +279,14 @@ describe('options', () => {
           prefix: 'raft/',
           rpcTimeoutMs: 0,
           connectTimeoutMs: Number.NaN,
-          maxFrameBytes: 10,
-          maxPendingRequests: 1.5,
+          maxQueueBytes: 10,
         }),
       (error) => {
         assert.ok(error instanceof ConfigError);
         assert.deepEqual(error.problems.map(({ field }) => field).sort(), [
           'authToken',
           'connectTimeoutMs',
-          'maxFrameBytes',
-          'maxPendingRequests',
+          'maxQueueBytes',
           'prefix',
           'rpcTimeoutMs',
         ]);
@@ -296,18 +295,14 @@ describe('options', () => {
     );
   });
 
-  test('rejects contradictory options', () => {
-    assert.throws(() => new HttpNetwork({ backoffMinMs: 10, backoffMaxMs: 5 }), /backoffMaxMs/);
-  });
-
   test('lists all invalid service options at once', () => {
-    const options = { authToken: [], prefix: '', maxFrameBytes: -1, maxStreams: 0 };
+    const options = { authToken: [], prefix: '', maxQueueBytes: -1, maxStreams: 0 };
     assert.throws(
       () => raftService({ inbound: null }, options),
       (error) => {
         assert.ok(error instanceof ConfigError);
         const fields = error.problems.map(({ field }) => field).sort();
-        assert.deepEqual(fields, ['authToken', 'maxFrameBytes', 'maxStreams', 'prefix']);
+        assert.deepEqual(fields, ['authToken', 'maxQueueBytes', 'maxStreams', 'prefix']);
         return true;
       },
     );

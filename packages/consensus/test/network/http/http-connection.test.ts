@@ -19,10 +19,11 @@ import {
   PeerRefusedError,
   UnauthenticatedError,
 } from '../../../src/base/errors.ts';
-import { FRAME_HEADER_BYTES } from '../../../src/codec/peer-frame.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
-import type { HttpNetworkOptions } from '../../../src/network/http/options.ts';
+import type { HttpNetworkOptions, HttpTuning } from '../../../src/network/http/options.ts';
 import type { PeerConnection } from '../../../src/ports/network.ts';
+import { MAX_FRAME_BYTES } from '../../../src/ports/network.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 import { closeServer, listen, reserveAddr, serve } from './http-fixture.ts';
 import { startTcpProxy } from './proxies.ts';
@@ -34,10 +35,14 @@ interface Link {
   readonly network: HttpNetwork;
 }
 
-async function connectTo(t: TestContext, addr: string, options: HttpNetworkOptions = {}): Promise<Link> {
+async function connectTo(
+  t: TestContext,
+  addr: string,
+  options: HttpNetworkOptions & Partial<HttpTuning> = {},
+): Promise<Link> {
   const time = new FakeTime({ immediates: 'real' });
   const random = { next: () => 1 };
-  const network = new HttpNetwork({ clock: time, timers: time, random, ...options });
+  const network = new HttpNetwork({ clock: time, timers: time, random, ...withTuning(options) });
   t.after(async () => await network.close());
   await network.open(new RecordingHandler(1));
   const events = new RecordingEvents();
@@ -325,37 +330,35 @@ describe('connection errors', () => {
     assert.match((await failureOf(t, resettingAddr)).message, /reset; the process may have exited/);
   });
 
-  test("reject a message above the peer's frame limit locally, name the limits, and let other messages pass", async (t) => {
+  test('reject a message above the frame limit locally, name the limit, and let other messages pass', async (t) => {
     const handler = replyingHandler();
-    const served = await serve(handler, { maxFrameBytes: 10_000 });
+    const served = await serve(handler);
     t.after(async () => await served.close());
     const { connection, events } = await connectTo(t, served.addr);
     connection.send(heartbeat(1));
     await events.messages.first();
-    connection.send(append(2, 1, 20_000));
+    connection.send(append(2, 1, MAX_FRAME_BYTES));
     const error = await events.unreachable.first();
     assert.ok(ConsensusError.is(error) && error.code === 'PROTOCOL', String(error));
-    assert.match(error.message, /maxFrameBytes/);
+    assert.match(error.message, /exceeds the frame limit/);
     connection.send(append(3, 1, 1000));
     await events.messages.reach(2);
-    assert.equal(connection.maxMessageBytes, 10_000 - FRAME_HEADER_BYTES);
-    const request = bulkRequest(new Uint8Array(20_000));
+    const request = bulkRequest(new Uint8Array(MAX_FRAME_BYTES));
     await assert.rejects(connection.request(request, { signal: neverAborted() }), PayloadTooLargeError);
     connection.send(heartbeat(4));
     await events.messages.reach(3);
   });
 
-  test("replace a response above this node's frame limit, and leave the connection open", async (t) => {
+  test('replace a response above the frame limit, and leave the connection open', async (t) => {
     const handler = replyingHandler();
-    handler.onRequest = ({ respond }) => respond(new Uint8Array(20_000));
+    handler.onRequest = ({ respond }) => respond(new Uint8Array(MAX_FRAME_BYTES));
     const served = await serve(handler);
     t.after(async () => await served.close());
-    const limits = { maxFrameBytes: 10_000 };
     const request = bulkRequest(new Uint8Array(1));
-    const { connection, events } = await connectTo(t, served.addr, limits);
+    const { connection, events } = await connectTo(t, served.addr);
     const response = await connection.request(request, { signal: neverAborted() });
     assert.ok(response.type === 'failed' && response.error.code === 'INDETERMINATE');
-    assert.match(response.error.message, /20\d{3} bytes, more than the caller's maxFrameBytes \(10000\)/);
+    assert.match(response.error.message, /more than the frame limit \(33554432\)/);
     connection.send(heartbeat(1));
     await events.messages.first();
     assert.equal(events.unreachable.items.length, 0);

@@ -5,6 +5,7 @@ import { createServer, type Server } from 'node:http';
 import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
 import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import type { NetworkEndpoint, NetworkFixture } from '../../../../testing/src/conformance/network/fixture.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { HttpNetwork } from '../../../src/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../src/network/http/options.ts';
 import { type RaftService, raftService } from '../../../src/network/http/raft-service.ts';
@@ -24,12 +25,14 @@ export async function createHttpFixture(options: HttpFixtureOptions = {}): Promi
     reserveAddr,
     async listen(addr, handler): Promise<NetworkEndpoint> {
       const served = await serve(handler, { ...options.service, port: Number(addr.split(':')[1]) });
-      const network = new HttpNetwork({
-        maxQueueBytes: MAX_QUEUE_BYTES,
-        backoffMinMs: 1,
-        backoffMaxMs: 20,
-        ...options.network,
-      });
+      const network = new HttpNetwork(
+        withTuning({
+          maxQueueBytes: MAX_QUEUE_BYTES,
+          backoffMinMs: 1,
+          backoffMaxMs: 20,
+          ...options.network,
+        }),
+      );
       await network.open(handler);
       const close = async (): Promise<void> => {
         await network.close();

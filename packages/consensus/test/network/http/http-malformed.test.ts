@@ -7,6 +7,7 @@ import { encodeMessage } from '../../../src/codec/message-bytes.ts';
 import { decodeRemoteFailure, encodePeerRequest } from '../../../src/codec/peer-bytes.ts';
 import { encodeFrame } from '../../../src/codec/peer-frame.ts';
 import type { RaftServiceOptions } from '../../../src/network/http/options.ts';
+import { MAX_FRAME_BYTES } from '../../../src/ports/network.ts';
 import type { Logger } from '../../../src/ports/telemetry.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 import { type Served, serve } from './http-fixture.ts';
@@ -22,7 +23,6 @@ import {
   without,
 } from './raw-http.ts';
 
-const LIMIT = 64 * 1024;
 const GOOD_FRAME = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: encodeMessage(heartbeat(1)) }));
 const GOOD_APPEND = Buffer.concat(encodeFrame({ type: 'message', id: 0, body: encodeMessage(append(1, 3, 2000)) }));
 
@@ -34,7 +34,7 @@ interface Started extends Served {
 
 async function start(t: TestContext, options: RaftServiceOptions = {}): Promise<Started> {
   const handler = new RecordingHandler(2);
-  const served = await serve(handler, { maxFrameBytes: LIMIT, ...options });
+  const served = await serve(handler, options);
   t.after(async () => await served.close());
   return {
     ...served,
@@ -158,7 +158,7 @@ describe('malformed streams', () => {
     await fc.assert(
       fc.asyncProperty(bytes, async (sent) => {
         const socket = await openStream(addr);
-        const closed = framesUntilClosed(socket, LIMIT);
+        const closed = framesUntilClosed(socket);
         // A corrupt frame length could leave the reader waiting for more data.
         socket.end(sent);
         const failures = (await closed).filter(({ type }) => type === 'error');
@@ -179,8 +179,8 @@ describe('malformed streams', () => {
     const cases: readonly [string, Uint8Array[], RegExp][] = [
       [
         'a frame beyond the limit',
-        encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(LIMIT)] }),
-        /exceeds the limit of 65536/,
+        [Buffer.concat(encodeFrame({ type: 'message', id: 0, body: [new Uint8Array(MAX_FRAME_BYTES)] }), 1024)],
+        /exceeds the limit of 33554432/,
       ],
       ['an invalid message', encodeFrame({ type: 'message', id: 0, body: [nothing] }), /invalid message/],
       ['a request with the id 0', requestFrame(0), /request id 0/],
@@ -190,7 +190,7 @@ describe('malformed streams', () => {
     ];
     for (const [what, chunks, reason] of cases) {
       const socket = await openStream(addr);
-      const closed = framesUntilClosed(socket, LIMIT);
+      const closed = framesUntilClosed(socket);
       socket.write(Buffer.concat(chunks));
       const failure = (await closed).find(({ type }) => type === 'error');
       assert.ok(failure !== undefined, what);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { RecordingEvents } from '../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../testing/src/conformance/network/recording-handler.ts';
+import { withTuning } from '../../../src/base/tuning.ts';
 import { logId } from '../../../src/core/ids.ts';
 import type { Input } from '../../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
@@ -59,7 +60,7 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
   };
   const served = await serve(handler, { clock: time, timers: time });
   const proxy = await startTcpProxy(served.addr);
-  const network = new HttpNetwork({ clock: time, timers: time, backoffMinMs: 1 });
+  const network = new HttpNetwork(withTuning({ clock: time, timers: time, backoffMinMs: 1 }));
   t.after(async () => {
     await network.close();
     await proxy.close();

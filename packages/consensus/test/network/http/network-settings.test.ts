@@ -1,25 +1,22 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { resolveNetworkOptions, resolveServiceOptions } from '../../../src/network/http/options.ts';
+import { HTTP_TUNING, resolveNetworkOptions, resolveServiceOptions } from '../../../src/network/http/options.ts';
 import { raftService } from '../../../src/network/http/raft-service.ts';
 
-describe('timeouts and sizes of the HTTP network', () => {
+describe('timeouts of the HTTP network', () => {
   test('come from the options, then from the node, then from the defaults', () => {
     assert.equal(resolveNetworkOptions({}, { rpcTimeoutMs: 111 }).rpcTimeoutMs, 111);
     assert.equal(resolveNetworkOptions({ rpcTimeoutMs: 5 }, { rpcTimeoutMs: 111 }).rpcTimeoutMs, 5);
     assert.equal(resolveNetworkOptions({}).rpcTimeoutMs, 5000);
   });
+});
 
-  test("must fit the node's largest entry, on both sides", () => {
-    const limits = { maxFrameBytes: 1_000_000 };
-    for (const field of ['maxRequestBytes', 'maxPayloadBytes'] as const) {
-      const rule = new RegExp(`maxFrameBytes.*must be at least 10002\\d\\d, since the node's ${field} is 1000000`);
-      const settings = { rpcTimeoutMs: 111, maxRequestBytes: 1, maxPayloadBytes: 1, [field]: 1_000_000 };
-      assert.throws(() => resolveNetworkOptions(limits, settings), rule);
-      assert.throws(() => raftService({ inbound: null, settings }, limits), rule);
-      resolveNetworkOptions({ maxFrameBytes: 1_001_000 }, settings);
-    }
-  });
+test('rejects tuning parameters and a frame limit, on both sides', () => {
+  for (const field of [...Object.keys(HTTP_TUNING), 'maxFrameBytes']) {
+    const expected = { code: 'CONFIG', message: new RegExp(field) };
+    assert.throws(() => resolveNetworkOptions({ [field]: 10_000 }), expected);
+    assert.throws(() => raftService({ inbound: null }, { [field]: 10_000 }), expected);
+  }
 });
 
 test('accepts an observer without a prototype, such as a module namespace', () => {

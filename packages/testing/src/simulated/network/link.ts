@@ -15,8 +15,6 @@ export interface LinkCondition {
   /** The range of extra latency. */
   readonly delayMinMs?: number;
   readonly delayMaxMs?: number;
-  /** The largest message that the receiver accepts. */
-  readonly maxBytes?: number;
 }
 
 /** A condition and the links to which it applies. */
@@ -45,7 +43,6 @@ export class Link {
   isCut = false;
   lossRate = 0;
   duplicateRate = 0;
-  maxBytes: number = Number.POSITIVE_INFINITY;
   #reorderRate = 0;
   #delayMinMs = 0;
   #delayMaxMs = 0;
@@ -63,7 +60,6 @@ export class Link {
     this.isCut = false;
     this.lossRate = 0;
     this.duplicateRate = 0;
-    this.maxBytes = Number.POSITIVE_INFINITY;
     this.#reorderRate = 0;
     this.#delayMinMs = 0;
     this.#delayMaxMs = 0;
@@ -108,7 +104,6 @@ export class Link {
     this.isCut ||= condition.isCut === true;
     this.lossRate = Math.max(this.lossRate, condition.lossRate ?? 0);
     this.duplicateRate = Math.max(this.duplicateRate, condition.duplicateRate ?? 0);
-    this.maxBytes = Math.min(this.maxBytes, condition.maxBytes ?? this.maxBytes);
     this.#reorderRate = Math.max(this.#reorderRate, condition.reorderRate ?? 0);
     this.#delayMinMs = Math.max(this.#delayMinMs, condition.delayMinMs ?? 0);
     this.#delayMaxMs = Math.max(this.#delayMaxMs, condition.delayMaxMs ?? 0);

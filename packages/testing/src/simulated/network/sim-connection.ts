@@ -1,6 +1,6 @@
 /** A connection from one simulated node to another. */
 
-import { IndeterminateError, PayloadTooLargeError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
+import { IndeterminateError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
 import { decodePooledMessage, encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
 import type {
   LocalIdentity,
@@ -38,8 +38,6 @@ export class SimConnection implements PeerConnection {
   /** The endpoint that admitted this connection, and the identity that it admitted. */
   #admitted: { readonly endpoint: SimEndpoint; readonly as: LocalIdentity } | null = null;
   #reportedRefusal: string | null = null;
-  /** The peer's limit as of its last reply. It may have changed since. */
-  maxMessageBytes: number | null = null;
 
   constructor(deps: SimConnectionDeps) {
     this.#deps = deps;
@@ -54,10 +52,6 @@ export class SimConnection implements PeerConnection {
     }
     if (this.#inFlight >= maxInFlight) {
       return false;
-    }
-    if (bytesOf(message) > this.#limitBytes) {
-      this.#report(0, new UnreachableError(peer.addr, 'the message is larger than the peer accepts'));
-      return true;
     }
     const as = own.inbound.identity();
     this.#inFlight += 1;
@@ -78,9 +72,6 @@ export class SimConnection implements PeerConnection {
   }
 
   async request(request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<PeerResponse> {
-    if (request.body.byteLength > this.#limitBytes) {
-      throw new PayloadTooLargeError(request.body.byteLength, this.#limitBytes, 'the limit of the peer');
-    }
     return await this.#exchange(signal, async (endpoint, remoteSignal) => {
       const from = this.#admit(endpoint, this.#deps.own.inbound.identity());
       try {
@@ -93,11 +84,6 @@ export class SimConnection implements PeerConnection {
 
   close(): void {
     this.#closing.abort(new IndeterminateError(`the connection to ${this.#deps.peer.addr} was closed`));
-  }
-
-  get #limitBytes(): number {
-    const { network, own } = this.#deps;
-    return network.maxBytes(own.nodeId, this.#target.nodeId);
   }
 
   async #exchange<T>(
@@ -162,7 +148,6 @@ export class SimConnection implements PeerConnection {
           return;
         }
         network.onArrive(endpoint.nodeId, own.nodeId, message);
-        this.maxMessageBytes = this.#limitBytes;
         events.onMessage(message);
       },
       // A lost reply is indistinguishable from a slow one, so it is not reported.
@@ -201,10 +186,6 @@ export class SimConnection implements PeerConnection {
 /** The receiver gets its own entries in pooled buffers, as it does over HTTP. */
 function asReceived(message: Message): Message {
   return laneOf(message) === 'small' ? message : decodePooledMessage(Buffer.concat(encodeMessage(message)));
-}
-
-function bytesOf(message: Message): number {
-  return laneOf(message) === 'small' ? 0 : encodeMessage(message).reduce((sum, { byteLength }) => sum + byteLength, 0);
 }
 
 function laneOf(message: Message): Lane {

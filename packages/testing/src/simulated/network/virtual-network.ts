@@ -87,11 +87,6 @@ export class VirtualNetwork {
     return this.#link(from, to).isCut;
   }
 
-  /** The largest message that the receiver currently accepts. */
-  maxBytes(from: NodeId, to: NodeId): number {
-    return this.#link(from, to).maxBytes;
-  }
-
   /** Adds a rule, and returns a function that removes it. */
   add(rule: LinkRule): () => void {
     this.#rules.add(rule);
