@@ -70,6 +70,11 @@ export class ClusterClient {
     return new ClusterClient(url, credentials, signal);
   }
 
+  /** Returns the status of the node itself. */
+  async nodeStatus(): Promise<ClusterStatus> {
+    return await this.#statusAt(this.#url, {});
+  }
+
   /** Returns the leader's status if the leader is reachable, because only it knows the followers' progress. */
   async status(idleTimeoutMs: number = IDLE_TIMEOUT_MS): Promise<ClusterStatus> {
     const status = await this.#statusAt(this.#url, { idleTimeoutMs });

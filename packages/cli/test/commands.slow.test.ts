@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
-import { readdir, readFile, writeFile } from 'node:fs/promises';
-import { describe, test } from 'node:test';
-import { compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
-import { addressOf } from '../../consensus/test/support/cluster.ts';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { describe, type TestContext, test } from 'node:test';
+import { startNode } from 'zlayer-consensus';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/offline/durable-cluster.ts';
+import { addressOf, SILENT } from '../../consensus/test/support/cluster.ts';
 import { runCli } from '../src/run-cli.ts';
 import { InterruptedError } from '../src/run-program.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
@@ -59,8 +61,8 @@ describe('inspect', () => {
 
   test('shows and checks a backup', async (t) => {
     const workspace = await Workspace.prepare(t);
-    const [directory, file] = [await prepareStopped(workspace), workspace.at('backup')];
-    await runCommand(['backup', directory, '--to', file]);
+    const file = workspace.at('backup');
+    await backUp((await workspace.single(15)).node, workspace.directory(1), file);
     for (const args of [
       ['inspect', file],
       ['verify', file],
@@ -68,7 +70,7 @@ describe('inspect', () => {
     ]) {
       const { code, output, errors } = await runCommand(args);
       assert.equal(code, 0, errors);
-      assert.match(output, /intact\n.*last entry {2}1:17\n.*snapshot {4}1:12.*Members at 0:1/s);
+      assert.match(output, /intact\n.*last entry {2}1:17, written .*Members at 0:1/s);
     }
     assert.equal((await runCommand(['inspect', file, '--from', '3'])).code, 64);
     const bytes = await readFile(file);
@@ -102,59 +104,92 @@ describe('verify', () => {
   });
 });
 
+/** Starts a cluster over HTTP. Each node comes with the options that reach it. */
+async function startServing(t: TestContext, count: number) {
+  const shutdowns: (() => Promise<void>)[] = [];
+  t.after(() => Promise.all(shutdowns.map((shutdown) => shutdown())));
+  const workspace = await Workspace.prepare(t);
+  const [peers, authToken] = [await freeAddresses(count), 'a-token-for-the-backup-tests'];
+  await writeFile(workspace.at('token'), authToken);
+  const members = await Promise.all(
+    peers.map(async (address, i) => {
+      const directory = workspace.directory(i + 1);
+      const state = { initialState: (): string[] => [], apply: (items: string[], item: string) => items.push(item) };
+      const node = await startNode({ id: i + 1, address, peers, directory, authToken, logger: SILENT, ...state });
+      shutdowns.push(() => node.shutdown());
+      await node.propose('first');
+      return { node, directory, connection: ['--url', address, '--token-file', workspace.at('token')] };
+    }),
+  );
+  const withState = (state: string) => members.find(({ node }) => node.metrics().state === state) ?? assert.fail();
+  return { workspace, withState };
+}
+
 describe('backup and restore', () => {
-  test('print a report, and write nothing with --dry-run', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const [directory, file, restored] = [
-      await prepareStopped(workspace),
-      workspace.at('backup'),
-      workspace.at('restored'),
-    ];
+  test('include the newest write on a follower, and delete nothing unless the backup is current', async (t) => {
+    const { workspace, withState } = await startServing(t, 2);
+    const [leader, follower] = [withState('leader'), withState('follower')];
+    const foreign = (await startServing(t, 1)).withState('leader');
+    const [folder, old] = [workspace.at('backups'), 'backup-20200101T000000Z'];
+    await mkdir(folder);
+    await writeFile(`${folder}/${old}`, 'old');
+    const backup = ['backup', follower.directory, '--into', folder, '--keep', '1'];
+    const assertFails = async (connection: readonly string[], message: RegExp): Promise<void> => {
+      const before = await readdir(folder);
+      const { code, errors } = await runCommand([...backup, ...connection]);
+      assert.match(errors, message);
+      assert.deepEqual([code, await readdir(folder)], [1, before]);
+    };
+    await assertFails(foreign.connection, /belongs to cluster/);
+    await assertFails(leader.connection, /but the cluster has committed/);
+
+    const { logId } = await leader.node.clientWrite('newest');
+    const { header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
+    assert.deepEqual([header.lastLogId, removed], [logId, [old]]);
+
+    follower.node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
+    await assertFails(follower.connection, /not ready: its state differs/);
+  });
+
+  test('print a report', async (t) => {
+    const { workspace, withState } = await startServing(t, 1);
+    const { directory, connection } = withState('leader');
+    const [file, restored] = [workspace.at('backup'), workspace.at('restored')];
     const restore = ['restore', file, '--to', restored, '--node-id', '4', '--address', 'd:1', '--bump-index', '500'];
-    const dryBackup = await runCommand(['backup', directory, '--to', file, '--dry-run']);
-    assert.match(dryBackup.output, /^Would write .*backup, about \d/);
-    assert.deepEqual(await readdir(workspace.path), ['node-1']);
-    const made = await runProgram(['backup', directory, '--to', file, '--json']);
-    assert.equal(JSON.parse(made.stdout).header.lastLogId.index, 17);
-    assert.match((await runCommand([...restore, '--dry-run'])).output, /^Would create .*with a new ID/s);
-    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
+    const made = await runCommand(['backup', directory, '--to', file, ...connection]);
+    assert.match(made.output, /^Wrote .*backup, \d.*last entry {2}1:3,/s);
     const { code, stdout } = await runProgram(restore);
     assert.equal(code, 0);
     assert.match(stdout, /^Created .*restored\n {2}node .* 4 at d:1, the only voter\n.*bumped to 500 .*start node 4/s);
     const { output } = await runCommand(['inspect', restored]);
-    assert.match(output, /Members since 2:18, committed\n.*\n {2}4 {5}voter {2}d:1 /);
+    assert.match(output, /Members since 2:4, committed\n.*\n {2}4 {5}voter {2}d:1 /);
     assert.equal((await runCommand(restore)).code, 1);
   });
 
   test('leave no file behind when a backup is interrupted', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const { node } = await workspace.single(1);
+    const { workspace, withState } = await startServing(t, 1);
+    const { node, directory, connection } = withState('leader');
     // Enough data for a progress bar, whose first output triggers the interruption.
-    for (let i = 0; i < 40; i++) {
-      await node.raft.clientWrite({ key: 'x'.repeat(1024 * 1024), value: i });
+    for (let i = 0; i < 70; i++) {
+      await node.propose('x'.repeat(1024 * 1024));
     }
-    const directory = workspace.directory(1);
     const controller = new AbortController();
     const terminal = fakeTerminal({ input: '', onError: () => controller.abort(new InterruptedError('SIGINT')) });
-    await node.raft.trigger().snapshot();
-    for (let i = 0; i < 40; i++) {
-      await node.raft.clientWrite({ key: String(i).repeat(1024 * 1024), value: i });
-    }
-    await node.raft.trigger().snapshot();
-    const code = await runCli(['backup', directory, '--to', workspace.at('backup')], {
-      terminal,
-      signal: controller.signal,
-    });
+    const backup = ['backup', directory, '--to', workspace.at('backup'), ...connection];
+    const code = await runCli(backup, { terminal, signal: controller.signal });
     assert.equal(code, 130);
     assert.match(terminal.errors(), /snapshot \[.*\] \d+ % of \d.*interrupted by SIGINT/s);
-    assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    assert.deepEqual(await readdir(workspace.path), ['node-1', 'token']);
 
     // A real signal may arrive too late, in which case the backup must be complete.
-    const outcome = await runProgram(['backup', directory, '--to', workspace.at('backup')], (child) => {
+    const outcome = await runProgram(backup, (child) => {
       child.stderr.once('data', () => child.kill('SIGINT'));
     });
     const names = (await readdir(workspace.path)).sort();
-    assert.deepEqual([outcome.code, names], outcome.code === 130 ? [130, ['node-1']] : [0, ['backup', 'node-1']]);
+    assert.deepEqual(
+      [outcome.code, names],
+      outcome.code === 130 ? [130, ['node-1', 'token']] : [0, ['backup', 'node-1', 'token']],
+    );
   });
 
   test('exit with 143 after SIGTERM', async (t) => {

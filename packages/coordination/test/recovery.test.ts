@@ -25,8 +25,9 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
     await rm(folder, { recursive: true });
   });
   await keys.put('mode', 'at the backup');
+  const { lastApplied, clusterId } = keys.node.metrics();
   await keys.node.raft.trigger().snapshot();
-  await backupStorage({ directory: join(folder, 'original'), file });
+  await backupStorage({ directory: join(folder, 'original'), file, minIndex: lastApplied.index, clusterId });
   const config = await client.config('mode', String);
   const watch = client.watch('mode', { fromRevision: await keys.put('mode', 'lost') })[Symbol.asyncIterator]();
   await watch.next();

@@ -27,8 +27,9 @@ test('after a restore, revisions continue above all earlier ones, which are comp
     return JSON.parse(await (await fetch(`http://${etcd.clientAddresses[0]}/v3/kv/${path}`, request)).text());
   };
   const [key, file] = [btoa('k'), join(folder, 'backup')];
+  const { lastApplied, clusterId } = etcd.keys.node.metrics();
   await etcd.keys.node.raft.trigger().snapshot();
-  await backupStorage({ directory: join(folder, 'original'), file });
+  await backupStorage({ directory: join(folder, 'original'), file, minIndex: lastApplied.index, clusterId });
   const lost = (await post('put', { key, value: btoa('lost') })).header;
   const { nodeId } = etcd.keys.node;
   await etcd.shutdown();

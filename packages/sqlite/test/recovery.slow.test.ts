@@ -1,8 +1,9 @@
 /** Positions that applications remember keep increasing, so that a watch that resumes misses no change. */
 import assert from 'node:assert/strict';
+import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { backupStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
+import { recoverQuorum } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import type { Database } from '../src/database/database.ts';
 import { restoreFile } from '../src/offline/backup-restore.ts';
@@ -75,14 +76,15 @@ test('positions of an imported database are the same on all nodes, and increase 
   await assertContinues(await openAlone(t, { from: await backUp(t, restarted) }), restarted.position);
 });
 
-test('positions increase when a backup of the log is restored', async (t) => {
+test('positions increase when a copy of a stopped directory is recovered', async (t) => {
   const open = await newCluster(t, 1, OPTIONS);
-  const file = newPath(t);
+  const directory = join(open.directoryOf(1), '..', 'copy');
   await (await open(1)).close();
-  await backupStorage({ directory: open.directoryOf(1), file });
-  const lostPosition = await writeOn(await open(1));
+  await cp(open.directoryOf(1), directory, { recursive: true });
+  const original = await open(1);
+  const lostPosition = await writeOn(original);
+  await original.close();
   const [address = ''] = await freeAddresses(1);
-  const directory = join(open.directoryOf(1), '..', 'restored');
-  await restoreBackup({ file, directory, nodeId: 1, address });
+  await recoverQuorum({ directory, nodeId: 1, address });
   await assertContinues(await open(1, { directory, address, peers: [address] }), lostPosition);
 });

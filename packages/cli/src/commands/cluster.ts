@@ -100,7 +100,7 @@ function addMaintenanceCommands(program: Command, context: Context): void {
     });
   clusterCommand(program, 'snapshot')
     .summary('build a snapshot now')
-    .description('Builds a snapshot on the node at --url, so that a backup of that node includes the newest writes.')
+    .description('Builds a snapshot on the node at --url, so that it can compact its log.')
     .action((options: ClusterOptions) =>
       runAction(context, options, { name: 'buildSnapshot', done: 'the snapshot is stored' }),
     );

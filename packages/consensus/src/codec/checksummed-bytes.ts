@@ -1,5 +1,5 @@
 /**
- * The common header of messages, stored metadata and backup blocks:
+ * The common header of messages and stored metadata:
  *
  * ```text
  *   CRC-32 of all that follows : u32 | kind : u8 | format version : u8 | content ...
@@ -25,10 +25,6 @@ export const CHECKSUMMED_FORMATS = {
   'applied state': { number: 9, version: 1 },
   introduction: { number: 13, version: 1 },
   'client sessions': { number: 14, version: 1 },
-  'backup header': { number: 20, version: 1 },
-  'backup entries': { number: 21, version: 1 },
-  'backup piece': { number: 22, version: 1 },
-  'backup end': { number: 23, version: 1 },
 } as const;
 
 export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;

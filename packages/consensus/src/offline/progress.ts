@@ -20,7 +20,7 @@ export interface OfflineOptions {
 /** The progress of one step of a call. A call can have several steps, including several with the same name. */
 export interface OfflineProgress {
   /** The kind of data that is being read. */
-  readonly step: 'log' | 'snapshot' | 'backup';
+  readonly step: 'log' | 'snapshot';
   readonly done: number;
   readonly total: number;
   /** The unit of `done` and `total`. */

@@ -207,7 +207,7 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * @throws StorageError if the directory is in use, or cannot be read or written
  * @throws CorruptionError if the node could not start from the directory
  * @throws IdentityError if the directory belongs to another node
- * @throws MembershipError if the node has no cluster, or is already the only voter
+ * @throws MembershipError if the node has no cluster, or is already the only voter and its bump is pending or turned off
  * @throws RangeError if `skipEntry` is not an unapplied request, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
@@ -282,7 +282,7 @@ function describeCorruption(scan: StorageScan): string | null {
     : `${scan.paths.directory} is corrupt (${issues.map(formatIssue).join('; ')}): recover another survivor, or restore a backup`;
 }
 
-function checkRecoverable(scan: StorageScan, { nodeId, skipEntry }: RecoverQuorumOptions): void {
+function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, bumpIndex }: RecoverQuorumOptions): void {
   const { paths, identity, hardState, membership } = scan;
   if (identity.nodeId !== nodeId) {
     throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
@@ -297,7 +297,9 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry }: RecoverQuoru
     throw new MembershipError(`node ${nodeId} belongs to no cluster, so there is nothing to recover: bootstrap it`);
   }
   const canRun = hardState.term < COUNTER_MAX && hardState.lostUpTo?.isConfirmed !== true && skipEntry === undefined;
-  if (canRun && configs.flat().every((id) => id === nodeId)) {
+  // The directory may be an old copy, whose counters must be bumped even if its membership needs no change.
+  const needsBump = bumpIndex !== 0 && scan.plan.bumpTo === null;
+  if (canRun && !needsBump && configs.flat().every((id) => id === nodeId)) {
     throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
   }
 }
@@ -315,7 +317,7 @@ function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<Reco
   const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
   if (lastLogId.term >= COUNTER_MAX) {
     throw new CorruptionError(
-      `the log has entries of term ${COUNTER_MAX}, the last possible one: back it up and restore the backup, which lowers the terms`,
+      `the log has entries of term ${COUNTER_MAX}, the last possible one: recover another survivor, or restore a backup`,
     );
   }
   const { instanceId } = identity;

@@ -68,7 +68,7 @@ interface WalkOptions {
   readonly toIndex?: LogIndex;
   readonly progress: ProgressTracker;
   /** Called in index order. Corrupt and missing entries are skipped. */
-  readonly onEntry: (entry: Entry, record: Uint8Array) => unknown;
+  readonly onEntry: (entry: Entry, record: Uint8Array) => void;
   readonly onIssue: OnIssue;
 }
 
@@ -84,7 +84,7 @@ export async function walkLog(options: WalkOptions): Promise<void> {
       if (typeof decoded === 'string') {
         onIssue({ severity: 'corruption', file: view.directory, index: record.index, problem: decoded });
       } else {
-        await onEntry(decoded.entry, decoded.bytes);
+        onEntry(decoded.entry, decoded.bytes);
       }
       const count = Math.min(record.toIndex, toIndex) - Math.max(record.index, fromIndex);
       await progress.advance(count, record.type === 'record' ? record.bytes.byteLength : 0);
@@ -181,7 +181,7 @@ export async function verifySnapshot(path: string, progress: ProgressTracker, on
 }
 
 /** Returns the path of the current state of an `LmdbStateMachine`; `null` if there is none. */
-export async function findState(directory: string): Promise<string | null> {
+async function findState(directory: string): Promise<string | null> {
   const names = (await listDirectory(directory)) ?? [];
   const newest = Math.max(0, ...names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0)));
   return newest === 0 ? null : join(directory, `state-${newest}`);

@@ -1,19 +1,22 @@
 import assert from 'node:assert/strict';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
+import { hasTakenOver } from '../../src/base/cluster-id.ts';
 import { CorruptionError, IdentityError, PeerRefusedError, StorageError } from '../../src/base/errors.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
-import { inspectBackup } from '../../src/offline/backup-reader.ts';
+import { backupStorage, copySnapshot, inspectBackup } from '../../src/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
+import type { FileSystem } from '../../src/ports/file-system.ts';
+import { checkedFileSystem } from '../../src/system/file-io.ts';
+import { systemFileSystem } from '../../src/system/system-file-system.ts';
 import { addressOf } from '../support/cluster.ts';
-import { compact, contentOf, Workspace, write } from './durable-cluster.ts';
+import { backUp, compact, snapshotForBackup, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 /** The ID and address of the restored node. */
 const NEW = { nodeId: 1, address: addressOf(1) };
 
 describe('backupStorage and restoreBackup', () => {
-  test('restore the snapshot and the entries, and replace old membership entries by blank ones', async (t) => {
+  test('restore the state into a cluster that has the old name, and knows its predecessor', async (t) => {
     const workspace = await Workspace.prepare(t);
     const first = await workspace.single(30);
     await write(first.node, 12, 'in the snapshot');
@@ -22,31 +25,23 @@ describe('backupStorage and restoreBackup', () => {
     await first.node.addVoter(2, addressOf(2));
     await write(first.node, 20);
     const { lastLogIndex, clusterId, instanceId } = first.node.metrics();
-    await workspace.stop(first);
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    const { header, sizeBytes } = await backupStorage({ directory, file });
+    const { header, sizeBytes } = await backUp(first.node, directory, file);
+    await workspace.stop(first);
+    assert.deepEqual(header.source, { nodeId: 1, instanceId, clusterId, clusterName: 'test' });
+    assert.equal(sizeBytes, (await readFile(file)).byteLength);
     assert.equal(header.lastLogId.index, lastLogIndex);
     const content = await inspectBackup({ file });
     assert.deepEqual([content.header, content.sizeBytes], [header, sizeBytes]);
-    assert.deepEqual(content.membership.membership.configs, [[1, 2]]);
+    assert.deepEqual(header.snapshot.meta.membership.membership.configs, [[1, 2]]);
 
     const restored = workspace.at('restored');
     const report = await restoreBackup({ file, directory: restored, ...NEW });
-    assert.ok(report.blankedIndexes.length >= 2, String(report.blankedIndexes));
+    assert.ok(hasTakenOver(report.identity.clusterId ?? '', clusterId ?? ''));
     assert.notEqual(report.identity.clusterId, clusterId);
     assert.notEqual(report.identity.instanceId, instanceId);
     assert.deepEqual((await verifyStorage({ directory: restored })).issues, []);
-    const all = { fromIndex: 1, limit: 1000 };
-    const after = await inspectStorage({ directory: restored, ...all });
-    const before = await inspectStorage({ directory, ...all });
-    for (const [i, entry] of before.entries.entries()) {
-      const isMembership = entry.kind === 'membership';
-      const { logId, kind, payload } = after.entries[i] ?? {};
-      assert.deepEqual([logId, kind], [entry.logId, isMembership ? 'blank' : entry.kind]);
-      if (!isMembership) {
-        assert.deepEqual(payload, entry.payload);
-      }
-    }
+    const after = await inspectStorage({ directory: restored });
     assert.deepEqual(after.entries.at(-2)?.membership, after.membership.committed.membership);
     assert.equal(after.hardState.term, after.log.lastLogId.term);
 
@@ -63,10 +58,10 @@ describe('backupStorage and restoreBackup', () => {
     await compact(all[0].node);
     await write(all[0].node, 10);
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+    await backUp(all[0].node, directory, file);
     for (const running of all) {
       await workspace.stop(running);
     }
-    await backupStorage({ directory, file });
     await restoreBackup({ file, directory: workspace.at('restored'), ...NEW });
     const { node } = await workspace.start(1, { directory: workspace.at('restored') });
     await node.wait().state('leader');
@@ -107,7 +102,7 @@ describe('backupStorage and restoreBackup', () => {
     for (let i = 0; i < 12; i++) {
       acknowledged.push(value - 1);
       await node.wait().appliedIndexAtLeast(node.metrics().lastApplied.index + 25);
-      await backupStorage({ directory: workspace.directory(1), file: workspace.at(`backup-${i}`) });
+      await backUp(node, workspace.directory(1), workspace.at(`backup-${i}`));
     }
     load.abort();
     await writing;
@@ -122,74 +117,73 @@ describe('backupStorage and restoreBackup', () => {
     }
   });
 
-  test('restore to an earlier index that the log still has', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const { node } = await workspace.single(20, { config: { maxInSnapshotLogToKeep: 1000 } });
-    await node.raft.trigger().snapshot();
-    await write(node, 25);
-    const toIndex = node.metrics().lastApplied.index;
-    await write(node, 30);
-    await node.raft.trigger().snapshot();
-    const directory = workspace.directory(1);
-    const [late, file] = [workspace.at('late'), workspace.at('backup')];
-    await backupStorage({ directory, file: late });
-    const to = { directory: workspace.at('restored'), toIndex, ...NEW };
-    await assert.rejects(restoreBackup({ file: late, ...to }), /from \d+ to \d+, not to \d+: .*backup --to-index/);
-    await assert.rejects(backupStorage({ directory, file, toIndex: 10_000 }), /does not reach entry 10000/);
-    await backupStorage({ directory, file, toIndex });
-    const { lastLogId } = await restoreBackup({ file, ...to });
-    assert.equal(lastLogId.index, toIndex + 2);
-    await node.raft.shutdown();
-    assert.deepEqual((await verifyStorage({ directory: to.directory })).issues, []);
-    const restored = await workspace.start(1, { directory: to.directory });
-    await restored.node.wait().state('leader');
-    assert.equal(restored.state().get('k'), 25);
-  });
-
-  test('skip a corrupt newest snapshot if the log reaches back to the previous one', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const config = { maxInSnapshotLogToKeep: 1000 };
-    const running = await workspace.single(20, { config });
-    await running.node.raft.trigger().snapshot();
-    await write(running.node, 25);
-    await running.node.raft.trigger().snapshot();
-    await write(running.node, 27);
-    await workspace.stop(running);
-    const directory = workspace.directory(1);
-    await flipByteOfNewestSnapshot(directory);
-    const { header } = await backupStorage({ directory, file: workspace.at('backup') });
-    assert.equal(header.snapshot?.meta.lastLogId.index, 22);
-    await restoreBackup({ file: workspace.at('backup'), directory: workspace.at('restored'), ...NEW });
-    const restored = await workspace.start(1, { directory: workspace.at('restored') });
-    assert.equal(restored.state().get('k'), 27);
-    assert.deepEqual(
-      (await readdir(workspace.path)).filter((name) => name.includes('partial')),
-      [],
-    );
-  });
-
-  test('reject a backup if no intact snapshot covers the purged entries', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const running = await workspace.single(20);
-    await compact(running.node);
-    await write(running.node, 5);
-    await workspace.stop(running);
-    const directory = workspace.directory(1);
-    await flipByteOfNewestSnapshot(directory);
-    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), (error) => {
-      return error instanceof CorruptionError && /no intact snapshot .* covers entries 1 to 22/.test(error.message);
+  for (const home of ['memory', 'disk']) {
+    test(`reject a missing snapshot, a stale one and another cluster, with the state in ${home}`, async (t) => {
+      const workspace = await Workspace.prepare(t);
+      const [directory, file] = [workspace.directory(1), workspace.at('backup')];
+      const { node } = await (home === 'disk' ? startOnDisk(workspace, 1, directory) : workspace.start(1));
+      await node.bootstrap();
+      await write(node, 5);
+      const options = { directory, file, minIndex: 7, clusterId: node.metrics().clusterId };
+      await assert.rejects(backupStorage(options), /has no snapshot/);
+      await node.raft.trigger().snapshot();
+      await write(node, 1);
+      await assert.rejects(backupStorage({ ...options, minIndex: 8 }), /ends at index 7, but .* committed index 8/);
+      await assert.rejects(backupStorage({ ...options, clusterId: 'other' }), /not to cluster other/);
+      assert.deepEqual(await readdir(workspace.path), ['node-1']);
     });
+  }
+
+  test('reject a corrupt snapshot, and do not fall back to an older one', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(20);
+    await node.raft.trigger().snapshot();
+    await write(node, 5);
+    const options = {
+      directory: workspace.directory(1),
+      file: workspace.at('backup'),
+      ...(await snapshotForBackup(node)),
+    };
+    const path = await newestSnapshot(options.directory);
+    const bytes = await readFile(path);
+    for (const corrupt of [bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4), bytes.subarray(0, -1)]) {
+      await writeFile(path, corrupt);
+      await assert.rejects(backupStorage(options), CorruptionError);
+    }
     assert.deepEqual(await readdir(workspace.path), ['node-1']);
+  });
+
+  test("do not accept a node's own snapshot as a backup", async (t) => {
+    const workspace = await Workspace.prepare(t);
+    await compact((await workspace.single(1)).node);
+    const file = await newestSnapshot(workspace.directory(1));
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), /is not a backup/);
+  });
+
+  test('leave no file behind if the target disk is full or changes the data', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    await compact((await workspace.single(1)).node);
+    const directory = workspace.directory(1);
+    const { identity: source } = await inspectStorage({ directory });
+    const copy = { path: await newestSnapshot(directory), source, file: workspace.at('backup') };
+    for (const fault of ['write', 'sync', 'rename', 'corrupt'] as const) {
+      const expected = fault === 'corrupt' ? /block checksum/ : /the disk is full/;
+      await assert.rejects(copySnapshot(copy, {}, fileSystemWith(fault)), expected);
+      assert.deepEqual(await readdir(workspace.path), ['node-1']);
+    }
+  });
+
+  test('restore a backup of format version 1', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const file = `${import.meta.dirname}/v1.backup`;
+    await restoreBackup({ file, directory: workspace.directory(1), ...NEW });
+    assert.equal((await workspace.start(1)).state().get('k'), 3);
   });
 
   test('reject any corruption of a backup file, and leave no directory behind', async (t) => {
     const workspace = await Workspace.prepare(t);
-    const running = await workspace.single(20);
-    await compact(running.node);
-    await write(running.node, 20);
-    await workspace.stop(running);
-    const [directory, file, corrupt] = [workspace.directory(1), workspace.at('backup'), workspace.at('corrupt')];
-    await backupStorage({ directory, file });
+    const [file, corrupt] = [workspace.at('backup'), workspace.at('corrupt')];
+    await backUp((await workspace.single(20)).node, workspace.directory(1), file);
     const bytes = await readFile(file);
     const step = Math.ceil(bytes.byteLength / 60);
     for (let at = 0; at < bytes.byteLength; at += step) {
@@ -202,39 +196,20 @@ describe('backupStorage and restoreBackup', () => {
     }
     await writeFile(corrupt, Buffer.concat([bytes, Buffer.from([0])]));
     await assert.rejects(inspectBackup({ file: corrupt }), isRejection);
-    await writeFile(corrupt, bytes.subarray(0, -30));
+    await writeFile(corrupt, bytes.with(-30, (bytes.at(-30) ?? 0) ^ 4));
     await assert.rejects(restoreBackup({ file: corrupt, directory: workspace.at('restored'), ...NEW }), isRejection);
     assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'corrupt', 'node-1']);
   });
 
-  test('return a report and write nothing in a dry run', async (t) => {
-    const workspace = await Workspace.prepare(t);
-    const running = await workspace.single(20);
-    await compact(running.node);
-    await write(running.node, 3);
-    await workspace.stop(running);
-    const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    const before = await contentOf(directory);
-    const planned = await backupStorage({ directory, file, dryRun: true });
-    const made = await backupStorage({ directory, file });
-    assert.deepEqual({ ...planned.header, createdMs: 0 }, { ...made.header, createdMs: 0 });
-    assert.ok(Math.abs(planned.sizeBytes - made.sizeBytes) < 1024, `${planned.sizeBytes}, ${made.sizeBytes}`);
-    assert.deepEqual(await contentOf(directory), before);
-    const restored = workspace.at('restored');
-    const dry = await restoreBackup({ file, directory: restored, ...NEW, dryRun: true });
-    assert.equal(dry.lastLogId.index, made.header.lastLogId.index + 2);
-    assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
-  });
-
   test('never overwrite an existing file or directory', async (t) => {
     const workspace = await Workspace.prepare(t);
-    await workspace.stop(await workspace.single(5));
+    const { node } = await workspace.single(5);
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
-    await backupStorage({ directory, file });
-    await assert.rejects(backupStorage({ directory, file }), (error) => {
+    await backUp(node, directory, file);
+    await assert.rejects(backUp(node, directory, file), (error) => {
       return error instanceof StorageError && /already exists/.test(error.message);
     });
-    await assert.rejects(backupStorage({ directory, file: workspace.at('no/such/place') }), StorageError);
+    await assert.rejects(backUp(node, directory, workspace.at('no/such/place')), StorageError);
     await assert.rejects(restoreBackup({ file, directory, ...NEW }), (error) => {
       return error instanceof StorageError && /not empty/.test(error.message);
     });
@@ -245,28 +220,22 @@ describe('backupStorage and restoreBackup', () => {
 
   test('reject with the abort reason, and leave nothing behind', async (t) => {
     const workspace = await Workspace.prepare(t);
-    const running = await workspace.single(20);
-    await compact(running.node);
-    await workspace.stop(running);
+    const { node } = await workspace.single(20);
     const [directory, file] = [workspace.directory(1), workspace.at('backup')];
     const reason = new Error('enough');
     const signal = AbortSignal.abort(reason);
-    await assert.rejects(backupStorage({ directory, file, signal }), reason);
+    await assert.rejects(backupStorage({ directory, file, signal, ...(await snapshotForBackup(node)) }), reason);
     assert.deepEqual(await readdir(workspace.path), ['node-1']);
-    await backupStorage({ directory, file });
+    await backUp(node, directory, file);
     await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW, signal }), reason);
     assert.deepEqual((await readdir(workspace.path)).sort(), ['backup', 'node-1']);
   });
 
-  test('reject a node without committed entries, and can rename the cluster', async (t) => {
+  test('can rename the cluster', async (t) => {
     const workspace = await Workspace.prepare(t);
-    await workspace.stop(await workspace.start(1));
-    await assert.rejects(
-      backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') }),
-      StorageError,
-    );
-    await workspace.stop(await workspace.single(3, { directory: workspace.at('other') }));
-    await backupStorage({ directory: workspace.at('other'), file: workspace.at('backup') });
+    const running = await workspace.single(3);
+    await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+    await workspace.stop(running);
     const directory = workspace.at('restored');
     await restoreBackup({ file: workspace.at('backup'), directory, ...NEW, clusterName: 'renamed' });
     await assert.rejects(workspace.start(1, { directory }), IdentityError);
@@ -279,11 +248,22 @@ function isRejection(error: unknown): boolean {
   return error instanceof CorruptionError || error instanceof StorageError;
 }
 
-async function flipByteOfNewestSnapshot(directory: string): Promise<void> {
+async function newestSnapshot(directory: string): Promise<string> {
   const names = (await readdir(`${directory}/snapshots`)).filter((name) => name.endsWith('.snapshot')).sort();
-  const path = `${directory}/snapshots/${names.at(-1)}`;
-  const bytes = await readFile(path);
-  const at = bytes.byteLength - 30;
-  bytes[at] = (bytes[at] ?? 0) ^ 4;
-  await writeFile(path, bytes);
+  return `${directory}/snapshots/${names.at(-1)}`;
+}
+
+/** The real file system, except that one kind of call fails with ENOSPC, or that a sync corrupts the last block. */
+function fileSystemWith(fault: 'write' | 'sync' | 'rename' | 'corrupt'): FileSystem {
+  const real = checkedFileSystem(systemFileSystem);
+  const fail = (): Promise<never> => Promise.reject(Object.assign(new Error('no space'), { code: 'ENOSPC' }));
+  return checkedFileSystem({
+    ...real,
+    ...(fault === 'rename' && { rename: fail }),
+    openForWriting: async (path) => {
+      const file = await real.openForWriting(path);
+      const corrupt = async (): Promise<void> => file.write((await file.sizeBytes()) - 30, Buffer.from('corrupt'));
+      return { ...file, ...(fault === 'corrupt' ? { sync: corrupt } : { [fault]: fail }) };
+    },
+  });
 }

@@ -2,16 +2,14 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
+import { encodeBatch, NO_TAG } from '../../src/codec/batch.ts';
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { INITIAL_HARD_STATE } from '../../src/core/hard-state.ts';
 import { type LogIndex, logId, NO_LOG_ID, type Term } from '../../src/core/ids.ts';
 import { findBoundaries } from '../../src/engine/recovery.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
-import { restoreBackup } from '../../src/offline/restore.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { discardLogTo } from '../../src/storage/discard-log.ts';
 import { MemLogStore } from '../../src/storage/memory/mem-storage.ts';
@@ -37,36 +35,21 @@ async function fill(store: LogStore): Promise<LogStore> {
   return store;
 }
 
-async function prepareDirectory(t: TestContext): Promise<{ workspace: Workspace; directory: string }> {
+async function prepareDirectory(t: TestContext): Promise<string> {
   const workspace = await Workspace.prepare(t);
   const directory = workspace.at('source');
   await (await fill(new FileLogStore({ directory: join(directory, 'log') }))).close();
-  return { workspace, directory };
+  return directory;
 }
 
 test('verifyStorage counts the indexes of batches', async (t) => {
-  const { directory } = await prepareDirectory(t);
+  const directory = await prepareDirectory(t);
   const { issues, entryCount, nextStart } = await verifyStorage({ directory });
   assert.deepEqual([issues, entryCount, nextStart?.committed], [[], 13, logId(2, 10)]);
 });
 
-test('a backup of batches can be restored to a request within a batch', async (t) => {
-  const { workspace, directory } = await prepareDirectory(t);
-  const file = workspace.at('backup');
-  assert.deepEqual((await backupStorage({ directory, file })).header.lastLogId, logId(2, 10));
-  await restoreBackup({ file, directory: workspace.at('new'), nodeId: 1, address: 'n1:1', toIndex: 7, bumpIndex: 0 });
-  const store = new FileLogStore({ directory: join(workspace.at('new'), 'log') });
-  await store.open(OWNER);
-  const entries = await store.read(1, 100, 1_000_000);
-  await store.close();
-  const contents = entries.map(({ kind, payload, count }) =>
-    kind === 'normal' ? requestsOf(payload, count).map(([index]) => index) : kind,
-  );
-  assert.deepEqual(contents, [[1, 2, 3, 4], [5, 6, 7], 'membership']);
-});
-
 test('inspectStorage returns single requests from within batches', async (t) => {
-  const { directory } = await prepareDirectory(t);
+  const directory = await prepareDirectory(t);
   const { entries } = await inspectStorage({ directory, fromIndex: 9, toIndex: 13 });
   assert.deepEqual(
     entries.map(({ logId: { term, index }, payload }) => [term, index, ...payload]),

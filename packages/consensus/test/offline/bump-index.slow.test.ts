@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
+import { cp } from 'node:fs/promises';
 import { describe, type TestContext, test } from 'node:test';
+import { openStateReader } from '../../../lmdb/src/index.ts';
 import { ConsensusClient } from '../../src/client/index.ts';
 import { encodeRecovery } from '../../src/codec/session-bytes.ts';
 import { COUNTER_MAX } from '../../src/core/ids.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { type RestoreOptions, restoreBackup } from '../../src/offline/restore.ts';
@@ -11,13 +12,23 @@ import { encodeRequest } from '../../src/rpc/methods.ts';
 import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { systemClock } from '../../src/system/system-ports.ts';
 import { addressOf } from '../support/cluster.ts';
-import { type KvNode, type Put, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import {
+  backUp,
+  compact,
+  type DiskNode,
+  type KvNode,
+  type Put,
+  startOnDisk,
+  Workspace,
+  write,
+} from './durable-cluster.ts';
 
-/** Backs up a stopped node that has ten writes, as the file `backup`. */
+/** Backs up a node that has ten writes as the file `backup`, and stops it. */
 async function prepareBackup(t: TestContext): Promise<Workspace> {
   const workspace = await Workspace.prepare(t);
-  await workspace.stop(await workspace.single(10));
-  await backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') });
+  const running = await workspace.single(10);
+  await backUp(running.node, workspace.directory(1), workspace.at('backup'));
+  await workspace.stop(running);
   return workspace;
 }
 
@@ -32,6 +43,47 @@ async function writeOne(node: KvNode): Promise<{ term: number; index: number }> 
   return node.metrics().lastApplied;
 }
 
+async function startIn(home: string, workspace: Workspace, id: number, directory: string): Promise<DiskNode> {
+  if (home === 'disk') {
+    return await startOnDisk(workspace, id, directory);
+  }
+  const { node, state } = await workspace.start(id, { directory });
+  return { node, valueAt: (key) => state().get(key) };
+}
+
+describe('a copy of a stopped directory', () => {
+  for (const home of ['memory', 'disk']) {
+    for (const peerIds of [[], [2, 3]]) {
+      test(`is recovered with all writes and higher counters: ${peerIds.length} peers, state in ${home}`, async (t) => {
+        const workspace = await Workspace.prepare(t);
+        const start = async (id: number) => (await startIn(home, workspace, id, workspace.directory(id))).node;
+        const [first, peers] = [await start(1), await Promise.all(peerIds.map(start))];
+        await first.bootstrap();
+        for (const id of peerIds) {
+          await first.addVoter(id, addressOf(id));
+        }
+        await write(first, 5, 'in the snapshot');
+        await compact(first);
+        await write(first, 7, 'in the log');
+        await Promise.all([first, ...peers].map(({ raft }) => raft.shutdown()));
+        const directory = workspace.at('copy');
+        await cp(workspace.directory(1), directory, { recursive: true });
+
+        const [original, others] = await Promise.all([start(1), Promise.all(peerIds.map(start))]);
+        await write(original, 20, 'lost');
+        const lost = await writeOne(original);
+        await Promise.all([original, ...others].map(({ raft }) => raft.shutdown()));
+
+        await recoverQuorum({ directory, nodeId: 1, openStateReader });
+        const { node, valueAt } = await startIn(home, workspace, 1, directory);
+        const next = await writeOne(node);
+        assert.deepEqual(['in the snapshot', 'in the log', 'lost'].map(valueAt), [5, 7, undefined]);
+        assert.ok(next.index > lost.index && next.term > lost.term);
+      });
+    }
+  }
+});
+
 describe('after a recovery', () => {
   test('indexes and terms increase, even if a backup is restored twice or a restored cluster is restored again', async (t) => {
     const workspace = await prepareBackup(t);
@@ -43,7 +95,7 @@ describe('after a recovery', () => {
       assert.equal(running.state().get('k'), 10);
       assert.ok(running.node.metrics().lastApplied.index > last.index, `the index of round ${round}`);
       assert.ok(running.node.metrics().lastApplied.term > last.term, `the term of round ${round}`);
-      await backupStorage({ directory, file: workspace.at(`backup-${round}`) });
+      await backUp(running.node, directory, workspace.at(`backup-${round}`));
       await write(running.node, 20, 'lost');
       last = await writeOne(running.node);
       await workspace.stop(running);
@@ -51,7 +103,7 @@ describe('after a recovery', () => {
     }
   });
 
-  test('a feed position of the old cluster is rejected with COMPACTED, and atLeast does not wait for it', async (t) => {
+  test('a position of the old cluster is purged, and atLeast does not wait for it', async (t) => {
     const workspace = await prepareBackup(t);
     const old = await workspace.start(1);
     await write(old.node, 20, 'lost');
@@ -60,11 +112,7 @@ describe('after a recovery', () => {
     const { node } = await workspace.start(1, { directory: await restore(workspace, 'restored') });
     assert.equal(await node.read(() => 'read', { consistency: { atLeast: position }, timeoutMs: 1000 }), 'read');
     await write(node, 40, 'new');
-    for (const from of [1, position.index + 1]) {
-      await assert.rejects(node.changes({ from }).next(), { code: 'COMPACTED' });
-    }
-    const { index } = await writeOne(node);
-    assert.equal((await node.changes({ from: index }).next()).value.request.key, 'probe');
+    assert.ok(node.metrics().purged.index > position.index);
   });
 
   test('a session that the backup lacks is not mistaken for a new one', async (t) => {
@@ -99,7 +147,7 @@ describe('after a recovery', () => {
     assert.ok(plan.bumpIndex > position.index);
     const { node } = await workspace.start(3);
     assert.ok((await writeOne(node)).index > plan.bumpIndex);
-    await assert.rejects(node.changes({ from: position.index + 1 }).next(), { code: 'COMPACTED' });
+    assert.ok(node.metrics().purged.index > position.index);
   });
 
   const interrupt = (): Promise<never> => Promise.reject(new Error('interrupted'));
@@ -110,18 +158,12 @@ describe('after a recovery', () => {
     for (const home of ['memory', 'disk']) {
       test(`a first start that fails at ${step} is completed by the next one, with the state in ${home}`, async (t) => {
         const workspace = await Workspace.prepare(t);
-        const start = async (directory: string) => {
-          if (home === 'disk') {
-            return await startOnDisk(workspace, 1, directory);
-          }
-          const { node, state } = await workspace.start(1, { directory });
-          return { node, valueAt: (key: string) => state().get(key) };
-        };
+        const start = (directory: string) => startIn(home, workspace, 1, directory);
         const old = await start(workspace.directory(1));
         await old.node.bootstrap();
         await write(old.node, 10);
+        await backUp(old.node, workspace.directory(1), workspace.at('backup'));
         await old.node.raft.shutdown();
-        await backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') });
         const directory = await restore(workspace, 'restored', { bumpIndex: 5000 });
         const failing = inject(t);
         await assert.rejects(start(directory), /interrupted/);
@@ -140,7 +182,7 @@ describe('bumpIndex', () => {
   test('0 continues the log where it ends', async (t) => {
     const workspace = await prepareBackup(t);
     const { node } = await workspace.start(1, { directory: await restore(workspace, 'restored', { bumpIndex: 0 }) });
-    assert.deepEqual((await node.changes({ from: 1 }).next()).value.request, { key: 'k', value: 1 });
+    assert.equal((await writeOne(node)).index, 15);
   });
 
   test('is rejected if it, or the clock, is not above the last index or is too large', async (t) => {
@@ -149,8 +191,7 @@ describe('bumpIndex', () => {
       await assert.rejects(restore(workspace, 'restored', { bumpIndex }), /^RangeError: bumpIndex \d+ must be above/);
     }
     const directory = await restore(workspace, 'restored', { bumpIndex: (systemClock.wallMs() + 60_000) * 1000 });
-    await workspace.stop(await workspace.start(1, { directory }));
-    await backupStorage({ directory, file: workspace.at('future') });
+    await backUp((await workspace.start(1, { directory })).node, directory, workspace.at('future'));
     await assert.rejects(restore(workspace, 'again', { file: workspace.at('future') }), /correct the clock/);
   });
 

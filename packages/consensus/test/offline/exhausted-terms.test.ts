@@ -3,12 +3,11 @@ import { test } from 'node:test';
 import { CorruptionError } from '../../src/base/errors.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { addressOf } from '../support/cluster.ts';
-import { type Running, Workspace } from './durable-cluster.ts';
+import { backUp, type Running, Workspace } from './durable-cluster.ts';
 
 const LAST_TERM = Number.MAX_SAFE_INTEGER;
 
@@ -16,6 +15,7 @@ const LAST_TERM = Number.MAX_SAFE_INTEGER;
 async function exhaustTerms(workspace: Workspace, isLogToo: boolean): Promise<void> {
   const running = await workspace.single(5);
   const { lastLogIndex } = running.node.metrics();
+  await backUp(running.node, workspace.directory(1), workspace.at('backup'));
   await workspace.stop(running);
   const { logStore, close } = await openDurableStorage({ directory: workspace.directory(1) });
   await logStore.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'unused' });
@@ -47,14 +47,10 @@ test('a node with an exhausted term fails to start, and recoverQuorum repairs it
   await assertServes(await workspace.start(1));
 });
 
-test('a log with entries of the last possible term is repaired by a backup and a restore', async (t) => {
+test('a log with entries of the last possible term is repaired by restoring a backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   await exhaustTerms(workspace, true);
-  await assert.rejects(
-    recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }),
-    /back it up and restore the backup/,
-  );
-  await backupStorage({ directory: workspace.directory(1), file: workspace.at('backup') });
+  await assert.rejects(recoverQuorum({ directory: workspace.directory(1), nodeId: 1 }), /restore a backup/);
   const directory = workspace.at('restored');
   await restoreBackup({ file: workspace.at('backup'), directory, nodeId: 1, address: addressOf(1) });
   await assertServes(await workspace.start(1, { directory }));

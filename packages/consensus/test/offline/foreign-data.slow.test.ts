@@ -9,7 +9,7 @@ import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { backUp, compact, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('a node whose log has lost all its files', () => {
   test('fails to start, changes nothing, and has all its writes once the files are put back', async (t) => {
@@ -37,7 +37,10 @@ describe('a node whose log has lost all its files', () => {
     await assert.rejects(verifyStorage({ directory }), rejection);
     await rm(join(directory, 'log'), { recursive: true });
     await assert.rejects(verifyStorage({ directory }), rejection);
-    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), rejection);
+    await assert.rejects(
+      backupStorage({ directory, file: workspace.at('backup'), minIndex: 1, clusterId: 'any' }),
+      rejection,
+    );
   });
 });
 
@@ -66,7 +69,7 @@ describe('a node with data that belongs to another log', () => {
     const old = await startOnDisk(workspace, 1, workspace.directory(1), oldState);
     await old.node.bootstrap();
     await write(old.node, 5);
-    await backupStorage({ directory: workspace.directory(1), file });
+    await backUp(old.node, workspace.directory(1), file);
     await write(old.node, 9);
     await old.node.shutdown();
     await restoreBackup({ file, directory: restored, nodeId: 1, address: addressOf(1) });

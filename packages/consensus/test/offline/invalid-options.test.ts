@@ -34,8 +34,8 @@ const CASES: readonly (readonly [
   [verifyStorage, { directory: '/nowhere' }, { directory: NO_TEXTS }],
   [
     backupStorage,
-    { directory: '/nowhere', file: '/nowhere' },
-    { directory: NO_TEXTS, file: NO_TEXTS, dryRun: NO_FLAGS },
+    { directory: '/nowhere', file: '/nowhere', minIndex: 1, clusterId: 'a' },
+    { directory: NO_TEXTS, file: NO_TEXTS, minIndex: [undefined, ...NO_COUNTS], clusterId: NO_TEXTS },
   ],
   [inspectBackup, { file: '/nowhere' }, { file: NO_TEXTS }],
   [
@@ -47,7 +47,8 @@ const CASES: readonly (readonly [
       nodeId: NO_IDS,
       address: [...NO_TEXTS, 'a b'],
       clusterName: [null, '', 5],
-      dryRun: NO_FLAGS,
+      dryRun: [true],
+      toIndex: [5],
     },
   ],
   [compareStorages, { directories: ['/nowhere'] }, { directories: [undefined, '/nowhere', [5], null] }],

@@ -231,7 +231,7 @@ describe('recoverQuorum', () => {
     const { index } = node.metrics().lastApplied;
     await workspace.stop({ node, state: () => new Map() });
     const directory = workspace.directory(1);
-    await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), MembershipError);
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1, bumpIndex: 0 }), MembershipError);
     const { plan } = await recoverQuorum({ directory, nodeId: 1, skipEntry: index });
     assert.deepEqual(plan.lostMembers, []);
     const { state } = await workspace.start(1);

@@ -7,12 +7,12 @@ import { describe, type TestContext, test } from 'node:test';
 import { openStateReader } from '../../../lmdb/src/index.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { COUNTER_MAX, logId } from '../../src/core/ids.ts';
-import { backupStorage, type RecoveryProblem, restoreBackup, verifyStorage } from '../../src/offline/index.ts';
+import { type RecoveryProblem, restoreBackup, verifyStorage } from '../../src/offline/index.ts';
 import type { LogStore } from '../../src/ports/log-store.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
 import { addressOf } from '../support/cluster.ts';
-import { compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { backUp, compact, type KvNode, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };
 
@@ -88,7 +88,9 @@ class Fixture {
   async restore(): Promise<void> {
     const { directory } = this;
     const file = this.#workspace.at('backup');
-    await backupStorage({ directory, file });
+    const node = await this.start();
+    await backUp(node, directory, file);
+    await node.raft.shutdown();
     await this.remove('.');
     await restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), bumpIndex: 5000 });
   }

@@ -5,21 +5,19 @@ import { cpSync } from 'node:fs';
 import { lstat, mkdir, readdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { backupStorage } from '../../src/offline/backup.ts';
 import { verifyStorage } from '../../src/offline/inspect.ts';
 import { fillDirectory, restoreBackup } from '../../src/offline/restore.ts';
 import { openDurableStorage } from '../../src/storage/data-directory.ts';
 import { systemFileSystem } from '../../src/system/system-file-system.ts';
 import { addressOf } from '../support/cluster.ts';
-import { compact, Workspace } from './durable-cluster.ts';
+import { backUp, Workspace } from './durable-cluster.ts';
 
 async function prepare(t: TestContext) {
   const workspace = await Workspace.prepare(t);
   const running = await workspace.single(5);
-  await compact(running.node);
-  await workspace.stop(running);
   const file = workspace.at('backup');
-  await backupStorage({ directory: workspace.directory(1), file });
+  await backUp(running.node, workspace.directory(1), file);
+  await workspace.stop(running);
   const restore = (directory: string, signal?: AbortSignal) =>
     restoreBackup({ file, directory, nodeId: 1, address: addressOf(1), signal });
   return { workspace, restore };

@@ -1,15 +1,13 @@
 /** Scheduled backups and their retention. */
 
 import assert from 'node:assert/strict';
-import { cp, mkdir, readdir, rename, unlink, utimes, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import timers from 'node:timers';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { runCommand } from '../../../cli/test/fake-terminal.ts';
-import { startNode } from '../../src/index.ts';
-import { inspectBackup } from '../../src/offline/backup-reader.ts';
+import { inspectBackup } from '../../src/offline/backup.ts';
+import { inspectStorage } from '../../src/offline/inspect.ts';
 import {
   type BackedUpNode,
   type BackupIntoReport,
@@ -21,7 +19,7 @@ import {
   startBackups,
 } from '../../src/offline/scheduled-backups.ts';
 import { addressOf, SILENT } from '../support/cluster.ts';
-import { type KvNode, Workspace, write } from './durable-cluster.ts';
+import { compact, type KvNode, snapshotForBackup, Workspace, write } from './durable-cluster.ts';
 
 const DAY_MS = 86_400_000;
 const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
@@ -59,7 +57,6 @@ test('backs up a running node with its newest writes, and deletes the oldest bac
     directory,
     folder,
     keepCount: 2,
-    restoreIn: workspace.path,
     send: async (report) => sent.resolve(report),
   });
   const report = await sent.promise;
@@ -67,7 +64,6 @@ test('backs up a running node with its newest writes, and deletes the oldest bac
   assert.equal(report.header.lastLogId.index, node.metrics().lastLogIndex);
   assert.deepEqual([report.removed, (await readdir(folder)).length], [[old[0]], 2]);
   assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
-  assert.deepEqual((await readdir(workspace.path)).sort(), ['backups', 'node-1'], 'the test restore is removed');
 });
 
 /**
@@ -77,6 +73,7 @@ async function schedulerDelays(
   t: TestContext,
   { count, snapshot, ...options }: StartBackupsOptions & { readonly count: number; snapshot(): Promise<null> },
 ): Promise<readonly number[]> {
+  const identity = { local: (await inspectStorage({ directory: options.directory })).identity };
   const pauses: number[] = [];
   const done = Promise.withResolvers<void>();
   const { mock } = t.mock.method(timers, 'setTimeout', (end: () => void, ms: number) => {
@@ -84,8 +81,6 @@ async function schedulerDelays(
   });
   syncBuiltinESMExports();
   const ignore = (): void => undefined;
-  // The cast leaves the cluster ID undefined, so that the directory may belong to any cluster.
-  const identity = { local: {} as { clusterId: null } };
   const host = { nodeId: 1, identity, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
   const node: BackedUpNode = {
     read: async () => null,
@@ -103,7 +98,9 @@ async function schedulerDelays(
 
 test('retries a failed backup with exponential backoff, from one second up to an hour', async (t) => {
   const workspace = await Workspace.prepare(t);
-  await workspace.stop(await workspace.single(1));
+  const running = await workspace.single(1);
+  await compact(running.node);
+  await workspace.stop(running);
   const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   let attempts = 0;
   const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
@@ -114,7 +111,9 @@ test('retries a failed backup with exponential backoff, from one second up to an
 
 test('retries a failed send with the same backup, so that new ones do not displace old ones', async (t) => {
   const workspace = await Workspace.prepare(t);
-  await workspace.stop(await workspace.single(1));
+  const running = await workspace.single(1);
+  await compact(running.node);
+  await workspace.stop(running);
   const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
   const snapshot = t.mock.fn(async () => null);
   let attempts = 0;
@@ -134,7 +133,10 @@ test('removes abandoned partial files even if the backup fails, but keeps recent
       await utimes(join(folder, `${name}`), 0, 0);
     }
   }
-  await assert.rejects(backupInto({ directory: workspace.at('nothing'), folder }));
+  await assert.rejects(
+    backupInto({ directory: workspace.at('nothing'), folder, minIndex: 1, clusterId: 'a' }),
+    /does not exist/,
+  );
   assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
 });
 
@@ -150,26 +152,19 @@ test('deletes no backup if the new one fails', async (t) => {
   await mkdir(folder);
   const old = backupName(0);
   await writeFile(join(folder, old), 'old');
-  await assert.rejects(backupInto({ directory: workspace.at('nothing'), folder, keepCount: 1 }));
+  await assert.rejects(
+    backupInto({ directory: workspace.at('nothing'), folder, keepCount: 1, minIndex: 1, clusterId: 'a' }),
+    /does not exist/,
+  );
   assert.deepEqual(await readdir(folder), [old]);
 });
 
 test('creates the backup folder', async (t) => {
   const workspace = await Workspace.prepare(t);
-  await workspace.stop(await workspace.single(1));
+  const current = await snapshotForBackup((await workspace.single(1)).node);
   const folder = workspace.at('not/there/yet');
-  await backupInto({ directory: workspace.directory(1), folder });
+  await backupInto({ directory: workspace.directory(1), folder, ...current });
   assert.equal((await readdir(folder)).length, 1);
-  // The directory for test restores is created too.
-  const options = { directory: workspace.directory(1), folder: workspace.at('others') };
-  const { file } = await backupInto({ ...options, restoreIn: workspace.at('nor/this') });
-  await unlink(file);
-  // If that fails, the backup is kept and the report names the directory.
-  const restoreIn = join(workspace.at('file'), 'below');
-  await writeFile(workspace.at('file'), '');
-  const { restoreError, file: read } = await backupInto({ ...options, restoreIn });
-  assert.match(String(restoreError), /file/);
-  assert.deepEqual(await readdir(options.folder), [basename(read)]);
 });
 
 /** Runs `startBackups` until it logs its first error, and checks that the folder is unchanged. Returns the message. */
@@ -218,7 +213,7 @@ test('a node that is current but not ready reports an error and deletes no backu
   assert.match(await failedBackup(workspace, node, workspace.directory(1)), /not ready: its state differs/);
 });
 
-test('a backup of an outdated copy of the directory is discarded', async (t) => {
+test('a backup of an outdated copy of the directory is rejected', async (t) => {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
   await node.raft.trigger().snapshot();
@@ -228,43 +223,9 @@ test('a backup of an outdated copy of the directory is discarded', async (t) => 
   assert.match(await failedBackup(workspace, node, workspace.at('copy')), /but the cluster has committed index \d+/);
 });
 
-test('a backup of a directory of another cluster is discarded', async (t) => {
+test('a backup of a directory of another cluster is rejected', async (t) => {
   const workspace = await Workspace.prepare(t);
   await workspace.stop(await workspace.single(9, { directory: workspace.at('other') }));
   const { node } = await workspace.single(1);
   assert.match(await failedBackup(workspace, node, workspace.at('other')), /belongs to cluster/);
-});
-
-test('backup --into deletes nothing unless a ready node of the same cluster confirms the backup', async (t) => {
-  const workspace = await Workspace.prepare(t);
-  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
-  const [address = '', otherAddress = ''] = await freeAddresses(2);
-  const common = { id: 1, logger: SILENT, initialState: () => null, apply: () => 0 };
-  const node = await startNode({ ...common, address, peers: [address], directory });
-  const other = await startNode({ ...common, address: otherAddress, peers: [otherAddress] });
-  t.after(() => Promise.all([node.shutdown(), other.shutdown()]));
-  const old = backupName(0);
-  await mkdir(folder);
-  await writeFile(join(folder, old), 'old');
-  await node.propose(null);
-  await node.raft.trigger().snapshot();
-  const backUp = async (...more: string[]): Promise<number> =>
-    (await runCommand(['backup', directory, '--into', folder, '--keep', '1', ...more])).code;
-
-  assert.equal(await backUp('--url', otherAddress), 1);
-  assert.deepEqual(await readdir(folder), [old]);
-
-  assert.equal(await backUp(), 0);
-  const [kept, unconfirmed = ''] = await readdir(folder);
-  assert.equal(kept, old);
-  await rename(join(folder, unconfirmed), join(folder, backupName(1000)));
-
-  assert.equal(await backUp('--url', address), 0);
-  const [confirmed = '', ...others] = await readdir(folder);
-  assert.deepEqual([confirmed > backupName(1000), others], [true, []]);
-
-  await rename(join(folder, confirmed), join(folder, old));
-  node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
-  assert.equal(await backUp('--url', address), 1);
-  assert.deepEqual(await readdir(folder), [old]);
 });

@@ -6,7 +6,7 @@ import { inspectStorage, verifyStorage } from '../../src/offline/inspect.ts';
 import { recoverQuorum } from '../../src/offline/recover-quorum.ts';
 import { restoreBackup } from '../../src/offline/restore.ts';
 import { addressOf } from '../support/cluster.ts';
-import { compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
+import { backUp, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
 
 describe('an on-disk state', () => {
   test('is inspected and verified, and is rebuilt from a backup', async (t) => {
@@ -17,6 +17,7 @@ describe('an on-disk state', () => {
     await write(first.node, 10);
     await compact(first.node);
     await write(first.node, 12);
+    await backUp(first.node, directory, file);
     await first.node.shutdown();
     const content = await contentOf(directory);
     const { stateApplied, log } = await inspectStorage({ directory, openStateReader });
@@ -25,7 +26,6 @@ describe('an on-disk state', () => {
     assert.deepEqual([report.issues, report.stateRowCount], [[], 1]);
     assert.deepEqual(await contentOf(directory), content);
 
-    await backupStorage({ directory, file });
     await restoreBackup({ file, directory: restored, nodeId: 7, address: addressOf(7) });
     const { node, valueAt } = await startOnDisk(workspace, 7, restored);
     await node.wait().state('leader');
@@ -58,6 +58,7 @@ describe('an on-disk state', () => {
     await node.shutdown();
     await workspace.removeSnapshots(directory);
     assert.deepEqual((await verifyStorage({ directory, openStateReader })).issues, []);
-    await assert.rejects(backupStorage({ directory, file: workspace.at('backup') }), /no intact snapshot .*trigger/);
+    const options = { directory, file: workspace.at('backup'), minIndex: 1, clusterId: node.metrics().clusterId };
+    await assert.rejects(backupStorage(options), /has no snapshot.*build a snapshot/);
   });
 });

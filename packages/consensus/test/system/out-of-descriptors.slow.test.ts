@@ -81,7 +81,8 @@ describe('while the process is out of file descriptors', { skip: !hasLimit }, ()
     const node = await start(t, directory);
     assert.equal(await duringShortage(() => node.propose(LARGE)), 1);
     const snapshot = await duringShortage(() => node.raft.trigger().snapshot());
-    const backup = await duringShortage(() => backupStorage({ directory, file: join(root, 'backup') }));
+    const current = { minIndex: node.metrics().lastApplied.index, clusterId: node.metrics().clusterId };
+    const backup = await duringShortage(() => backupStorage({ directory, file: join(root, 'backup'), ...current }));
     assert.deepEqual(backup.header.lastLogId, snapshot?.meta.lastLogId);
     assert.equal(await node.propose(''), 2);
     await node.shutdown();

@@ -3,7 +3,7 @@ import { EventEmitter, once } from 'node:events';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { backupStorage } from 'zlayer-consensus/offline';
+import { backupStorage, inspectStorage } from 'zlayer-consensus/offline';
 import { FileMarkers } from '../../src/copy/file-markers.ts';
 import type { Database } from '../../src/database/database.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
@@ -69,7 +69,9 @@ describe('the database file', () => {
     assert.ok(readFileSync(path).equals(readFileSync(join(directory, 'db'))));
     const snapshots = join(directory, 'snapshots');
     assert.ok(readdirSync(snapshots).every((name) => statSync(join(snapshots, name)).size < 10_000));
-    await assert.rejects(backupStorage({ directory, file: join(directory, 'backup') }), /zlayer-sqlite backup/);
+    const { clusterId } = (await inspectStorage({ directory })).identity;
+    const backup = backupStorage({ directory, file: join(directory, 'backup'), minIndex: 1, clusterId });
+    await assert.rejects(backup, /zlayer-sqlite backup/);
   });
 
   test('is fetched again if it was removed or modified while the node was down', async (t) => {

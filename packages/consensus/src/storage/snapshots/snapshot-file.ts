@@ -4,10 +4,11 @@
  * ```text
  *   header     0  magic: 89 5A 4C 53 4E 41 50 0A ("ZLSNAP" between a non-ASCII byte and a line feed)
  *              8  CRC-32 of the rest of the header : u32
- *             12  format version : u8 | 0 : u24
+ *             12  format version : u8 | 1 in a backup, otherwise 0 : u8 | 0 : u16
  *             16  header length, H : u32
  *             20  payload length of a full block, B : u32
  *             24  owner (the name of the log store) : u32 + string
+ *                 in a backup: the StoreIdentity of its source, which has the cluster's ID and name
  *                 the encoded StoredSnapshot; its size and checksum are 0, because they are not known yet
  *   block      0  CRC-32 of the rest of the block : u32
  *              4  payload length : u32        B, or less in the last block
@@ -31,9 +32,15 @@ import type { MakeError } from '../../codec/bytes.ts';
 import { ByteReader, ByteWriter, putCounter, putU32 } from '../../codec/bytes.ts';
 import { hex } from '../../codec/checksummed-bytes.ts';
 import { crcOf } from '../../codec/crc.ts';
-import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../codec/store-bytes.ts';
+import {
+  decodeStoredSnapshot,
+  encodeStoredSnapshot,
+  readStoreIdentity,
+  writeStoreIdentity,
+} from '../../codec/store-bytes.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { FileSystem, OpenFile } from '../../ports/file-system.ts';
+import type { StoreIdentity } from '../../ports/log-store.ts';
 import type { StoredSnapshot } from '../../ports/snapshot-store.ts';
 
 const FILE_FORMAT_VERSION = 1;
@@ -55,6 +62,8 @@ export interface FileHeader {
   readonly codecId: string;
   /** The name of the log store that the snapshot belongs to, or an empty string if unknown. */
   readonly owner: string;
+  /** The node and the cluster that a backup was taken from. Absent in a node's own snapshots, whose log has both. */
+  readonly source?: StoreIdentity | undefined;
   /** Payload bytes of a full block. */
   readonly blockBytes: number;
   /** The encoded header. */
@@ -62,22 +71,26 @@ export interface FileHeader {
   readonly crc: number;
 }
 
-type HeaderContent = Pick<FileHeader, 'meta' | 'codecId' | 'owner' | 'blockBytes'>;
+type HeaderContent = Pick<FileHeader, 'meta' | 'codecId' | 'owner' | 'source' | 'blockBytes'>;
 
-export function encodeHeader({ meta, codecId, owner, blockBytes }: HeaderContent): FileHeader {
-  const name = new ByteWriter();
-  name.string(owner);
+export function encodeHeader({ meta, codecId, owner, source, blockBytes }: HeaderContent): FileHeader {
+  const origin = new ByteWriter();
+  origin.string(owner);
+  if (source !== undefined) {
+    writeStoreIdentity(origin, source);
+  }
   const description = encodeStoredSnapshot({ meta, codecId, sizeBytes: 0, checksum: 0 });
-  const bytes = new Uint8Array(HEADER_FIXED_BYTES + name.length + description.byteLength);
+  const bytes = new Uint8Array(HEADER_FIXED_BYTES + origin.length + description.byteLength);
   bytes.set(MAGIC);
   bytes[CHECKED_FROM] = FILE_FORMAT_VERSION;
+  bytes[CHECKED_FROM + 1] = source === undefined ? 0 : 1;
   putU32(bytes, 16, bytes.byteLength);
   putU32(bytes, 20, blockBytes);
-  bytes.set(name.finish(), HEADER_FIXED_BYTES);
+  bytes.set(origin.finish(), HEADER_FIXED_BYTES);
   bytes.set(description, bytes.byteLength - description.byteLength);
   const crc = crcOf([bytes.subarray(CHECKED_FROM)]);
   putU32(bytes, CRC_AT, crc);
-  return { meta, codecId, owner, blockBytes, bytes, crc };
+  return { meta, codecId, owner, source, blockBytes, bytes, crc };
 }
 
 /** Reads the header length from the start of a file. The checksum is verified later, by `decodeHeader`. */
@@ -115,15 +128,17 @@ function decodeHeader(bytes: Uint8Array, path: string): FileHeader {
   if (version !== FILE_FORMAT_VERSION) {
     throw unreadable(path, `it has format version ${version}, this release reads version ${FILE_FORMAT_VERSION}`);
   }
-  reader.raw(7);
+  const isBackup = reader.u8() === 1;
+  reader.raw(6);
   const blockBytes = reader.u32();
   if (blockBytes < 1 || blockBytes > BLOCK_BYTES_MAX) {
     throw unreadable(path, `it has blocks of ${blockBytes} bytes`);
   }
   try {
     const owner = reader.string();
+    const source = isBackup ? readStoreIdentity(reader) : undefined;
     const { meta, codecId } = decodeStoredSnapshot(reader.raw(reader.remaining));
-    return { meta, codecId, owner, blockBytes, bytes, crc };
+    return { meta, codecId, owner, source, blockBytes, bytes, crc };
   } catch (error) {
     // The checksum matched, so this is an unsupported format and not corruption.
     throw unreadable(path, ConsensusError.is(error) ? error.message : String(error), error);
