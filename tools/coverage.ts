@@ -1,0 +1,49 @@
+/**
+ * `npm run coverage [-- PACKAGE...]` measures how much of each package's `src` its own tests run, including the slow
+ * ones. A package is named by its folder. Exits with 1 if a test fails or Node.js reports no coverage.
+ */
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+
+const REPORTS = 'node_modules/.cache/coverage';
+
+/** Runs the tests of a package, and returns its row of the table. */
+function measure(name: string): string {
+  const reportFile = `${REPORTS}/${name}.txt`;
+  writeFileSync(reportFile, '');
+  const { status } = spawnSync(
+    process.execPath,
+    [
+      'tools/test.ts',
+      '--experimental-test-coverage',
+      `--test-coverage-include=packages/${name}/src/**`,
+      '--test-reporter=spec',
+      `--test-reporter-destination=${reportFile}`,
+      `packages/${name}/test/**/*.test.ts`,
+    ],
+    // V8 reports less precise coverage for functions from the compile cache.
+    { stdio: 'inherit', env: { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' } },
+  );
+  const report = readFileSync(reportFile, 'utf8');
+  const percentages = /all files +\| +([\d.]+) \| +([\d.]+) \| +([\d.]+)/.exec(report)?.slice(1);
+  if (status !== 0 || percentages === undefined) {
+    console.error(`the run of ${name} failed; see ${reportFile}`);
+    process.exitCode = 1;
+  }
+  return `| ${name} | ${(percentages ?? ['-', '-', '-']).join(' | ')} |`;
+}
+
+const packages = readdirSync('packages');
+const names = process.argv.length > 2 ? process.argv.slice(2) : packages;
+const unknown = names.find((name) => !packages.includes(name));
+if (unknown !== undefined) {
+  console.error(`unknown package '${unknown}'; choose from ${packages.join(', ')}`);
+  process.exit(1);
+}
+
+mkdirSync(REPORTS, { recursive: true });
+console.log('| package | lines % | branches % | functions % |\n|---|---|---|---|');
+for (const name of names) {
+  console.log(measure(name));
+}
+console.log(`\nThe test results and the uncovered lines of each file are in ${REPORTS}.`);
