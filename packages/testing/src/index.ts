@@ -46,8 +46,6 @@ export { counterModel } from './linearizability/models/counter.ts';
 export type { KeyValueState } from './linearizability/models/key-value.ts';
 export { keyValueModel } from './linearizability/models/key-value.ts';
 export type { KeyValueInput, KeyValueOutput, ListedEntries } from './linearizability/models/key-value-operations.ts';
-export type { Holder, LockInput, LockOutput, LockState } from './linearizability/models/lock.ts';
-export { lockModel } from './linearizability/models/lock.ts';
 export type {
   CasRegisterInput,
   CasRegisterOutput,
@@ -69,5 +67,3 @@ export { formatViolation, renderTimeline } from './linearizability/render/timeli
 export type { TimelineSvgOptions } from './linearizability/render/timeline-svg.ts';
 export { renderTimelineSvg } from './linearizability/render/timeline-svg.ts';
 export type { LimitReached } from './linearizability/search/limits.ts';
-export type { CompareNodeVersionsOptions } from './node-versions/compare-node-versions.ts';
-export { compareNodeVersions } from './node-versions/compare-node-versions.ts';

@@ -6,25 +6,6 @@ export function isLinearizable<Input, Output, State>(
   operations: readonly Operation<Input, Output>[],
   model: Model<Input, Output, State>,
 ): boolean {
-  return hasOrder(operations, model.initial(), (state, { input }, output) => {
-    const step = model.step(state, input, output);
-    return step.ok ? [step.state] : [];
-  });
-}
-
-/** Returns all possible next states. `output` is `undefined` if the outcome is unknown. */
-export type Follow<Input, Output, State> = (
-  state: State,
-  operation: Operation<Input, Output>,
-  output: Output | undefined,
-) => readonly State[];
-
-/** The same check for nondeterministic models. */
-export function hasOrder<Input, Output, State>(
-  operations: readonly Operation<Input, Output>[],
-  initial: State,
-  follow: Follow<Input, Output, State>,
-): boolean {
   const canFinish = (left: readonly Operation<Input, Output>[], state: State): boolean => {
     if (left.every(({ type }) => type === 'unknown')) {
       return true;
@@ -35,12 +16,13 @@ export function hasOrder<Input, Output, State>(
         return false;
       }
       const output = operation.type === 'ok' ? operation.output : undefined;
-      return follow(state, operation, output).some((next) => canFinish(others, next));
+      const step = model.step(state, operation.input, output);
+      return step.ok && canFinish(others, step.state);
     });
   };
   return canFinish(
     operations.filter(({ type }) => type !== 'failed'),
-    initial,
+    model.initial(),
   );
 }
 

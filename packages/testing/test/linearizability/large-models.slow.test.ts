@@ -1,10 +1,9 @@
 /** Checks every model on a history of realistic size: 10,000 operations on 5 keys. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { type CheckLimits, checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
+import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import { type Model, perKey } from '../../src/linearizability/model.ts';
 import { type CounterInput, type CounterOutput, counterModel } from '../../src/linearizability/models/counter.ts';
-import { type LockInput, type LockOutput, lockModel } from '../../src/linearizability/models/lock.ts';
 import {
   type CasRegisterInput,
   casRegisterModel,
@@ -15,7 +14,7 @@ import type { Scalar } from '../../src/linearizability/models/scalar.ts';
 import type { OkOperation, Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy } from './brute-force.ts';
 import { largeHistoryOf, type Workload } from './large-histories.ts';
-import { casRegisters, counters, locks, registers } from './objects.ts';
+import { casRegisters, counters, registers } from './objects.ts';
 import type { Respond } from './random-histories.ts';
 
 const SIZE = { seed: 1, operations: 10_000, keys: 5, clients: 15 };
@@ -24,10 +23,9 @@ const KEYS = ['a', 'b', 'c', 'd', 'e'] as const;
 type Keyed<Input> = Input & { readonly key: string };
 
 interface Case<Input, Output, State> {
-  /** Fraction of operations with an unknown outcome. High values are expensive for counters and locks. */
+  /** Fraction of operations with an unknown outcome. High values are expensive for counters. */
   readonly unknown: number;
   readonly model: Model<Input, Output, State>;
-  readonly limits?: Partial<CheckLimits>;
   readonly workload: () => Workload<Input, Output>;
   /** Returns a wrong output for the operation, or `null` if it does not apply to this kind of operation. */
   readonly spoil: (operation: OkOperation<Input, Output>) => Output | null;
@@ -108,39 +106,9 @@ const counter: Case<Keyed<CounterInput>, number | null, number> = {
   spoil: ({ input, output }) => (input.type === 'get' && output !== null ? output + 10_000 : null),
 };
 
-const lock: Case<LockInput, LockOutput, unknown> = {
-  unknown: 0.002,
-  // Minimizing a conflict is expensive here, because each of the many open operations may change the state.
-  limits: { maxExplanationSteps: 200_000 },
-  model: lockModel() as Model<LockInput, LockOutput, unknown>,
-  workload: () => ({ call: lockRequest, respond: respondPerKey(locks.createObject, (input) => input.lock) }),
-  spoil: ({ input, output }) =>
-    input.type === 'acquire' && !output.isDone ? { ...output, isDone: true, token: 1 } : null,
-};
-
-const OWNERS = ['A', 'B', 'C', 'D'] as const;
-
-function lockRequest(random: () => number, n: number): LockInput {
-  const lockName = pick(random, KEYS);
-  const owner = pick(random, OWNERS);
-  const kind = random();
-  if (kind < 0.4) {
-    return { type: 'acquire', lock: lockName, owner, ttlMs: Math.ceil(random() * 40) };
-  }
-  if (kind < 0.6) {
-    return { type: 'holder', lock: lockName };
-  }
-  // Tokens are issued sequentially at about this rate.
-  const token = Math.max(1, Math.round(n * 0.04 + random() * 8 - 4));
-  if (kind < 0.8) {
-    return { type: 'renew', lock: lockName, owner, token, ttlMs: Math.ceil(random() * 40) };
-  }
-  return { type: 'release', lock: lockName, owner, token };
-}
-
 function holds<Input, Output, State>(
   name: string,
-  { unknown, model, limits, workload, spoil }: Case<Input, Output, State>,
+  { unknown, model, workload, spoil }: Case<Input, Output, State>,
 ): void {
   describe(`10,000 operations of 15 clients on 5 keys, ${unknown * 100} % of unknown outcome: ${name}`, () => {
     const operations = largeHistoryOf({ ...SIZE, unknown }, workload());
@@ -157,7 +125,7 @@ function holds<Input, Output, State>(
     });
 
     test('reports a violation when one late output is wrong', () => {
-      const result = checkLinearizability(withWrongAnswer(operations, spoil), model, limits);
+      const result = checkLinearizability(withWrongAnswer(operations, spoil), model);
       assert.equal(result.verdict, 'violation');
       assert.ok(result.violation.operations.some(({ role }) => role === 'stuck'));
     });
@@ -181,4 +149,3 @@ function withWrongAnswer<Input, Output>(
 holds('registers', register);
 holds('compare-and-set registers', casRegister);
 holds('counters', counter);
-holds('locks with leases', lock);

@@ -6,12 +6,12 @@ import { checkLinearizability } from '../../src/linearizability/check-linearizab
 import { type CounterInput, type CounterOutput, counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
 import { registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { isLinearizable } from './brute-force.ts';
 import { stores } from './objects.ts';
 import { call, done, unknown } from './operations.ts';
+import { type QueueInput, type QueueOutput, queueModel } from './queue-model.ts';
 import { histories } from './random-histories.ts';
 
 /** Concurrent additions of distinct powers of two, and a sum that no subset has. This forces an exhaustive search. */
@@ -32,14 +32,12 @@ describe('checkLinearizability', () => {
   });
 
   test('stops in the middle of an expensive move', () => {
-    const acquire = (n: number) => ({ type: 'acquire' as const, lock: 'l', owner: `owner ${n}`, ttlMs: n + 1 });
-    const holder = call('reader', { type: 'holder' as const, lock: 'l' });
-    const result = checkLinearizability(
+    const result = checkLinearizability<QueueInput, QueueOutput, readonly string[]>(
       [
-        ...Array.from({ length: 600 }, (_, n) => unknown(call(n, acquire(n)), 0)),
-        done(holder, { isDone: true, token: 1, owner: 'nobody', timeMs: 10_000 }, [1, 2]),
+        ...Array.from({ length: 600 }, (_, n) => unknown(call(n, { type: 'enqueue' as const, value: `${n}` }), 0)),
+        done(call('reader', { type: 'dequeue' as const }), 'never enqueued', [1, 2]),
       ],
-      lockModel(),
+      queueModel(),
       { maxSteps: 20_000 },
     );
     assert.equal(result.verdict, 'undecided');

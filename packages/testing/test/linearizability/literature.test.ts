@@ -5,7 +5,6 @@ import { checkLinearizability } from '../../src/linearizability/check-linearizab
 import { type Model, perKey } from '../../src/linearizability/model.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
 import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { appendModel } from './append-model.ts';
@@ -200,7 +199,7 @@ describe('Porcupine', () => {
   ]);
 });
 
-describe('anomalies of stores, counters and locks', () => {
+describe('anomalies of stores and counters', () => {
   expectVerdict('violation', 'read skew: two lists see two writes in different orders', keyValueModel(), [
     done(call(1, put('a/1', 1)), null, [0, 10]),
     done(call(2, put('a/2', 2)), null, [0, 10]),
@@ -243,19 +242,5 @@ describe('anomalies of stores, counters and locks', () => {
   expectVerdict('violation', 'two additions that return the same value: a lost update', counterModel(), [
     done(call(1, add), 1, [0, 5]),
     done(call(2, add), 1, [1, 6]),
-  ]);
-  const acquire = (owner: string) => ({ type: 'acquire' as const, lock: 'l', owner, ttlMs: 100 });
-  const granted = (token: number, timeMs: number) => ({ isDone: true, token, owner: null, timeMs });
-  expectVerdict('violation', 'a lock with two holders', lockModel(), [
-    done(call(1, acquire('A')), granted(1, 10), [0, 5]),
-    done(call(2, acquire('B')), granted(2, 109), [6, 9]),
-  ]);
-  expectVerdict('linearizable', 'a lock that is granted again after its lease expires', lockModel(), [
-    done(call(1, acquire('A')), granted(1, 10), [0, 5]),
-    done(call(2, acquire('B')), granted(2, 110), [6, 9]),
-  ]);
-  expectVerdict('violation', 'a fencing token that decreases', lockModel(), [
-    done(call(1, acquire('A')), granted(7, 10), [0, 5]),
-    done(call(2, acquire('B')), granted(6, 500), [6, 9]),
   ]);
 });

@@ -7,10 +7,9 @@ import { type Model, perKey } from '../../src/linearizability/model.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
 import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
-import { casRegisters, counters, locks, registers, stores } from './objects.ts';
+import { casRegisters, counters, registers, stores } from './objects.ts';
 import { call, done, failed, unknown } from './operations.ts';
 import type { HistoryShape } from './random-histories.ts';
 
@@ -19,7 +18,6 @@ describe('every model agrees with a reference object used by one client', () => 
   follows('compare-and-set register', casRegisterModel(), casRegisters);
   follows('counter', counterModel(), counters);
   follows('key-value store', keyValueModel(), stores);
-  follows('lock', lockModel(), locks);
 });
 
 /** Asserts that the model accepts the correct output, rejects others, and reaches the same state for an unknown one. */
@@ -38,7 +36,7 @@ function follows<Input, Output, State>(
           const right = respond(input, timeMs);
           const step = model.step(state, input, right);
           assert.ok(step.ok, `${JSON.stringify(input)} → ${JSON.stringify(right)} in ${model.describeState(state)}`);
-          const wrong = model.step(state, input, atTime(other, timeMs));
+          const wrong = model.step(state, input, other);
           // Any other accepted output must be equivalent to the correct one.
           if (!wrong.ok) {
             rejected += 1;
@@ -56,20 +54,9 @@ function follows<Input, Output, State>(
   });
 }
 
-/** Gives a lock output the current time, because an output for another time is neither right nor wrong. */
-function atTime<Output>(output: Output, timeMs: number): Output {
-  return typeof output === 'object' && output !== null && 'timeMs' in output ? { ...output, timeMs } : output;
-}
-
-/** Normalizes an output, ignoring the order of a list and the details of an unsuccessful lock operation. */
+/** Normalizes an output, ignoring the order of a list. */
 function normal(output: unknown): unknown {
-  if (Array.isArray(output)) {
-    return output.toSorted();
-  }
-  if (typeof output !== 'object' || output === null || !('isDone' in output)) {
-    return output;
-  }
-  return output.isDone === false ? 'free' : { ...output, timeMs: 0 };
+  return Array.isArray(output) ? output.toSorted() : output;
 }
 
 describe('the key-value model', () => {

@@ -2,7 +2,6 @@
 import { fc } from '../../../../test/support/fast-check.ts';
 import type { CounterInput, CounterOutput } from '../../src/linearizability/models/counter.ts';
 import type { KeyValueInput, KeyValueOutput } from '../../src/linearizability/models/key-value-operations.ts';
-import type { LockInput, LockOutput } from '../../src/linearizability/models/lock.ts';
 import type { CasRegisterInput, RegisterInput } from '../../src/linearizability/models/register.ts';
 import type { Scalar } from '../../src/linearizability/models/scalar.ts';
 import type { HistoryShape } from './random-histories.ts';
@@ -107,50 +106,6 @@ export const stores: HistoryShape<KeyValueInput, KeyValueOutput> = {
         entries.set(input.key, input.type === 'put' ? input.value : input.to);
       }
       return input.type === 'put' ? null : isDone;
-    };
-  },
-};
-
-const owner = fc.constantFrom('A', 'B');
-const token = fc.integer({ min: 1, max: 4 });
-const lock = fc.constant('l');
-
-export const locks: HistoryShape<LockInput, LockOutput> = {
-  input: fc.oneof<fc.Arbitrary<LockInput>[]>(
-    fc.record({ type: fc.constant('acquire'), lock, owner, ttlMs: fc.constantFrom(1, 2, 4, null) }),
-    fc.record({ type: fc.constant('acquire'), lock, owner, ttlMs: fc.constantFrom(1, 2, 4) }),
-    fc.record({ type: fc.constant('renew'), lock, owner, token, ttlMs: fc.constantFrom(1, 3) }),
-    fc.record({ type: fc.constant('release'), lock, owner, token }),
-    fc.record({ type: fc.constant('holder'), lock }),
-  ),
-  output: fc.record({
-    isDone: fc.boolean(),
-    token: fc.option(token),
-    owner: fc.option(owner),
-    timeMs: fc.nat(12),
-  }),
-  createObject: () => {
-    let holder: { readonly owner: string; readonly token: number; readonly endMs: number } | null = null;
-    let lastToken = 0;
-    return (input, timeMs) => {
-      const held = holder !== null && holder.endMs > timeMs ? holder : null;
-      const rejected: LockOutput = { isDone: false, token: null, owner: null, timeMs };
-      if (input.type === 'holder') {
-        return held === null ? rejected : { isDone: true, token: held.token, owner: held.owner, timeMs };
-      }
-      if (input.type === 'acquire') {
-        if (held !== null) {
-          return rejected;
-        }
-        lastToken += 1;
-        holder = { owner: input.owner, token: lastToken, endMs: timeMs + (input.ttlMs ?? Number.POSITIVE_INFINITY) };
-        return { ...rejected, isDone: true, token: lastToken };
-      }
-      if (held === null || held.owner !== input.owner || held.token !== input.token) {
-        return rejected;
-      }
-      holder = input.type === 'release' ? null : { ...held, endMs: timeMs + input.ttlMs };
-      return { ...rejected, isDone: true };
     };
   },
 };

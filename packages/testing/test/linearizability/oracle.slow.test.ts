@@ -4,24 +4,50 @@ import { describe, test } from 'node:test';
 import { fc } from '../../../../test/support/fast-check.ts';
 import { checkLinearizability } from '../../src/linearizability/check-linearizability.ts';
 import type { CheckResult } from '../../src/linearizability/check-result.ts';
-import type { Model } from '../../src/linearizability/model.ts';
+import { accepted, type Model, REJECTED } from '../../src/linearizability/model.ts';
 import { counterModel } from '../../src/linearizability/models/counter.ts';
 import { keyValueModel } from '../../src/linearizability/models/key-value.ts';
-import { lockModel } from '../../src/linearizability/models/lock.ts';
 import { casRegisterModel, registerModel } from '../../src/linearizability/models/register.ts';
 import type { Operation } from '../../src/linearizability/operation.ts';
 import { isExplainedBy, isLinearizable } from './brute-force.ts';
-import { casRegisters, counters, locks, registers, stores } from './objects.ts';
+import { casRegisters, counters, registers, stores } from './objects.ts';
 import { type HistoryShape, histories } from './random-histories.ts';
 
 const RUNS = 4000;
+
+type TimedSum = Readonly<Record<'sum' | 'timeMs', number>>;
+
+/** Covers `appliedAt`, which no built-in model has. The input is the amount to add. */
+const timedCounterModel: Model<number, TimedSum, TimedSum> = {
+  name: 'timed counter',
+  initial: () => ({ sum: 0, timeMs: 0 }),
+  step: ({ sum, timeMs }, amount, output = { sum: sum + amount, timeMs }) =>
+    output.sum === sum + amount && output.timeMs >= timeMs ? accepted(output) : REJECTED,
+  key: ({ sum, timeMs }) => `${sum} ${timeMs}`,
+  isReadOnly: () => false,
+  appliedAt: (_amount, { timeMs }) => timeMs,
+  describe: (amount) => `add ${amount}`,
+  describeState: ({ sum }) => String(sum),
+};
+
+const timedCounters: HistoryShape<number, TimedSum> = {
+  input: fc.constantFrom(-1, 0, 1),
+  output: fc.record({ sum: fc.nat(1), timeMs: fc.nat(12) }),
+  createObject: () => {
+    let sum = 0;
+    return (amount, timeMs) => {
+      sum += amount;
+      return { sum, timeMs };
+    };
+  },
+};
 
 describe('the checker agrees with a brute-force search', () => {
   agrees('registers', registerModel(), registers);
   agrees('compare-and-set registers', casRegisterModel(), casRegisters);
   agrees('counters', counterModel(), counters);
   agrees('key-value stores', keyValueModel(), stores);
-  agrees('locks', lockModel(), locks);
+  agrees('counters that report when they applied an operation', timedCounterModel, timedCounters);
 });
 
 function agrees<Input, Output, State>(
