@@ -1,9 +1,12 @@
 /** All mutants of `npm run mutants`. */
 
-import type { Mutant } from './mutant.ts';
+import type { AnyMutant } from './mutant.ts';
 import { APPLICATION_MUTANTS } from './table/applications.ts';
+import { COORDINATION_MUTANTS } from './table/coordination.ts';
 import { ELECTION_MUTANTS } from './table/elections.ts';
+import { ETCD_MUTANTS } from './table/etcd.ts';
 import { GROUP_MUTANTS } from './table/groups.ts';
+import { LMDB_MUTANTS } from './table/lmdb.ts';
 import { LOG_FILES_MUTANTS } from './table/log-files.ts';
 import { MEMBERSHIP_MUTANTS } from './table/membership.ts';
 import { PROPOSAL_MUTANTS } from './table/proposals.ts';
@@ -11,8 +14,9 @@ import { READ_MUTANTS } from './table/reads.ts';
 import { REPLICATION_MUTANTS } from './table/replication.ts';
 import { SESSION_MUTANTS } from './table/sessions.ts';
 import { SNAPSHOT_MUTANTS } from './table/snapshots.ts';
+import { SQLITE_MUTANTS } from './table/sqlite.ts';
 
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly AnyMutant[] = [
   ...ELECTION_MUTANTS,
   ...REPLICATION_MUTANTS,
   ...LOG_FILES_MUTANTS,
@@ -23,4 +27,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...SESSION_MUTANTS,
   ...APPLICATION_MUTANTS,
   ...GROUP_MUTANTS,
+  ...SQLITE_MUTANTS,
+  ...COORDINATION_MUTANTS,
+  ...ETCD_MUTANTS,
+  ...LMDB_MUTANTS,
 ];

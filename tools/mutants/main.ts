@@ -1,15 +1,15 @@
-/** `npm run mutants`: checks that the simulator catches known bugs. See docs/internals/mutants.md. */
+/** `npm run mutants`: checks that the simulator and the tests catch known bugs. See docs/internals/mutants.md. */
 
 import { availableParallelism } from 'node:os';
 import process from 'node:process';
 import { EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
 import { MUTANTS } from './all-mutants.ts';
-import type { Mutant } from './mutant.ts';
+import type { AnyMutant } from './mutant.ts';
 import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
 import { reportJson, runMutants } from './run-mutants.ts';
 
-async function run(mutants: readonly Mutant[], args: MutantArguments): Promise<number> {
+async function run(mutants: readonly AnyMutant[], args: MutantArguments): Promise<number> {
   const report = await runMutants({ ...args, mutants, print: console.error });
   if (args.isJson) {
     console.log(JSON.stringify(reportJson(report), null, 2));
@@ -17,14 +17,14 @@ async function run(mutants: readonly Mutant[], args: MutantArguments): Promise<n
   return report.exitCode;
 }
 
-function list(mutants: readonly Mutant[]): number {
+function list(mutants: readonly AnyMutant[]): number {
   for (const { name, bug } of mutants) {
     console.log(`${name.padEnd(36)} ${bug}`);
   }
   return EXIT_CODES.ok;
 }
 
-function chooseMutants({ file, only }: MutantArguments): readonly Mutant[] {
+function chooseMutants({ file, only }: MutantArguments): readonly AnyMutant[] {
   const known = file === null ? MUTANTS : readMutants(file);
   if (only === null) {
     return known;

@@ -4,12 +4,12 @@ import { createCommand, integer, UsageError } from '../shared/command.ts';
 /** The command line of `npm run mutants`. */
 
 const DESCRIPTION =
-  'Injects known consensus bugs into the library, one at a time and only in memory, and runs the simulator until it ' +
-  'catches each. See docs/internals/mutants.md.';
+  'Injects known bugs into the library, one at a time and only in memory, and runs the simulator until it ' +
+  'catches each, or the test file that the mutant names. See docs/internals/mutants.md.';
 
 const EPILOG = `
 Exit codes: 0 all mutants were caught and the unmodified library passes the same seeds, 1 usage error, 2 a mutant was
-not caught, 3 the unmodified library fails a seed, 4 a mutant cannot be run, 130 interrupted.`;
+not caught, 3 the unmodified library fails a seed or a test, 4 a mutant cannot be run, 130 interrupted.`;
 
 type Options = Partial<
   Record<'seeds' | 'from' | 'workers', number> &

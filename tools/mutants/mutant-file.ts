@@ -1,14 +1,14 @@
 /** Reads mutants from a file, for trying out a bug without adding it to the table. */
 import { readFileSync } from 'node:fs';
 import { UsageError } from '../shared/command.ts';
-import type { Mutant, Patch } from './mutant.ts';
+import type { AnyMutant, Patch } from './mutant.ts';
 
 /**
  * Reads a JSON list of mutants. Only `name` and `patches` are required.
  *
  * @throws UsageError
  */
-export function readMutants(path: string): readonly Mutant[] {
+export function readMutants(path: string): readonly AnyMutant[] {
   const value = readJson(path);
   if (!Array.isArray(value)) {
     throw new UsageError(`${path} must hold a list of mutants`);
@@ -24,13 +24,16 @@ function readJson(path: string): unknown {
   }
 }
 
-function mutantOf(item: unknown, where: string): Mutant {
+function mutantOf(item: unknown, where: string): AnyMutant {
   if (!isObject(item) || typeof item['name'] !== 'string' || item['name'] === '') {
     throw new UsageError(`${where} needs a name`);
   }
   const patches = item['patches'];
   if (!Array.isArray(patches) || patches.length === 0 || !patches.every(isPatch)) {
     throw new UsageError(`${where} needs patches, each with file, search and replace`);
+  }
+  if ('test' in item && (typeof item['test'] !== 'string' || item['test'] === '')) {
+    throw new UsageError(`${where}: test must be the path of a test file`);
   }
   const pinned = item['pinned'] ?? [];
   if (!Array.isArray(pinned) || !pinned.every(Number.isSafeInteger)) {

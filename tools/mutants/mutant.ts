@@ -14,13 +14,23 @@ export interface Patch {
 /** The options shared by all runs of a mutant. */
 export type SeedOptions = Omit<SimOptions, 'seed' | 'trace'>;
 
-export interface Mutant {
+interface MutantBase {
   readonly name: string;
   /** A one-sentence description of the bug. */
   readonly bug: string;
   /** Where the bug occurred, or which text warns about it. */
   readonly origin: string;
   readonly patches: readonly Patch[];
+}
+
+/** A mutant that a test file must catch, for code that the simulator does not run. */
+export interface TestMutant extends MutantBase {
+  /** The path from the root of the repository. The file must pass without the patches, and fail with them. */
+  readonly test: string;
+}
+
+/** A mutant that the simulator must catch. */
+export interface Mutant extends MutantBase {
   /** Options for a bug that random schedules rarely expose. Default: those of `npm run sim`. */
   readonly options?: SeedOptions;
   /** The outcomes that count as catching it. Default: only `safety`, because a node that merely stops proves little. */
@@ -28,6 +38,8 @@ export interface Mutant {
   /** Seeds that catch it, cheapest first. The reduced run starts with them. */
   readonly pinned: readonly number[];
 }
+
+export type AnyMutant = Mutant | TestMutant;
 
 export function countsAsCaught({ outcomes = ['safety'] }: Mutant, outcome: SimOutcome): boolean {
   return outcomes.includes(outcome);

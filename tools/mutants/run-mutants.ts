@@ -2,9 +2,10 @@
 import { inParallel } from '../shared/in-parallel.ts';
 import { type BaselineFailure, baselineRuns, runBaseline } from './baseline.ts';
 import { type HuntResult, hunt } from './hunt.ts';
-import type { Mutant } from './mutant.ts';
+import type { AnyMutant, Mutant, TestMutant } from './mutant.ts';
 import type { MutantArguments } from './mutant-arguments.ts';
 import { baselineLine, resultJson, resultLine, stalePinLine } from './result-text.ts';
+import { runTestFile } from './run-test-file.ts';
 
 /** A baseline failure takes precedence over a missed mutant. */
 const EXIT_CODES = { ok: 0, missed: 2, baseline: 3 } as const;
@@ -16,13 +17,26 @@ const REDUCED_SEEDS = 300;
 const PROGRESS_SEEDS = 100;
 
 export interface RunMutantsOptions extends Pick<MutantArguments, 'seeds' | 'from' | 'isReduced' | 'workers'> {
-  readonly mutants: readonly Mutant[];
+  readonly mutants: readonly AnyMutant[];
   /** Prints a line of progress. */
   readonly print: (text: string) => void;
 }
 
+interface TestResult extends Pick<TestMutant, 'name' | 'test'> {
+  /** The title of the test that failed with the patches, or `null`. */
+  readonly caught: { readonly by: string } | null;
+}
+
+interface TestFailure {
+  readonly test: string;
+  readonly message: string;
+}
+
 export interface MutantsReport {
   readonly exitCode: number;
+  readonly testResults: readonly TestResult[];
+  /** The test files that fail without patches. */
+  readonly testFailures: readonly TestFailure[];
   readonly results: readonly HuntResult[];
   readonly baselineSeeds: number;
   readonly baselineFailures: readonly BaselineFailure[];
@@ -31,7 +45,10 @@ export interface MutantsReport {
 /** @throws Error if a mutant cannot be run. */
 export async function runMutants(options: RunMutantsOptions): Promise<MutantsReport> {
   const { mutants, workers, print } = options;
-  const results = await inParallel(mutants, workers, async (mutant) => {
+  const tested = mutants.filter((mutant) => 'test' in mutant);
+  const simulated = mutants.filter((mutant): mutant is Mutant => !('test' in mutant));
+  const { testResults, testFailures } = await runTestMutants(tested, options);
+  const results = await inParallel(simulated, workers, async (mutant) => {
     const result = await hunt(mutant, { seeds: seedsFor(mutant, options), onSeed: progressOf(print) });
     print(resultLine(result));
     const stale = stalePinLine(result);
@@ -40,8 +57,8 @@ export async function runMutants(options: RunMutantsOptions): Promise<MutantsRep
     }
     return result;
   });
-  const missed = results.filter(({ caught }) => caught === null);
-  print(`${results.length - missed.length} of ${results.length} mutants are caught`);
+  const missed = [...results, ...testResults].filter(({ caught }) => caught === null);
+  print(`${mutants.length - missed.length} of ${mutants.length} mutants are caught`);
   const runs = baselineRuns(results);
   const baselineFailures = await runBaseline(runs, workers, (done) => {
     if (done % PROGRESS_SEEDS === 0) {
@@ -54,13 +71,43 @@ export async function runMutants(options: RunMutantsOptions): Promise<MutantsRep
   print(
     `the unmodified library passes ${runs.length - baselineFailures.length} of the ${runs.length} seeds that were used`,
   );
-  const exitCode = exitCodeOf(missed.length, baselineFailures.length);
-  return { exitCode, results, baselineSeeds: runs.length, baselineFailures };
+  const exitCode = exitCodeOf(missed.length, baselineFailures.length + testFailures.length);
+  return { exitCode, results, baselineSeeds: runs.length, baselineFailures, testResults, testFailures };
 }
 
-export function reportJson({ results, baselineSeeds, baselineFailures }: MutantsReport): object {
+/** Runs each test file without patches, and then with each of its mutants. A file that already fails catches nothing. */
+async function runTestMutants(
+  mutants: readonly TestMutant[],
+  { workers, print }: RunMutantsOptions,
+): Promise<Pick<MutantsReport, 'testResults' | 'testFailures'>> {
+  const testFailures: TestFailure[] = [];
+  await inParallel([...new Set(mutants.map(({ test }) => test))], workers, async (test) => {
+    const message = await runTestFile(test, []);
+    if (message !== null) {
+      testFailures.push({ test, message });
+      print(`the unmodified library fails ${test}: ${message}`);
+    }
+  });
+  const testResults = await inParallel(mutants, workers, async ({ name, test, patches }) => {
+    const by = testFailures.some((failure) => failure.test === test) ? null : await runTestFile(test, patches);
+    print(`${name.padEnd(36)} ${test}: ${by ?? 'NOT CAUGHT'}`);
+    return { name, test, caught: by === null ? null : { by } };
+  });
+  return { testResults, testFailures };
+}
+
+export function reportJson({
+  results,
+  baselineSeeds,
+  baselineFailures,
+  testResults,
+  testFailures,
+}: MutantsReport): object {
   const failures = baselineFailures.map(({ options, seed, summary }) => ({ options, seed, message: summary.message }));
-  return { mutants: results.map(resultJson), baseline: { seeds: baselineSeeds, failures } };
+  return {
+    mutants: [...results.map(resultJson), ...testResults],
+    baseline: { seeds: baselineSeeds, failures: [...failures, ...testFailures] },
+  };
 }
 
 /** Returns the seeds to try, in order. */

@@ -62,3 +62,16 @@ test('shows one revision despite a write during the scan, and survives a compact
   await machine.apply({ type: 'delete', key: keyOf(0) }, { type: 'compact', revision: KEYS + 3 });
   assert.deepEqual(await overtaken, machine.state.range({ ...ALL, withCount: true }));
 });
+
+test('reads a page again if its revision is compacted before the remaining keys are counted', async () => {
+  const { machine } = await filled();
+  const range = async (request: RangeRequest) => {
+    if (request.isCountOnly) {
+      await machine.apply({ type: 'delete', key: keyOf(0) }, { type: 'compact', revision: KEYS + 2 });
+    }
+    return await machine.state.stepwise.range(request);
+  };
+  const page = await new RangeReader({ range }).read({ ...ALL, limit: 10 });
+  assert.equal(page.count, KEYS - 1);
+  assert.deepEqual(page, machine.state.range({ ...ALL, limit: 10, withCount: true }));
+});

@@ -28,10 +28,14 @@ function runFile(t: TestContext, mutants: readonly object[], ...args: string[]):
 }
 
 function writeMutants(t: TestContext, mutants: readonly object[]): string {
+  return writeTemporary(t, 'mutants.json', JSON.stringify(mutants));
+}
+
+function writeTemporary(t: TestContext, name: string, text: string): string {
   const directory = mkdtempSync(join(tmpdir(), 'mutants-'));
   t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
-  const file = join(directory, 'mutants.json');
-  writeFileSync(file, JSON.stringify(mutants));
+  const file = join(directory, name);
+  writeFileSync(file, text);
   return file;
 }
 
@@ -120,4 +124,36 @@ describe('npm run mutants', () => {
       MUTANTS.map(({ name }) => name),
     );
   });
+});
+
+describe('a mutant that names a test file', () => {
+  const file = 'tools/shared/source-flags.ts';
+  const search = "'--conditions=zlayer-source'";
+  // The import is inside the test, where a load error would look like a failure of that test.
+  const passing = `test('has the flag', async () => {
+    const { SOURCE_FLAGS } = await import(${JSON.stringify(import.meta.resolve(`../../../${file}`))});
+    assert.ok(SOURCE_FLAGS.includes(${search}));
+  });`;
+
+  for (const [when, exitCode, source, patch, message] of [
+    ['a test fails only with the patch', 0, passing, {}, /: has the flag\n1 of 1 mutants/],
+    ['the tests pass with the patch', 2, passing, { replace: `(${search})` }, /NOT CAUGHT/],
+    ['a test fails without the patch', 3, "test('x', () => assert.fail());", {}, /library fails.*: x.*0 of 1/s],
+    ['the patch does not match', 4, passing, { search: 'no such text' }, /exactly once/],
+    ['the patched file does not exist', 4, passing, { file: 'missing.ts' }, /Cannot find module/],
+    ['the patched file cannot be loaded', 4, passing, { replace: 'missing' }, /missing is not defined/],
+    ['a suite cannot be declared', 4, "test.describe('x', () => assert.fail());", {}, /no test failed/],
+  ] as const) {
+    test(`exits with ${exitCode} when ${when}`, (t) => {
+      const testFile = writeTemporary(
+        t,
+        'some.test.mjs',
+        `import assert from 'node:assert'; import test from 'node:test'; ${source}`,
+      );
+      const patches = [{ file, search, replace: "''", ...patch }];
+      const { status, stderr } = runFile(t, [{ name: 'some', patches, test: testFile }]);
+      assert.equal(status, exitCode, stderr);
+      assert.match(stderr, message);
+    });
+  }
 });

@@ -1,11 +1,11 @@
 /** Tests that every mutant's patches match the sources, and that the sources contain no hooks for mutants. */
 import assert from 'node:assert/strict';
-import { globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { MUTANTS } from '../../mutants/all-mutants.ts';
 import { PatchError, patchSource } from '../../mutants/install-patches.ts';
-import type { Mutant } from '../../mutants/mutant.ts';
+import type { AnyMutant } from '../../mutants/mutant.ts';
 import { checkQuorumLeft, parseSchedule } from '../../simulator/schedule/check-schedule.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -43,10 +43,12 @@ describe('the mutants', () => {
     });
   }
 
-  test('have a unique name, a description, an origin and a pinned seed', () => {
+  test('have a unique name, a description, an origin and a pinned seed or a test file', () => {
     assert.equal(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length);
-    const isIncomplete = ({ bug, origin, pinned }: Mutant): boolean =>
-      bug === '' || origin === '' || pinned.length === 0;
+    const isIncomplete = (mutant: AnyMutant): boolean =>
+      mutant.bug === '' ||
+      mutant.origin === '' ||
+      ('test' in mutant ? !existsSync(join(ROOT, mutant.test)) : mutant.pinned.length === 0);
     assert.deepEqual(
       MUTANTS.filter(isIncomplete).map(({ name }) => name),
       [],
@@ -70,7 +72,9 @@ describe('the mutants', () => {
   });
 
   test('have schedules that a cluster can survive', () => {
-    const own = MUTANTS.flatMap(({ options }) => (options?.schedule === undefined ? [] : [options]));
+    const own = MUTANTS.flatMap((mutant) =>
+      'test' in mutant || mutant.options?.schedule === undefined ? [] : [mutant.options],
+    );
     assert.ok(own.length > 0);
     for (const { schedule = [], nodes = 3 } of own) {
       assert.deepEqual(parseSchedule(structuredClone(schedule)), schedule);

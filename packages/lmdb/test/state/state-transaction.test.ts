@@ -42,6 +42,18 @@ function asWriter(transaction: StateReadTransaction): StateTable<string, number>
 }
 
 describe('transactions of a state on disk', () => {
+  test('do not see a row on disk whose removal is buffered or being written', async (context) => {
+    const fixture = await openFixture(context);
+    const read = () => fixture.machine.read((transaction) => transaction.table('t').get('a'));
+    await fixture.apply((transaction) => transaction.table('t').put('a', 1));
+    await fixture.writeToDisk();
+    await fixture.apply((transaction) => transaction.table('t').remove('a'));
+    assert.equal(read(), undefined);
+    const write = fixture.writeToDisk();
+    assert.equal(read(), undefined);
+    await write;
+  });
+
   test('see the same rows whether they are buffered, being written or on disk', async (context) => {
     const [inMemory, onDisk] = [await openFixture(context), await openFixture(context)];
     const writes: Promise<void>[] = [];
