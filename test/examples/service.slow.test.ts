@@ -11,7 +11,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { msgpackCodec } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
+import { inspectStorage } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../tools/shared/node-process.ts';
 
@@ -61,13 +64,21 @@ class Observer extends EventEmitter {
     await once(server.listen(port, '127.0.0.1'), 'listening');
   }
 
-  async follow(client: ConsensusClient, signal: AbortSignal): Promise<void> {
-    for await (const { logId, request } of client.changes({ from: 1, signal })) {
-      const { system, key, id, nextMs } = Object(request);
-      if (system === 'succeed') {
-        this.committed.add(key);
-      } else if (system === 'fire') {
-        this.fires.set(logId.index, { key, id, nextMs });
+  /** Polls the committed entries in a node's data directory. */
+  async follow(directory: string, signal: AbortSignal): Promise<void> {
+    const codec = msgpackCodec();
+    for (let fromIndex = 1; !signal.aborted; await delay(100)) {
+      const { log, entries } = await inspectStorage({ directory, fromIndex, limit: 1000 });
+      for (const { logId, payload } of entries.filter((entry) => entry.logId.index <= log.committed.index)) {
+        // Other entries, such as the library's own, are not encoded with the codec.
+        const isSystemRequest = Buffer.from(payload).includes('system');
+        const { system, key, id, nextMs } = Object(isSystemRequest ? codec.decodeRequest(payload) : null);
+        if (system === 'succeed') {
+          this.committed.add(key);
+        } else if (system === 'fire') {
+          this.fires.set(logId.index, { key, id, nextMs });
+        }
+        fromIndex = logId.index + 1;
       }
       this.emit('change');
     }
@@ -116,7 +127,7 @@ test('the example service misses and repeats no timer in a failover', { timeout:
   t.after(() => client.close());
   await observer.receive(t, Number(ports[0]));
   await Promise.all(processes.map((child) => child.nextLine(/listening/)));
-  const followed = observer.follow(client, following.signal);
+  const followed = observer.follow(join(directory, 'service-3'), following.signal);
   try {
     for (const name of JOBS) {
       const response = await post(1, '/jobs', {

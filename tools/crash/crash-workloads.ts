@@ -10,8 +10,6 @@ export const CRASH_WORKLOADS: readonly CrashWorkload[] = [
   snapshotCrashes,
   nodeCrashes('memory'),
   nodeCrashes('disk'),
-  nodeCrashes('synced'),
   installCrashes('memory'),
   installCrashes('disk'),
-  installCrashes('synced'),
 ];

@@ -11,10 +11,8 @@ const WORKLOADS: Readonly<Record<string, () => Promise<Workload>>> = {
   snapshots: async () => (await import('./snapshots/snapshot-workload.ts')).runSnapshotWorkload,
   'node-memory': () => nodeWorkload('memory'),
   'node-disk': () => nodeWorkload('disk'),
-  'node-synced': () => nodeWorkload('synced'),
   'install-memory': () => installWorkload('memory'),
   'install-disk': () => installWorkload('disk'),
-  'install-synced': () => installWorkload('synced'),
 };
 
 async function nodeWorkload(state: LedgerKind): Promise<Workload> {

@@ -18,8 +18,6 @@ export interface SimSettings {
   readonly timeoutFactors: readonly number[];
   /** True if the state machine stores its state on disk, rather than rebuilding it from the snapshot and the log. */
   readonly isStateDurable: boolean;
-  /** True if a durable state machine has `syncInPlace`. Never drawn, because such nodes cannot detect `wrong-state`. */
-  readonly snapshotOnDemand: boolean;
   readonly latencyMaxMs: number;
   readonly syncMaxMs: number;
   /** The maximum time to detect a broken connection. */
@@ -70,7 +68,6 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
     isGrownOneByOne: random.chance(0.3),
     config: { clusterName: 'simulation', ...config, ...drawLimits(random, electionTimeoutMinMs) },
     isStateDurable: random.chance(0.3),
-    snapshotOnDemand: false,
     latencyMaxMs: random.pick([1, heartbeatIntervalMs / 10, heartbeatIntervalMs / 4]),
     syncMaxMs: random.pick([0.5, 2, heartbeatIntervalMs / 4, heartbeatIntervalMs]),
     detectionMaxMs: random.pick([heartbeatIntervalMs, electionTimeoutMinMs, 4 * electionTimeoutMinMs]),

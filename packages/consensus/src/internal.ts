@@ -9,8 +9,8 @@
 import './system/check-node-version.ts';
 
 export { ApplyGuard } from './apply/apply-guard.ts';
-export { logOf } from './apply/change-feed.ts';
 export { CheckedCodec } from './apply/checked-codec.ts';
+export { logOf } from './apply/log-reader.ts';
 export { ReplicatedState } from './apply/replicated-state.ts';
 export type { AppliedSnapshot } from './apply/session-storage.ts';
 export { abortable, whenAborted } from './base/abort.ts';

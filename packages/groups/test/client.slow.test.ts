@@ -158,11 +158,10 @@ test('the authorize hook sees the group of a backup and of a restore', async () 
   await assert.rejects(owner.backup({ ...optionsOf('alias', 'own'), kind: 'list/other' }), /no kind/);
 });
 
-test('no client can write to the catalogue or follow it', async () => {
+test('no client can write to the catalogue', async () => {
   const client = new ConsensusClient({ endpoints, authToken: tokens.operator, timeoutMs: 60_000 });
   clients.push(client);
   await assert.rejects(client.propose({ type: 'delete', id: 1 }), { code: 'PERMISSION_DENIED' });
-  await assert.rejects(client.changes({ from: 1 }).next(), { code: 'PERMISSION_DENIED' });
 });
 
 test('a client applies each write once through a rolling restart', async () => {

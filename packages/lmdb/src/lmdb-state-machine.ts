@@ -81,8 +81,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   /** The state survives a restart, so an entry is applied only after it is durable in this node's log. */
   readonly isDurable = true;
   readonly validate?: (request: Request) => unknown;
-  /** Writes the applied state to disk and resolves with its size in bytes. Defined only with `snapshotOnDemand`. */
-  readonly syncInPlace?: () => Promise<number>;
   readonly versions: RequestVersions;
   readonly snapshotFormat: Required<SnapshotFormat> = {
     ids: [LMDB_STATE_CODEC_ID],
@@ -116,9 +114,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     this.versions = options.versions ?? { min: 1, max: 1 };
     if (options.validate !== undefined) {
       this.validate = options.validate;
-    }
-    if (options.snapshotOnDemand === true) {
-      this.syncInPlace = () => this.flush();
     }
   }
 
@@ -452,12 +447,6 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
    * request, so this stops the entire cluster. It must be the same on all nodes. Default `false`.
    */
   readonly fatalApplyErrors?: boolean;
-  /**
-   * If true, the log is purged as soon as the state is on disk, and a snapshot is built only on request or for a peer
-   * that needs one. The nodes then do not compare their states, a lost `directory` cannot be rebuilt, and a backup
-   * needs a snapshot first: see this package's README. It should be the same on all nodes. Default `false`.
-   */
-  readonly snapshotOnDemand?: boolean;
   /** Called after each LMDB transaction with its duration in milliseconds, for metrics. It must not throw. */
   readonly onWrite?: ((durationMs: number) => void) | undefined;
 }
@@ -469,6 +458,5 @@ export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unk
   validate: SYNC_FUNCTION,
   versions: true,
   fatalApplyErrors: BOOLEAN,
-  snapshotOnDemand: BOOLEAN,
   onWrite: SYNC_FUNCTION,
 };

@@ -9,7 +9,6 @@ import type { FileSystem } from '../../../packages/consensus/src/ports/file-syst
 import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
-import type { Reporter } from '../support/reporter.ts';
 import { type LedgerKind, type LedgerRequest, type LedgerResponse, type LedgerRow, makeLedger } from './ledger.ts';
 
 export type LedgerNode = ConsensusNode<LedgerRequest, LedgerResponse>;
@@ -26,8 +25,6 @@ export interface DurableNodeOptions {
   readonly hub: MemHub;
   /** The file system of the snapshot store. */
   readonly fileSystem?: FileSystem;
-  /** If set, each sync of the state machine is reported. */
-  readonly reporter?: Reporter;
 }
 
 /** Snapshots are small and frequent, so the log is compacted often. */
@@ -41,26 +38,14 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   snapshotChunkBytes: 4096,
 });
 
-/** With on-demand snapshots, this byte threshold compacts the log about every 40 entries. */
-const SYNCED_CONFIG: Partial<ConsensusConfig> = Object.freeze({ ...CONFIG, snapshotLogBytesSinceLast: 100_000 });
-
 export async function startDurableNode(options: DurableNodeOptions): Promise<DurableNode> {
-  const { id, directory, kind, hub, reporter, fileSystem = systemFileSystem } = options;
+  const { id, directory, kind, hub, fileSystem = systemFileSystem } = options;
   const storage = await openDurableStorage({ directory });
   const snapshotStore = new FileSnapshotStore({ directory: join(directory, 'snapshots'), fileSystem });
   const ledger = makeLedger(kind, storage.stateDirectory);
   const { stateMachine } = ledger;
-  const { syncInPlace } = stateMachine;
-  if (syncInPlace !== undefined && reporter !== undefined) {
-    stateMachine.syncInPlace = async () => {
-      reporter.report('state sync', 0);
-      const sizeBytes = await syncInPlace();
-      reporter.report('state sync done', 0);
-      return sizeBytes;
-    };
-  }
   const node = await new ConsensusNodeBuilder<LedgerRequest, LedgerResponse>(id, addressOf(id))
-    .withConfig(kind === 'synced' ? SYNCED_CONFIG : CONFIG)
+    .withConfig(CONFIG)
     .buildWith({ logStore: storage.logStore, snapshotStore }, stateMachine, hub.network(addressOf(id)));
   return { node, rows: () => ledger.rows() };
 }

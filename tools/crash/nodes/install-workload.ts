@@ -33,7 +33,7 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
   reporter.report('leading', 0);
   reportMatch(leader.node, reporter);
   const events = reportEvents(learner.node, reporter);
-  await untilDeposed(runRounds({ kind, hub, leader, learner }, new SeededRandom(seed), reporter));
+  await untilDeposed(runRounds({ hub, leader, learner }, new SeededRandom(seed), reporter));
   await learner.node.shutdown();
   await leader.node.shutdown();
   await events;
@@ -41,7 +41,6 @@ export async function runInstallWorkload(task: VictimTask, reporter: Reporter, k
 }
 
 interface Pair {
-  readonly kind: LedgerKind;
   readonly hub: MemHub;
   readonly leader: DurableNode;
   readonly learner: DurableNode;
@@ -49,7 +48,7 @@ interface Pair {
 
 /** In each round the learner receives a few proposals as entries, then many as a snapshot. */
 async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): Promise<void> {
-  const { kind, hub, leader, learner } = pair;
+  const { hub, leader, learner } = pair;
   let id = nextIds(leader.rows());
   const propose = async (count: number): Promise<void> => {
     const proposals: Promise<void>[] = [];
@@ -63,12 +62,7 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
     await propose(random.integer(1, 10));
     hub.isolate(addressOf(2));
     await propose(random.integer(45, 90));
-    if (kind === 'synced') {
-      // The log is compacted during these writes. The snapshot is built when the learner reconnects.
-      await propose(random.integer(45, 90));
-    } else {
-      await leader.node.raft.trigger().snapshot();
-    }
+    await leader.node.raft.trigger().snapshot();
     hub.heal();
     await learner.node.wait().appliedIndexAtLeast(leader.node.metrics().committed.index);
     reporter.report('caught up', round);

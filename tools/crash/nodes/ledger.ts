@@ -26,8 +26,7 @@ export interface LedgerRow {
 /** The log index of the request. */
 export type LedgerResponse = number;
 
-/** `synced` is an on-disk state machine that is synced in place, so that the log is compacted without a snapshot. */
-export type LedgerKind = 'memory' | 'disk' | 'synced';
+export type LedgerKind = 'memory' | 'disk';
 
 export interface Ledger {
   readonly stateMachine: StateMachine<LedgerRequest, LedgerResponse>;
@@ -52,7 +51,7 @@ export function nextIds(rows: ReadonlyMap<number, LedgerRow>): number {
 
 /** @param directory Used only by on-disk state machines. */
 export function makeLedger(kind: LedgerKind, directory: string): Ledger {
-  return kind === 'memory' ? memoryLedger() : diskLedger(directory, kind === 'synced');
+  return kind === 'memory' ? memoryLedger() : diskLedger(directory);
 }
 
 function memoryLedger(): Ledger {
@@ -66,10 +65,9 @@ function memoryLedger(): Ledger {
   return { stateMachine, rows: () => stateMachine.state };
 }
 
-function diskLedger(directory: string, snapshotOnDemand: boolean): Ledger {
+function diskLedger(directory: string): Ledger {
   const stateMachine = new LmdbStateMachine<LedgerRequest, LedgerResponse>({
     directory,
-    snapshotOnDemand,
     apply(transaction, request, { logId }) {
       const rows = transaction.table<number, LedgerRow>('rows');
       rows.put(request.id, nextRow(rows.get(request.id), request, logId.index));

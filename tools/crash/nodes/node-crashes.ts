@@ -14,13 +14,6 @@ const COMMON_TARGETS: KillTargets = {
   'done propose': { weight: 4, occurrences: 400 },
 };
 
-const SYNC_TARGETS: KillTargets = {
-  ...COMMON_TARGETS,
-  'state sync': { weight: 6, occurrences: 8 },
-  'state sync done': { weight: 6, occurrences: 8 },
-  'event log-purged': { weight: 6, occurrences: 8 },
-};
-
 const SNAPSHOT_TARGETS: KillTargets = {
   ...COMMON_TARGETS,
   'event snapshot-built': { weight: 3, occurrences: 8 },
@@ -35,8 +28,7 @@ const SNAPSHOT_TARGETS: KillTargets = {
 };
 
 export function nodeCrashes(kind: LedgerKind): CrashWorkload {
-  const killTargets = kind === 'synced' ? SYNC_TARGETS : SNAPSHOT_TARGETS;
-  return { name: `node-${kind}`, killTargets, createChecker: () => new NodeChecker(kind) };
+  return { name: `node-${kind}`, killTargets: SNAPSHOT_TARGETS, createChecker: () => new NodeChecker(kind) };
 }
 
 /** Checks that the restarted node has applied every acknowledged proposal exactly once, in order and unaltered. */

@@ -36,7 +36,7 @@ export const snapshotCrashes: CrashWorkload = {
 
 /**
  * Checks that the newest snapshot is intact, and is either the last acknowledged one or the one that was being
- * published. A resumed snapshot must be a prefix of what was written.
+ * published.
  */
 class SnapshotChecker implements CrashChecker {
   /** The number of the newest snapshot at the previous check. */
@@ -61,7 +61,6 @@ class SnapshotChecker implements CrashChecker {
       if (number > 0) {
         await checkSnapshot(snapshotStore, number);
       }
-      await checkUnfinished(snapshotStore, number + 1);
       this.#published = number;
       return { acknowledged: done.length, unacknowledged: number - acknowledged };
     } finally {
@@ -79,17 +78,6 @@ async function checkSnapshot(store: SnapshotStore, number: number): Promise<void
   assert.deepEqual(described, { sizeBytes: bytes.byteLength, checksum: crc32(bytes), codecId: CRASH_CODEC_ID });
   assert.equal(Buffer.compare(await joined(reader.chunks(0)), bytes), 0, 'the content of the snapshot differs');
   await reader.close();
-}
-
-/** Checks the partial snapshot, and keeps it for the next process to resume. */
-async function checkUnfinished(store: SnapshotStore, number: number): Promise<void> {
-  const writer = await store.create(crashMeta(number), CRASH_CODEC_ID);
-  const found = await joined(writer.chunks());
-  assert.equal(found.byteLength, writer.offsetBytes);
-  const written = crashBytes(number).subarray(0, found.byteLength);
-  assert.equal(Buffer.compare(found, written), 0, 'the resumed snapshot is not a prefix of the written bytes');
-  assert.equal(writer.checksum, crc32(written));
-  await writer.close({ keep: true });
 }
 
 async function joined(chunks: AsyncIterable<Uint8Array>): Promise<Buffer> {

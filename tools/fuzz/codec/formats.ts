@@ -15,7 +15,7 @@ import {
   encodePeerRequest,
   encodePeerResponse,
 } from '../../../packages/consensus/src/codec/peer-bytes.ts';
-import { decodeEntries, encodeEntries } from '../../../packages/consensus/src/codec/record.ts';
+import { decodeEntries, encodeRecord } from '../../../packages/consensus/src/codec/record.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import {
   decodeReply,
@@ -114,7 +114,7 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
   }),
   'log entry': format({
     read: (bytes) => decodeEntries(bytes, 1),
-    write: (entries) => encodeEntries([...entries]),
+    write: (entries) => new Uint8Array(Buffer.concat(entries.map(encodeRecord))),
     repair: repairRecords,
     rejectionCode: 'CORRUPTION',
   }),

@@ -62,7 +62,6 @@ export class SimCluster {
       random,
       drawConfig: (ofNode) => drawNodeConfig(settings, ofNode),
       isStateDurable: settings.isStateDurable,
-      snapshotOnDemand: settings.snapshotOnDemand,
       syncMaxMs: settings.syncMaxMs,
       driftMax: settings.driftMax,
       maxInFlight: settings.maxInFlight,

@@ -52,7 +52,6 @@ export interface SimNodeDeps {
   /** Draws the configuration of one process. */
   readonly drawConfig: (random: SeededRandom) => Partial<ConsensusConfig>;
   readonly isStateDurable: boolean;
-  readonly snapshotOnDemand: boolean;
   readonly syncMaxMs: number;
   /** The maximum relative drift of the node's clock. */
   readonly driftMax: number;
@@ -345,7 +344,7 @@ export class SimNode implements NodeView {
     const transport = new SimTransport({ network, process, nodeId: this.id, addr, maxInFlight });
     const isCurrent = (): boolean => process.isAlive;
     const stateMachine = new WatchedStateMachine({
-      inner: this.#deps.isStateDurable ? new DurableKv(this.#disk.stateDisk, this.#deps) : makeMemKv(process),
+      inner: this.#deps.isStateDurable ? new DurableKv(this.#disk.stateDisk) : makeMemKv(process),
       process,
       groupMax: this.#random.fork(`groups-${this.#incarnation}`).pick(APPLY_GROUPS),
       watcher: {

@@ -67,7 +67,6 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   readonly isDurable: boolean;
   readonly records?: () => Iterable<StateRecord>;
   readonly snapshotFormat: SnapshotFormat;
-  readonly syncInPlace?: () => Promise<number>;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;
@@ -80,9 +79,6 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     this.isDurable = inner.isDurable;
     if (inner.records !== undefined) {
       this.records = () => inner.records?.() ?? [];
-    }
-    if (inner.syncInPlace !== undefined) {
-      this.syncInPlace = inner.syncInPlace;
     }
     this.snapshotFormat = inner.snapshotFormat ?? {};
     this.#inner = inner;

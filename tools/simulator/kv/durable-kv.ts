@@ -49,16 +49,11 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
       return { method: codecId, value: hex(crc) };
     },
   };
-  readonly syncInPlace?: () => Promise<number>;
   readonly #disk: StateDisk<KvState>;
   #state: KvState = new Map();
 
-  constructor(disk: StateDisk<KvState>, { snapshotOnDemand }: { readonly snapshotOnDemand: boolean }) {
+  constructor(disk: StateDisk<KvState>) {
     this.#disk = disk;
-    if (snapshotOnDemand) {
-      // Applied entries are already durable.
-      this.syncInPlace = async () => JSON.stringify([...this.#state]).length;
-    }
   }
 
   get state(): KvState {

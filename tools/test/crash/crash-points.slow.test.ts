@@ -38,7 +38,6 @@ testKills('D-30 a snapshot store recovers its last published snapshot, or a newe
 for (const [kind, where] of [
   ['memory', 'with its state in memory'],
   ['disk', 'with its state on disk'],
-  ['synced', 'with its state on disk and snapshots on demand'],
 ] as const) {
   testKills(`D-30 a node ${where} recovers every acknowledged proposal after SIGKILL`, {
     workload: nodeCrashes(kind),

@@ -1,7 +1,7 @@
 /** Disk faults that affect snapshots. */
 import type { FaultCluster, FaultMember } from './fault-cluster.ts';
 import { type DiskCall, FaultDisk } from './fault-disk.ts';
-import type { FaultScenario, FaultSeen } from './fault-scenario.ts';
+import type { FaultScenario } from './fault-scenario.ts';
 import { restart } from './log-scenarios.ts';
 
 const BOTH = ['leader', 'follower'] as const;
@@ -179,28 +179,6 @@ export const SNAPSHOT_SCENARIOS: readonly FaultScenario[] = [
         disk.flipSnapshot();
         return disk;
       });
-    },
-  },
-  {
-    fault: 'stored snapshot: a bit flips, detected at the next start; the log reaches back to the previous snapshot',
-    roles: BOTH,
-    config: { maxInSnapshotLogToKeep: 1000 },
-    expected: 'restarts',
-    cause: null,
-    repair: 'none',
-    provoke: async (cluster, victim): Promise<FaultSeen> => {
-      await writeSome(cluster);
-      await build(cluster, victim);
-      await writeSome(cluster);
-      await build(cluster, victim);
-      const seen = await restart(cluster, victim, (disk) => {
-        disk.flipSnapshot();
-        return disk;
-      });
-      if (!victim.disk.hasQuarantinedSnapshot) {
-        throw new Error('the corrupt snapshot was not quarantined');
-      }
-      return seen;
     },
   },
 ];

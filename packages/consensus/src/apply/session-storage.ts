@@ -5,7 +5,6 @@
  *   "17"        the session that entry 17 registered: owner : u32 | ttl, ms : u64 | last used, ms : u64 |
  *               acknowledged up to : u64
  *   "17/4"      the cached response to its request 4
- *   "skipped"   see `SkippedEntries`
  *   "version"   the active request version : u32
  *   "failed"    the checksum of the indexes of failed requests : u32
  * ```

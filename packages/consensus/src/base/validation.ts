@@ -65,6 +65,9 @@ export const SIGNAL: Rule<AbortSignal> = rule(
 /** Options that no longer exist, with what replaces each. */
 const REMOVED_OPTIONS: ReadonlyMap<string, string> = new Map([
   ['maxFrameBytes', 'the frame limit is a constant of the protocol'],
+  ['keepOlder', 'only the newest snapshot is retained'],
+  ['olderSnapshots', 'only the newest snapshot is retained'],
+  ['snapshotOnDemand', 'the log is always compacted with snapshots'],
   ['stopOnSignals', 'call stopOnSignals(() => node.shutdown()) instead'],
 ]);
 

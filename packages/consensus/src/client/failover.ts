@@ -35,7 +35,7 @@ export interface ClientCall<Name extends MethodName> {
   readonly isLastResort?: (reply: Reply<Name>) => boolean;
 }
 
-/** How current a feed or a watch is. They retry indefinitely, so an outage does not show as an error. */
+/** How current a watch is. It retries indefinitely, so an outage does not show as an error. */
 export interface Freshness {
   /** The time in ms since the last sign that the source was current; `Infinity` before the first. */
   readonly staleMs: number;
@@ -56,12 +56,10 @@ interface Progress {
   /** True if every other node would return the same error. */
   isFinal: boolean;
   lastError: unknown;
-  /** A `COMPACTED` error from one node. Others may still have the entry. */
-  compacted: ConsensusError | null;
 }
 
 /** The pause before a call to a fixed address is retried. */
-export const RETRY_PAUSE_MS = 100;
+const RETRY_PAUSE_MS = 100;
 
 /** The timeout of a long poll after a failure. Only a response shows that a node serves again, so it must come soon. */
 const POLL_AFTER_FAILURE_MS = 1000;
@@ -111,7 +109,6 @@ export class Failover {
         isSent: false,
         isFinal: false,
         lastError: null,
-        compacted: null,
       };
       const policy = {
         shouldRetry: (error: unknown) => this.#shouldRetry(call, progress, error),
@@ -138,16 +135,12 @@ export class Failover {
     if (progress.signal.aborted || this.#isClosed || progress.isFinal || !isNodeSpecific(error)) {
       return false;
     }
-    if (this.#isCompactedEverywhere(progress) || isNewMemberError(call.request, error)) {
+    if (isNewMemberError(call.request, error)) {
       return false;
     }
     progress.lastError = error;
     this.#lastError = error;
     return true;
-  }
-
-  #isCompactedEverywhere({ compacted, triedAddresses }: Progress): boolean {
-    return compacted !== null && this.#selector.addresses.every((address) => triedAddresses.has(address));
   }
 
   #finalError({ method }: { readonly method: MethodName }, progress: Progress, error: unknown): unknown {
@@ -157,7 +150,7 @@ export class Failover {
       if (this.#isClosed && idempotent) {
         return closedError();
       }
-      return isNodeSpecific(error) && this.#isCompactedEverywhere(progress) ? progress.compacted : error;
+      return error;
     }
     const isAborted = callerSignal?.aborted === true;
     const cause = error === progress.signal.reason ? progress.lastError : error;
@@ -262,7 +255,6 @@ export class Failover {
   #onRemoteError(address: string, method: MethodName, error: ConsensusError, progress: Progress): void {
     // For an `admin` method, this code is the leader's verdict on the node to be added.
     progress.isFinal = METHODS[method].access === 'admin' && error.code === 'PEER_REFUSED';
-    progress.compacted = error.code === 'COMPACTED' ? error : progress.compacted;
     if (progress.isFinal) {
       this.#selector.onResponse(address, null);
     } else if (isNodeSpecific(error)) {
@@ -293,7 +285,6 @@ function isFromOutsider(error: unknown): boolean {
 function isNodeSpecific(error: unknown): boolean {
   return (
     isLeaderChange(error) ||
-    (ConsensusError.is(error) &&
-      (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER' || error.code === 'COMPACTED'))
+    (ConsensusError.is(error) && (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER'))
   );
 }

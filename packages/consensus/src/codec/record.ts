@@ -116,24 +116,6 @@ export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry;
   return { entry: entryOf(record, problem), nextOffset: offset + record.length };
 }
 
-/** Encodes the entries as consecutive records. The caller owns the result. */
-export function encodeEntries(entries: readonly Entry[]): Uint8Array {
-  const payloads: Uint8Array[] = [];
-  let size = 0;
-  for (const entry of entries) {
-    const payload = payloadOf(entry);
-    payloads.push(payload);
-    size += RECORD_HEADER_BYTES + payload.byteLength;
-  }
-  const bytes = allocate(size);
-  let offset = 0;
-  let i = 0;
-  for (const entry of entries) {
-    offset = putRecord(bytes, offset, entry, payloads[i++] ?? entry.payload);
-  }
-  return bytes;
-}
-
 /**
  * Decodes `count` records, which must fill `bytes` exactly. Payloads are views of `bytes`, as in `decodeRecord`.
  * @throws CorruptionError, or the error from `makeError`, if the records are truncated or corrupt

@@ -3,21 +3,18 @@
  * that is safe (`core/handler/hibernate.ts`), and abandons the hibernation when an election begins.
  *
  * ```text
- *   effect `hibernating`         apply the log, sync the state, call `beforeHibernate`
+ *   effect `hibernating`         apply the log, call `beforeHibernate`
  *   input `finish-hibernation`   the core drops the promise from the hard state
  *   effect `hibernated`          that write is durable: stop
  * ```
  */
 
-import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Term } from '../core/ids.ts';
 import type { Group } from './group.ts';
 import type { NodeHooks } from './node-hooks.ts';
-import { BULK_TIMEOUT_FACTOR, type StorageTimeoutDeps, withStorageTimeout } from './storage-timeout.ts';
 
-export interface HibernationDeps extends StorageTimeoutDeps {
+export interface HibernationDeps {
   readonly group: Group;
-  readonly stateMachine: Pick<ReplicatedState, 'syncInPlace'>;
   readonly hooks: Pick<NodeHooks, 'beforeHibernate' | 'canHibernate'>;
   /** True while a caller waits, or a snapshot is being built, sent or received. */
   readonly isBusy: () => boolean;
@@ -68,21 +65,18 @@ export class Hibernation {
     }
   }
 
-  /** Resolves when the state machine and the hooks are no longer in use. */
+  /** Resolves when the hooks are no longer in use. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#prepared;
   }
 
   async #prepare(term: Term, previous: Promise<void> | null): Promise<void> {
-    const { group, stateMachine, hooks } = this.#deps;
+    const { group, hooks } = this.#deps;
     const isCurrent = (): boolean => !this.#isStopped && group.core.isHibernating && group.core.term === term;
     await previous;
     if (isCurrent()) {
       await group.whenDurable(group.core.commitIndex);
-    }
-    if (isCurrent() && stateMachine.syncInPlace !== undefined) {
-      await withStorageTimeout(this.#deps, 'sync the state', stateMachine.syncInPlace(), BULK_TIMEOUT_FACTOR);
     }
     if (isCurrent()) {
       await hooks.beforeHibernate?.();

@@ -1,5 +1,5 @@
 /**
- * The newest log entries, held in memory for the replicators, the applier and change feeds.
+ * The newest log entries, held in memory for the replicators, the applier and the log reader.
  *
  * The cache owns the pooled buffers of the entries that a follower receives. `releaseTo` is the only place that reuses
  * one, and only if all of the following hold:
@@ -20,7 +20,7 @@ import type { LogIndex } from '../core/ids.ts';
 const OBJECTS_BYTES = 208;
 
 /**
- * This much, but at most half of the cache, is retained even when no component is known to need it, for change feeds
+ * This much, but at most half of the cache, is retained even when no component is known to need it, for the log reader
  * and for the followers of a new leader. Retaining more lengthens garbage collection pauses, because surviving objects
  * are copied twice.
  */

@@ -7,8 +7,8 @@ import { ConsensusError } from '../base/errors.ts';
 export const ROLES = ['monitor', 'read', 'write', 'admin', 'peer'] as const;
 
 /**
- * What a credential may do. Each role includes those before it: `monitor` (status and metrics), `read` (queries and
- * changes), `write` (proposals and calls), `admin` (membership and maintenance), `peer` (vote and replicate).
+ * What a credential may do. Each role includes those before it: `monitor` (status and metrics), `read` (queries),
+ * `write` (proposals and calls), `admin` (membership and maintenance), `peer` (vote and replicate).
  */
 export type Role = (typeof ROLES)[number];
 

@@ -191,12 +191,6 @@ export interface StateMachine<Request, Response, View = unknown> {
    * @param applied The position of the state. The library stores it beside the snapshot.
    */
   snapshot(applied: AppliedState): Promise<StateSnapshot>;
-  /**
-   * Lets a durable state compact the log without periodic snapshots. The log is purged once this resolves, so every
-   * entry that was applied before the call must be durable by then. Resolves with the approximate size of a snapshot in
-   * bytes. Calls may overlap.
-   */
-  syncInPlace?(): Promise<number>;
   /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /**

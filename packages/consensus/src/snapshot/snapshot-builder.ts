@@ -1,13 +1,12 @@
 /** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
 
 import type { ReplicatedState } from '../apply/replicated-state.ts';
-import { SnapshotError } from '../base/errors.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import type { Clock, Random, Timers } from '../ports/clock.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../ports/snapshot-store.ts';
 import type { AppliedState, ContentChecksum, StateSnapshot } from '../ports/state-machine.ts';
-import { type EndedInterval, type LogSinceSnapshot, type SnapshotPolicy, shouldSnapshot } from './snapshot-policy.ts';
+import { type EndedInterval, type SnapshotPolicy, shouldSnapshot } from './snapshot-policy.ts';
 import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 type CapturedState = StateSnapshot & { readonly applied: AppliedState };
@@ -37,19 +36,8 @@ export interface SnapshotBuilderDeps {
   readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean) => void;
   /** Called when a build starts during which nothing can be applied. See `StateSnapshot.pauseReason`. */
   readonly onPausing?: (reason: string) => void;
-  /** Called for each failed sync or build, except for those started by `build`, whose caller gets the error. */
+  /** Called for each failed build, except for those started by `build`, whose caller gets the error. */
   readonly onFailed: (error: unknown) => void;
-  /** Present if the state is synced in place, instead of being copied, when a snapshot is due. */
-  readonly inPlace?: InPlace | undefined;
-}
-
-export interface InPlace {
-  /** See `StateMachine.syncInPlace`. */
-  readonly sync: () => Promise<number>;
-  /** The state's own files now cover `meta.lastLogId`, so the log can be compacted as after a snapshot. */
-  readonly onSynced: (meta: SnapshotMeta) => void;
-  /** Resolves with the number of bytes of disk space that a snapshot may use. */
-  readonly availableBytes: () => Promise<number>;
 }
 
 /** A build may read the whole state before it fails, so the backoff is at least this many times as long as it took. */
@@ -63,7 +51,7 @@ export class SnapshotBuilder {
   /** The last index and the size of the newest usable snapshot. The index is 0 if there is none. */
   #snapshotIndex: LogIndex;
   #snapshotBytes: number;
-  /** The applied index at which a snapshot or sync was last due. The size trigger measures the log from here. */
+  /** The applied index at which a snapshot was last due. The size trigger measures the log from here. */
   #dueIndex: LogIndex;
   /** The applied index and the log time at which the interval trigger was last evaluated. */
   #intervalIndex: LogIndex;
@@ -72,15 +60,12 @@ export class SnapshotBuilder {
   #commonIndex: LogIndex = 0;
   /** True from the moment a snapshot is due until an attempt to build it ends without an error. */
   #isDue = false;
-  /** See `LogSinceSnapshot`; `null` unless a state that is synced in place was copied since its last sync. */
-  #bytesDuringBuild: number | null = null;
   #backoff: { readonly error: unknown; readonly untilMs: number } | null = null;
   #building: Promise<StoredSnapshot | null> | null = null;
-  #syncing: Promise<void> | null = null;
   #barrier: Promise<void> | null = null;
   #isStopped = false;
 
-  /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot, as after a sync in place. */
+  /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot. */
   constructor(deps: SnapshotBuilderDeps, lastSnapshot: LogId, lastBytes: number) {
     this.#deps = deps;
     this.#snapshotIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
@@ -111,19 +96,9 @@ export class SnapshotBuilder {
     return this.#building !== null;
   }
 
-  get isSyncing(): boolean {
-    return this.#syncing !== null;
-  }
-
-  /** True if the last build failed and is still being retried, or may be retried shortly. */
-  get isFailing(): boolean {
-    const { clock, backoffMinMs } = this.#deps;
-    return this.#backoff !== null && (this.isBuilding || clock.nowMs() < this.#backoff.untilMs + backoffMinMs);
-  }
-
-  /** Starts a snapshot, or a sync in place, if one is due after the entry from `firstIndex` to `appliedIndex`. */
+  /** Starts a snapshot if one is due after the entry from `firstIndex` to `appliedIndex`. */
   onApplied(appliedIndex: LogIndex, firstIndex: LogIndex = appliedIndex): void {
-    const { policy, logBytes, isStateWrong, inPlace } = this.#deps;
+    const { policy, logBytes, isStateWrong } = this.#deps;
     if (appliedIndex % policy.logsSinceLast <= appliedIndex - firstIndex) {
       this.#commonIndex = appliedIndex;
     }
@@ -134,12 +109,10 @@ export class SnapshotBuilder {
       snapshotBytes: this.#snapshotBytes,
       logBytes: logBytes(this.#dueIndex, appliedIndex),
       interval: appliedIndex < this.nextIndex ? null : this.#endInterval(appliedIndex),
-      sinceOnDemand: this.#logSinceOnDemand(appliedIndex),
     });
-    if (isTriggered && this.#syncing === null) {
+    if (isTriggered) {
       this.#dueIndex = appliedIndex;
-      this.#isDue = inPlace === undefined;
-      this.#syncing = inPlace === undefined ? null : this.#sync(inPlace);
+      this.#isDue = true;
     }
     if (this.#isDue && !this.#isBackingOff) {
       // A failure is reported through `onFailed`.
@@ -192,7 +165,9 @@ export class SnapshotBuilder {
     } catch (error) {
       const nowMs = clock.nowMs();
       this.#backoff = { error, untilMs: nowMs + Math.max(backoffMinMs, BACKOFF_FACTOR * (nowMs - startedMs)) };
-      this.#reportFailure(error);
+      if (!this.#isStopped) {
+        this.#deps.onFailed(error);
+      }
       throw error;
     }
   }
@@ -208,17 +183,11 @@ export class SnapshotBuilder {
   /** Abandons the build in progress at its next chunk, and resolves when it has ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await Promise.allSettled([this.#building, this.#syncing]);
+    await Promise.allSettled([this.#building]);
   }
 
   get #isBackingOff(): boolean {
     return this.#backoff !== null && this.#deps.clock.nowMs() < this.#backoff.untilMs;
-  }
-
-  #reportFailure(error: unknown): void {
-    if (!this.#isStopped) {
-      this.#deps.onFailed(error);
-    }
   }
 
   #endInterval(appliedIndex: LogIndex): EndedInterval {
@@ -231,45 +200,14 @@ export class SnapshotBuilder {
     return { number: Math.floor(appliedIndex / policy.logsSinceLast), bytes, timeMs, previousTimeMs };
   }
 
-  #logSinceOnDemand(appliedIndex: LogIndex): LogSinceSnapshot | null {
-    if (this.#bytesDuringBuild === null) {
-      return null;
-    }
-    const entries = appliedIndex - this.#snapshotIndex;
-    return { entries, bytes: this.#estimateBytes(entries, appliedIndex), bytesDuringBuild: this.#bytesDuringBuild };
-  }
-
   /** Estimates the size of the given number of entries that end at `lastIndex`. */
   #estimateBytes(entries: number, lastIndex: LogIndex): number {
     const sampled = Math.min(entries, SAMPLED_ENTRIES);
-    return entries > 0 ? (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries : 0;
-  }
-
-  /** A failed sync is not retried before the next one is due. It is independent of the backoff, which limits builds. */
-  #sync({ sync, onSynced }: InPlace): Promise<void> {
-    const run = async (): Promise<void> => {
-      // Read first: entries that are applied during the sync are not guaranteed to be on disk afterwards.
-      const applied = this.#deps.stateMachine.applied();
-      this.#bytesDuringBuild = null;
-      this.#snapshotBytes = await sync();
-      await this.#deps.whenDurable(applied.lastApplied.index);
-      if (!this.#isStopped) {
-        onSynced(this.#meta(applied));
-      }
-    };
-    return run()
-      .catch((error: unknown) => this.#reportFailure(error))
-      .finally(() => {
-        this.#syncing = null;
-      });
+    return (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries;
   }
 
   async #build(): Promise<StoredSnapshot | null> {
-    const { inPlace, whenAtEntryEnd } = this.#deps;
-    if (inPlace !== undefined) {
-      await requireSpace(inPlace);
-      this.#bytesDuringBuild ??= 0;
-    }
+    const { whenAtEntryEnd } = this.#deps;
     for (let pending = whenAtEntryEnd(); pending !== null && !this.#isStopped; pending = whenAtEntryEnd()) {
       await pending;
     }
@@ -325,7 +263,7 @@ export class SnapshotBuilder {
     writer: SnapshotWriter,
     isCommon: boolean,
   ): Promise<StoredSnapshot | null> {
-    const { stateMachine, timers, whenDurable, isStateWrong, onBuilt, inPlace } = this.#deps;
+    const { stateMachine, timers, whenDurable, isStateWrong, onBuilt } = this.#deps;
     const { index } = meta.lastLogId;
     for await (const chunk of view.chunks()) {
       await writer.write(chunk);
@@ -344,10 +282,6 @@ export class SnapshotBuilder {
     const snapshot = await writer.publish();
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
     this.#snapshotBytes = snapshot.sizeBytes;
-    if (inPlace !== undefined) {
-      const appliedIndex = stateMachine.applied().lastApplied.index;
-      this.#bytesDuringBuild = this.#estimateBytes(appliedIndex - this.#snapshotIndex, appliedIndex);
-    }
     onBuilt(snapshot, view.checksum?.() ?? null, isCommon);
     return snapshot;
   }
@@ -355,18 +289,5 @@ export class SnapshotBuilder {
   #meta({ lastApplied, lastTimeMs, membership }: AppliedState): SnapshotMeta {
     const id = `${lastApplied.term}-${lastApplied.index}-${this.#deps.random.uniqueId()}`;
     return { id, lastLogId: lastApplied, lastTimeMs, membership };
-  }
-}
-
-/**
- * A state that is synced in place is rarely copied, so the operator may not have reserved space for a copy. Without
- * this check, a peer that needs a snapshot would fill the disk of one leader after another.
- */
-async function requireSpace({ sync, availableBytes }: InPlace): Promise<void> {
-  const neededBytes = await sync();
-  if (neededBytes > (await availableBytes())) {
-    throw new SnapshotError(
-      `a snapshot needs about ${neededBytes} bytes in addition to minFreeDiskBytes; free up disk space`,
-    );
   }
 }

@@ -14,19 +14,15 @@ export interface SnapshotPolicy {
   readonly logBytesSinceLast: number;
   /** A log in memory costs more to retain than a snapshot costs to build, so it is compacted sooner. */
   readonly isLogDurable: boolean;
-  /** True if the state is synced in place, which costs the same whatever its size. Default false. */
-  readonly isSyncedInPlace?: boolean;
 }
 
 export interface SnapshotStats {
-  /** The size of the last snapshot, or of the state if it was last synced in place. */
+  /** The size of the last snapshot. */
   readonly snapshotBytes: number;
-  /** The size of the entries applied since the last snapshot or sync was started. */
+  /** The size of the entries applied since the last snapshot was started. */
   readonly logBytes: number;
   /** The interval that has just ended; `null` in the middle of an interval. */
   readonly interval: EndedInterval | null;
-  /** `null` unless the state is synced in place and a snapshot was built on demand since the last sync. */
-  readonly sinceOnDemand: LogSinceSnapshot | null;
 }
 
 export interface EndedInterval {
@@ -38,13 +34,6 @@ export interface EndedInterval {
   readonly timeMs: number;
   /** The same timestamp for the previous interval; `null` if this node has not seen one since it started. */
   readonly previousTimeMs: number | null;
-}
-
-export interface LogSinceSnapshot {
-  readonly entries: number;
-  readonly bytes: number;
-  /** The part of `bytes` that was applied while the snapshot was being built. */
-  readonly bytesDuringBuild: number;
 }
 
 /** A snapshot up to this size is cheap enough to build after every interval. */
@@ -63,16 +52,10 @@ const RATE_LIMIT_MS = 1000;
 /** One in this many intervals bypasses the rate limit, because log time stalls after a clock was set back. */
 const RATE_LIMITED_INTERVALS_MAX = 32;
 
-/** Bounds the log that is retained after an on-demand snapshot, in case the sizes of its entries are unknown. */
-const RETAINED_ENTRIES_MAX = 10_240_000;
-
 export function shouldSnapshot(policy: SnapshotPolicy, stats: SnapshotStats): boolean {
-  const { snapshotBytes, logBytes, interval, sinceOnDemand } = stats;
+  const { snapshotBytes, logBytes, interval } = stats;
   const worthwhileBytes = worthwhileLogBytes(policy, snapshotBytes);
   const thresholdBytes = Math.max(policy.logBytesSinceLast, worthwhileBytes);
-  if (sinceOnDemand !== null && isStillNeeded(sinceOnDemand, thresholdBytes)) {
-    return false;
-  }
   if (policy.logBytesSinceLast > 0 && logBytes >= thresholdBytes) {
     return true;
   }
@@ -88,17 +71,8 @@ export function shouldSnapshot(policy: SnapshotPolicy, stats: SnapshotStats): bo
  * so the ratio falls to 1 for a state that is large compared with `logBytesSinceLast`.
  */
 function worthwhileLogBytes(policy: SnapshotPolicy, snapshotBytes: number): number {
-  const ratio = policy.isLogDurable && policy.isSyncedInPlace !== true ? LOG_TO_SNAPSHOT_RATIO : 1;
+  const ratio = policy.isLogDurable ? LOG_TO_SNAPSHOT_RATIO : 1;
   return Math.max(snapshotBytes, ratio * Math.min(snapshotBytes, policy.logBytesSinceLast));
-}
-
-/**
- * A peer or a backup that requested a snapshot continues with the log that follows it. Syncing in place would compact
- * that log and force another snapshot, so the log is retained until it is large. Entries applied during the build do
- * not count, and neither does the same amount again, which arrives while the snapshot is being copied.
- */
-function isStillNeeded({ entries, bytes, bytesDuringBuild }: LogSinceSnapshot, thresholdBytes: number): boolean {
-  return entries < RETAINED_ENTRIES_MAX && bytes < thresholdBytes + 2 * bytesDuringBuild;
 }
 
 /**

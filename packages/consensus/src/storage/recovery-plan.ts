@@ -2,9 +2,8 @@
  * The rules that reconcile a node's log with its snapshot and its state machine after a restart. A start executes the
  * plan (`engine/recovery.ts`), and the offline tools report it (`offline/scan.ts`), so the two cannot disagree.
  *
- * The first step is to restore the newest intact snapshot, if `shouldRestore` says so. It comes before the plan, because
- * a start only finds out whether a snapshot is intact by restoring it. `planRecovery` then compares the log with the
- * last applied entry:
+ * The first step is to restore the newest snapshot, if `shouldRestore` says so; a corrupt block in it stops the start.
+ * `planRecovery` then compares the log with the last applied entry:
  *
  * | the log                        | if the state takes precedence (*) | otherwise    |
  * |--------------------------------|-----------------------------------|--------------|

@@ -4,9 +4,20 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, test } from 'node:test';
 import { NoClusterError, PeerRefusedError, TimeoutError } from '../../src/base/errors.ts';
+import { sleep } from '../../src/base/retry.ts';
 import { addressOf, type Cluster } from '../support/cluster.ts';
 import { watch } from '../support/fake-node.ts';
-import { startVirtualCluster } from './virtual-cluster.ts';
+import { startVirtualCluster, type VirtualCluster } from './virtual-cluster.ts';
+
+/** Polls like a watch without events, through outages, until `signal` aborts. */
+async function repeatLongPoll({ cluster, client, time }: VirtualCluster, signal: AbortSignal): Promise<void> {
+  for (const id of cluster.ids) {
+    cluster.node(id).onCall((_, call) => sleep(time, call.timeoutMs / 2, call.signal), { needsLeader: true });
+  }
+  while (!signal.aborted) {
+    await client.call(null, { isLongPoll: true, timeoutMs: 20_000, signal }).catch(() => sleep(time, 100));
+  }
+}
 
 describe('after a call to a silent node times out, the next call uses another node', () => {
   for (const isConnected of [true, false]) {
@@ -106,11 +117,12 @@ describe('a client fails over from a node that is not ready', () => {
   });
 });
 
-test('freshness reports how long a feed has been retrying, and the error', async (t) => {
-  const { cluster, client, time, run } = await startVirtualCluster(t);
+test('freshness reports how long a watch has been retrying, and the error', async (t) => {
+  const virtual = await startVirtualCluster(t);
+  const { cluster, client, time, run } = virtual;
   assert.equal(client.freshness().staleMs, Number.POSITIVE_INFINITY);
-  const feed = new AbortController();
-  const next = client.changes({ signal: feed.signal }).next();
+  const polling = new AbortController();
+  const next = repeatLongPoll(virtual, polling.signal);
   await time.advance(25_000);
   assert.ok(client.freshness().staleMs <= 10_000);
   assert.equal(client.freshness().error, null);
@@ -122,7 +134,7 @@ test('freshness reports how long a feed has been retrying, and the error', async
   await run(client.query('who', { consistency: 'stale' }));
   assert.ok(client.freshness().staleMs > 25_000);
   assert.ok(client.freshness().error instanceof Error);
-  feed.abort();
+  polling.abort();
   await run(next);
 });
 
@@ -191,17 +203,21 @@ describe('a client fails over from a partitioned node', () => {
   });
 
   for (const [who, id] of [['the leader', 1] as const, ['a learner, which never campaigns', 4] as const]) {
-    test(`while polling for changes, if that node is ${who}`, async (t) => {
+    test(`during a long poll, if that node is ${who}`, async (t) => {
       const { cluster, client, time, run } = await startVirtualCluster(t, [id]);
-      const next = client.changes({ from: cluster.node(id).metrics().lastApplied.index + 1 }).next();
+      for (const member of cluster.ids) {
+        cluster
+          .node(member)
+          .onCall((_, { signal }) => (member === id ? sleep(time, 10_000, signal) : 'other'), { needsLeader: true });
+      }
+      const next = client.call(null, { isLongPoll: true, timeoutMs: 20_000 });
       await time.runTurns();
       cutOff(cluster, id);
-      const leader = await run(cluster.leader(cluster.ids.filter((other) => other !== id)));
-      await run(leader.propose({ key: 'a', value: 1 }));
+      await run(cluster.leader(cluster.ids.filter((other) => other !== id)));
       const waited = watch(next);
-      // Less than the ten seconds after which a node returns an empty batch.
+      // Less than the ten seconds after which the handler returns.
       await time.until(() => waited.result !== null, 5000);
-      assert.deepEqual((await next).value?.request, { key: 'a', value: 1 });
+      assert.equal(await next, 'other');
     });
   }
 
@@ -231,7 +247,7 @@ describe('a client fails over from a partitioned node', () => {
     assert.notEqual(await run(client.call(null)), 1);
   });
 
-  test('but still gets stale reads, changes and the status from it when no node has a leader', async (t) => {
+  test('but still gets stale reads and the status from it when no node has a leader', async (t) => {
     const { cluster, client, time, run } = await startVirtualCluster(t);
     await run(client.propose({ key: 'a', value: 1 }));
     cluster.hang(2);
@@ -239,41 +255,24 @@ describe('a client fails over from a partitioned node', () => {
     await time.until(() => cluster.node(1).leaderId() === null);
     cluster.isolate(4);
     assert.equal(await run(client.query('who', { consistency: 'stale' })), 1);
-    assert.equal((await run(client.changes({ from: 1 }).next())).value?.request.key, 'a');
     const { nodeId, leader } = await run(client.status({ timeoutMs: 500 }));
     assert.deepEqual([nodeId, leader], [1, null]);
   });
 });
 
-test('an empty response from a node without a leader does not make a feed fresh', async (t) => {
-  const { cluster, client, time, run } = await startVirtualCluster(t, [1]);
-  const feed = new AbortController();
-  const next = client.changes({ signal: feed.signal }).next();
+test('the error of a watch is cleared soon after a node serves it again', async (t) => {
+  const virtual = await startVirtualCluster(t);
+  const { cluster, client, time, run } = virtual;
+  const polling = new AbortController();
+  const next = repeatLongPoll(virtual, polling.signal);
   await time.advance(1000);
-  cluster.cut(1, 2);
-  cluster.cut(1, 3);
-  cluster.cut(2, 3);
-  await time.until(() => !cluster.node(1).health().ready);
-  await time.advance(65_000);
-  assert.ok(client.freshness().staleMs > 60_000);
-  assert.ok(client.freshness().error instanceof Error);
-  feed.abort();
-  await run(next);
-});
-
-test('the error of a feed is cleared soon after a node serves it again', async (t) => {
-  const { cluster, client, time, run } = await startVirtualCluster(t);
-  const feed = new AbortController();
-  const next = client.changes({ signal: feed.signal }).next();
-  await time.advance(1000);
-  // No entry follows, which would end the next long poll early.
   const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
   const { mock } = t.mock.method(cluster.node(1).raft, 'health', () => ({ ready: false, reasons }));
   await time.until(() => client.freshness().error !== null);
   mock.restore();
   await time.advance(3000);
   assert.equal(client.freshness().error, null);
-  feed.abort();
+  polling.abort();
   await run(next);
 });
 

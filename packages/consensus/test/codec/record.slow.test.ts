@@ -6,7 +6,6 @@ import {
   allocatePayload,
   decodeEntries,
   decodeRecord,
-  encodeEntries,
   encodeRecord,
   MAX_RECORD_BYTES,
   RECORD_HEADER_BYTES,
@@ -135,7 +134,6 @@ describe('a log record', () => {
     ];
     for (const entry of wrong) {
       assert.throws(() => encodeRecord(entry), RangeError);
-      assert.throws(() => encodeEntries([entry]), RangeError);
     }
   });
 });
@@ -143,18 +141,10 @@ describe('a log record', () => {
 describe('a batch of records', () => {
   const batches = fc.array(entries, { maxLength: 12 });
 
-  test('is the concatenation of its records', () => {
-    fc.assert(
-      fc.property(batches, (batch) => {
-        assert.equal(toHex(encodeEntries(batch)), toHex(join(batch.map(encodeRecord))));
-      }),
-    );
-  });
-
   test('round-trips its entries, and requires the exact count', () => {
     fc.assert(
       fc.property(batches, (batch) => {
-        const bytes = encodeEntries(batch);
+        const bytes = join(batch.map(encodeRecord));
         assert.deepStrictEqual(decodeEntries(bytes, batch.length), batch);
         assert.throws(() => decodeEntries(bytes, batch.length + 1), CorruptionError);
         if (batch.length > 0) {
@@ -167,7 +157,7 @@ describe('a batch of records', () => {
   test('is rejected for every truncation, every flipped bit and every extra byte', () => {
     fc.assert(
       fc.property(fc.array(entries, { minLength: 1, maxLength: 4 }), (batch) =>
-        assertCorruptionIsRejected(encodeEntries(batch), {
+        assertCorruptionIsRejected(join(batch.map(encodeRecord)), {
           error: CorruptionError,
           decode: (bytes) => decodeEntries(bytes, batch.length),
         }),

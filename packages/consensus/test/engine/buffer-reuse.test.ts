@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { MemFileSystem } from '../../../testing/src/simulated/disk/mem-file-system.ts';
-import { decodePooledEntries, encodeEntries, recordOf } from '../../src/codec/record.ts';
+import { decodePooledEntries, encodeRecord, recordOf } from '../../src/codec/record.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
 import { LogCache } from '../../src/engine/log-cache.ts';
@@ -16,7 +16,7 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 /** An entry as it arrives from the leader. It is larger than the tail that the cache retains. */
 function received(index: number): Entry {
   const entry = normalEntry(logId(5, index), 1, batchOf(String(index).repeat(300_000)));
-  return decodePooledEntries(encodeEntries([entry]), 1)[0] ?? assert.fail();
+  return decodePooledEntries(encodeRecord(entry), 1)[0] ?? assert.fail();
 }
 
 const isReleased = ({ payload }: Entry): boolean => payload.length === 0;

@@ -69,12 +69,11 @@ describe('hibernation', () => {
     assert.equal(leader.hibernate(), true);
   });
 
-  test('applies the log, syncs the state and calls the hook before it drops the promise', async () => {
+  test('applies the log and calls the hook before it drops the promise', async () => {
     const group = new ReplicaGroup();
     const { stateMachine, logStore } = group.parts(2);
     const steps: string[] = [];
     stateMachine.isDurable = true;
-    stateMachine.syncInPlace = async () => steps.push(`sync ${stateMachine.state}`);
     await idleGroup(group);
     group.runtime(2).context.hooks.beforeHibernate = async () => {
       steps.push(`hook after ${logStore.writes.at(-1)}`);
@@ -87,7 +86,7 @@ describe('hibernation', () => {
     assert.deepEqual(steps, []);
     stateMachine.gate.release();
     await group.time.runTurns();
-    assert.deepEqual(steps, ['sync a,b', 'hook after committed 4']);
+    assert.deepEqual(steps, ['hook after committed 4']);
     assert.deepEqual(group.hibernatedIds, [1, 2, 3]);
   });
 

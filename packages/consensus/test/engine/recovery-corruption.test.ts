@@ -8,7 +8,6 @@ import { CorruptionError } from '../../src/base/errors.ts';
 import { type LogId, logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { loadInitialState } from '../../src/engine/recovery.ts';
-import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
 import { FileSnapshotStore } from '../../src/storage/index.ts';
 import { entries, unbatched } from '../support/fake-node.ts';
 import { START_PORTS } from '../support/fake-ports.ts';
@@ -24,7 +23,7 @@ const OLDER = 20;
 const directory = '/node/snapshots';
 const newestPath = `${directory}/0000000000000002.snapshot`;
 
-/** Returns a disk with snapshots at `OLDER` and `NEWEST`. */
+/** Returns a disk whose snapshot at `NEWEST` has replaced one at `OLDER`. */
 async function diskOfNode(): Promise<MemFileSystem> {
   const fileSystem = new MemFileSystem();
   const store = new FileSnapshotStore({ directory, fileSystem });
@@ -57,7 +56,7 @@ interface Start {
 async function start(
   fileSystem: MemFileSystem,
   purgedIndex: number,
-  { stateMachine = new FakeStateMachine(), wrap = (store: SnapshotStore) => store } = {},
+  { stateMachine = new FakeStateMachine() } = {},
 ): Promise<Start> {
   const log = new FakeLogStore();
   await log.open(OPEN);
@@ -68,7 +67,7 @@ async function start(
   await log.append(entries(1, purgedIndex + 1, LAST + 1));
   await log.saveCommitted(logId(1, LAST));
   await log.close();
-  const snapshotStore = wrap(new FileSnapshotStore({ directory, fileSystem }));
+  const snapshotStore = new FileSnapshotStore({ directory, fileSystem });
   const parts = {
     logStore: log,
     logState: await log.open(OPEN),
@@ -93,33 +92,25 @@ const bits = [
 const all = entries(1, 1, LAST + 1).map(({ logId: { index } }) => `r${index}`);
 
 for (const [where, bit] of bits) {
-  test(`falls back from a snapshot with corrupt ${where} to the previous one, if the log reaches back to it`, async () => {
+  test(`starts from a complete log once a snapshot with corrupt ${where} is quarantined`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
-    const { initial, stateMachine } = await start(fileSystem, OLDER);
-    assert.deepEqual(stateMachine.state, all);
-    assert.deepEqual([initial.applied, initial.snapshot, initial.last], [at(LAST), at(OLDER), at(LAST)]);
-    assert.ok(fileSystem.filePaths().includes(`${newestPath}.damaged`));
-  });
-
-  test(`falls back from snapshots with corrupt ${where} to the log alone, if the log is complete`, async () => {
-    const fileSystem = await diskOfNode();
-    fileSystem.flipBit(newestPath, bit);
-    fileSystem.flipBit(`${directory}/0000000000000001.snapshot`, bit);
+    if (where === 'bytes') {
+      await assert.rejects(start(fileSystem, 0), CorruptionError);
+    }
     const { initial, stateMachine } = await start(fileSystem, 0);
     assert.deepEqual(stateMachine.state, all);
     assert.deepEqual([initial.applied, initial.snapshot], [at(LAST), NO_LOG_ID]);
   });
 
-  test(`fails on a snapshot with corrupt ${where} and no fallback, and names the file at every start`, async () => {
+  test(`fails on a snapshot with corrupt ${where}, and names the file at every start`, async () => {
     const fileSystem = await diskOfNode();
     fileSystem.flipBit(newestPath, bit);
     for (const problem of ['is corrupt at byte \\d+: ', 'quarantined by an earlier run']) {
-      await assert.rejects(start(fileSystem, OLDER + 1), (error: unknown) => {
+      await assert.rejects(start(fileSystem, OLDER), (error: unknown) => {
         assert.ok(error instanceof CorruptionError);
-        assert.match(error.message, /^entries 1 to 21 were purged from the log, /);
-        assert.match(error.message, new RegExp(`; corrupt snapshots: ${newestPath}.damaged \\(.*${problem}`));
-        assert.match(error.message, /: put the missing data back, or remove this node .* only if the whole cluster/);
+        assert.match(error.message, new RegExp(`${newestPath}.*${problem}`));
+        assert.match(error.message, /remove this node .* only if the whole cluster/);
         return true;
       });
     }
@@ -148,8 +139,7 @@ test("detects corruption even if the state machine wraps the store's error", asy
       });
     },
   });
-  await start(fileSystem, OLDER, { stateMachine });
-  assert.deepEqual(inner.state, all);
+  await assert.rejects(start(fileSystem, OLDER, { stateMachine }), { code: 'CORRUPTION', message: /corrupt at byte/ });
 });
 
 test('fails on an error other than corruption, and leaves the snapshot in place', async () => {
@@ -158,23 +148,6 @@ test('fails on an error other than corruption, and leaves the snapshot in place'
   stateMachine.gate.failNext('restore');
   await assert.rejects(start(fileSystem, OLDER, { stateMachine }), /injected/);
   assert.ok(fileSystem.filePaths().includes(newestPath));
-});
-
-test("fails with the store's own error if the store cannot fall back to an older snapshot", async () => {
-  const fileSystem = await diskOfNode();
-  fileSystem.flipBit(newestPath, 8 * 250);
-  const wrap = (store: SnapshotStore): SnapshotStore => ({
-    isDurable: store.isDurable,
-    open: (identity) => store.open(identity),
-    create: (meta, codecId) => store.create(meta, codecId),
-    latest: () => store.latest(),
-    close: () => store.close(),
-  });
-  await assert.rejects(start(fileSystem, OLDER, { wrap }), (error: unknown) => {
-    assert.ok(error instanceof CorruptionError);
-    assert.match(error.message, /^snapshot file .* is corrupt at byte/);
-    return true;
-  });
 });
 
 function at(index: number): LogId {

@@ -5,7 +5,6 @@ import { uniformMembership } from '../../../testing/src/conformance/sample-entri
 import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
 import { type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import type { SnapshotMeta } from '../../src/core/message.ts';
 import type { Codec } from '../../src/ports/codec.ts';
 import { MemStateMachine, type MemStateMachineOptions } from '../../src/storage/memory/index.ts';
 import { FileSnapshotStore } from '../../src/storage/snapshots/file-snapshot-store.ts';
@@ -113,37 +112,6 @@ async function tallyFrom(parts: AsyncIterable<unknown>): Promise<Tally> {
   return new Tally(counts);
 }
 
-const UNFINISHED: SnapshotMeta = {
-  id: 'unfinished',
-  lastLogId: logId(2, 9),
-  lastTimeMs: 9000,
-  membership: { logId: logId(2, 1), membership: uniformMembership([1, 2, 3]) },
-};
-
-/** A partly written snapshot, as a killed process leaves it. It can be resumed. */
-const unfinished: GoldenStore = {
-  name: 'unfinished-snapshot',
-
-  async make(directory) {
-    const store = new FileSnapshotStore({ directory, blockBytes: BLOCK_BYTES });
-    await store.open();
-    const writer = await store.create(UNFINISHED, 'golden/1');
-    await writer.write(sampleBytes(3 * BLOCK_BYTES, 5));
-    await writer.close({ keep: true });
-    await store.close();
-  },
-
-  async read(directory) {
-    const store = new FileSnapshotStore({ directory, blockBytes: BLOCK_BYTES });
-    const snapshot = await store.open();
-    const writer = await store.create(UNFINISHED, 'golden/1');
-    const { offsetBytes, checksum } = writer;
-    await writer.close({ keep: true });
-    await store.close();
-    return describeValue({ snapshot, offsetBytes, checksum });
-  },
-};
-
 export const GOLDEN_SNAPSHOTS: readonly GoldenStore[] = [
   snapshotOf('map', { initialState: () => new Map(Object.entries(values())) }),
   snapshotOf('set', { initialState: () => new Set(Object.values(values())) }),
@@ -155,5 +123,4 @@ export const GOLDEN_SNAPSHOTS: readonly GoldenStore[] = [
     snapshot: ({ counts }) => counts,
     restore: tallyFrom,
   }),
-  unfinished,
 ];

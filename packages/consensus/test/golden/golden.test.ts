@@ -19,7 +19,7 @@ function readJson(path: string): unknown {
 /** Reads the files whose bytes the library controls. LMDB's own files may differ between machines. */
 function storedBytes(directory: string): ReadonlyMap<string, string> {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
-  const own = names.filter((name) => /(\.(snapshot|unfinished|log)|high-water)$/.test(name));
+  const own = names.filter((name) => /(\.(snapshot|log)|high-water)$/.test(name));
   return new Map(own.map((name) => [name, readFileSync(join(directory, name)).toString('base64')]));
 }
 

@@ -18,7 +18,7 @@ const HARD_STATE = { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null };
 
 /**
  * A stopped voter whose only peer is down, so that a start applies nothing beyond its plan. Its log has entries 11 to 30,
- * all committed in term 1, and it has snapshots at 10 and 20.
+ * all committed in term 1, and it has a snapshot at 20.
  */
 class Fixture {
   readonly directory: string;
@@ -68,10 +68,9 @@ class Fixture {
     });
   }
 
-  /** Flips a bit in the newest `count` snapshots. A negative offset counts from the end of the file. */
-  async corruptSnapshots(count: number, offset: number): Promise<void> {
-    const names = (await readdir(join(this.directory, 'snapshots'))).sort();
-    for (const name of names.slice(-count)) {
+  /** Flips a bit in the snapshot. A negative offset counts from the end of the file. */
+  async corruptSnapshot(offset: number): Promise<void> {
+    for (const name of await readdir(join(this.directory, 'snapshots'))) {
       const path = join(this.directory, 'snapshots', name);
       const bytes = await readFile(path);
       const at = offset < 0 ? bytes.byteLength + offset : offset;
@@ -121,9 +120,8 @@ const CASES: readonly (readonly [
   ['no snapshots', (f) => f.remove('snapshots'), 'gap', 30],
   ['no state', (f) => f.remove('state'), 30, 30],
   ['no snapshots and no state', (f) => Promise.all([f.remove('snapshots'), f.remove('state')]), 'gap', 'gap'],
-  ['a corrupt header in the newest snapshot', (f) => f.corruptSnapshots(1, 25), 30, 30],
-  ['a corrupt block in the newest snapshot', (f) => f.corruptSnapshots(1, -30), 30, 30],
-  ['corrupt blocks in all snapshots', (f) => f.corruptSnapshots(2, -30), 'gap', 30],
+  ['a corrupt header in the newest snapshot', (f) => f.corruptSnapshot(25), 'gap', 30],
+  ['a corrupt block in the newest snapshot', (f) => f.corruptSnapshot(-30), 'gap', 30],
   ['a log that ends before the snapshot', (f) => f.editLog((log) => log.truncate(15)), 20, 'stale-log'],
   ['a log that ends before the commit position', (f) => f.editLog((log) => log.truncate(25)), 20, 'stale-log'],
   ['a log that contradicts the snapshot', (f) => f.rewriteLog(15), 20, 'mismatch'],
@@ -181,6 +179,10 @@ for (const isStateOnDisk of [false, true]) {
         assert.equal(problem?.type ?? (bumpTo ?? committed).index, isStateOnDisk ? disk : memory);
         if (problem !== undefined) {
           assert.equal(isIntact, false);
+          if (name.startsWith('a corrupt block')) {
+            // The first start finds the block and quarantines the file.
+            await assert.rejects(fixture.start(), /is corrupt at byte/);
+          }
           await assert.rejects(fixture.start(), (error: Error) => error.message.startsWith(problem.message));
           return;
         }

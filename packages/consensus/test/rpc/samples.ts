@@ -71,7 +71,6 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
   ],
   call: [{ payload }, { payload }],
   query: [{ payload, consistency: 'stale', maxAgeMs: 100 }, { payload }],
-  changes: [{ from: 7 }, { payload, nextIndex: 8 }],
   status: [{}, { nodeId: 1, members: [] }],
   watch: [
     { term: 3, eventNumber: 7, sampleNumber: 9 },

@@ -132,7 +132,7 @@ for (const [tookMs, backoffMs] of [
   });
 }
 
-test('reports builds as failing until one succeeds or the retries stop', async () => {
+test('builds on demand during the backoff after a failure', async () => {
   const kit = await makeKit();
   kit.apply(5);
   const fail = async (): Promise<void> => {
@@ -140,14 +140,8 @@ test('reports builds as failing until one succeeds or the retries stop', async (
     await assert.rejects(drive(kit.time, kit.builder.rebuild()), /injected/);
   };
   await fail();
-  await kit.time.advance(2 * BACKOFF_MS - 1);
-  assert.equal(kit.builder.isFailing, true);
-  await kit.time.advance(1);
-  assert.equal(kit.builder.isFailing, false);
-  await fail();
-  // An on-demand build ignores the backoff.
   await drive(kit.time, kit.builder.build());
-  assert.deepEqual([kit.builder.isFailing, builtIndexes(kit)], [false, [5]]);
+  assert.deepEqual(builtIndexes(kit), [5]);
 });
 
 test('builds a snapshot when a log in memory reaches both the size threshold and the size of the last snapshot', async () => {

@@ -9,14 +9,10 @@ import {
 
 const MIB = 1024 * 1024;
 const POLICY: SnapshotPolicy = { logsSinceLast: 10_000, logBytesSinceLast: 64 * MIB, isLogDurable: true };
-const STATS: SnapshotStats = { snapshotBytes: 1000, logBytes: 0, interval: null, sinceOnDemand: null };
+const STATS: SnapshotStats = { snapshotBytes: 1000, logBytes: 0, interval: null };
 
 function ended(interval: Partial<EndedInterval>, snapshotBytes = 1000): Partial<SnapshotStats> {
   return { snapshotBytes, interval: { number: 1, bytes: MIB, timeMs: 5000, previousTimeMs: 4999, ...interval } };
-}
-
-function afterOnDemand(bytes: number, bytesDuringBuild = 0, entries = 1): Partial<SnapshotStats> {
-  return { ...ended({}), sinceOnDemand: { entries, bytes, bytesDuringBuild } };
 }
 
 const SAME_SECOND = { timeMs: 5999, previousTimeMs: 5000 };
@@ -33,7 +29,6 @@ const CASES: readonly (readonly [boolean, string, Partial<SnapshotStats>, Partia
   [false, 'the log is smaller than a huge snapshot', { logBytes: 999 * MIB, snapshotBytes: 1000 * MIB }],
   [true, 'the log is as large as a huge snapshot', { logBytes: 1000 * MIB, snapshotBytes: 1000 * MIB }],
   [true, 'a log in memory is as large as the snapshot', SAME_SIZE, { isLogDurable: false }],
-  [true, 'the log is as large as a state that is synced in place', SAME_SIZE, { isSyncedInPlace: true }],
   [false, 'the size trigger is disabled', { logBytes: 100 * MIB }, { logBytesSinceLast: 0 }],
   [true, 'an interval ends', ended({})],
   [true, 'the state is small and the interval is tiny', ended({ bytes: 1 }, MIB)],
@@ -46,11 +41,6 @@ const CASES: readonly (readonly [boolean, string, Partial<SnapshotStats>, Partia
   [true, 'interval 32 ends in the same second', ended({ ...SAME_SECOND, number: 32 })],
   [true, 'a short interval ends in the same second', ended(SAME_SECOND), { logsSinceLast: 9999 }],
   [true, 'an in-memory log ends an interval in the same second', ended(SAME_SECOND), { isLogDurable: false }],
-  [false, 'the log after an on-demand snapshot is small', afterOnDemand(64 * MIB - 1)],
-  [true, 'the log after an on-demand snapshot is large', afterOnDemand(64 * MIB)],
-  [false, 'that log is large only because of the build', afterOnDemand(84 * MIB - 1, 10 * MIB)],
-  [true, 'that log exceeds the allowance for the build', afterOnDemand(84 * MIB, 10 * MIB)],
-  [true, 'that log has too many entries of unknown size', afterOnDemand(0, 0, 10_240_000)],
 ];
 
 for (const [expected, condition, stats, policy] of CASES) {

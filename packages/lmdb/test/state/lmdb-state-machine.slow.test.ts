@@ -28,8 +28,6 @@ describe('LmdbStateMachine', () => {
           make: () => {
             machine = new LmdbStateMachine({
               directory,
-              // This only adds `syncInPlace`, so that the suite covers it.
-              snapshotOnDemand: true,
               apply(transaction, { key, value }) {
                 const pairs = transaction.table<string, number>('pairs');
                 const before = pairs.get(key) ?? null;

@@ -1,4 +1,4 @@
-/** The part of continuous backup that runs on the consensus thread: it reads the change feed, and reports the lag. */
+/** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
 import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
 import { logOf } from 'zlayer-consensus/internal';
 import { decodeEnvelope } from '../replica/envelope.ts';

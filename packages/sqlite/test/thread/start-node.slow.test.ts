@@ -18,6 +18,15 @@ import { newPath } from '../support/replica.ts';
 const INSERT = sql`INSERT INTO item (text) VALUES ('a')`;
 
 describe('the node of a database', () => {
+  test('rejects sessions, whose duplicates the continuous backup would read from the log', async (t) => {
+    const peers = await freeAddresses(1);
+    const open = await newCluster(t, 1);
+    await open(1, { address: peers[0] ?? '', peers });
+    const client = new ConsensusClient({ endpoints: peers, timeoutMs: 60_000 });
+    t.after(() => client.close());
+    await assert.rejects(client.propose(new Uint8Array(1)), /clients need sessions/);
+  });
+
   test('keeps leading while its application blocks, and lets other nodes write meanwhile', async (t) => {
     const peers = await freeAddresses(3);
     const open = await newCluster(t, 3);

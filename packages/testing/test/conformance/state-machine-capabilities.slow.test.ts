@@ -13,7 +13,6 @@ const CAPABILITIES: readonly FixtureCapability[] = ['crash', 'crash-points', 'fa
 
 const ONE_MOMENT =
   'recovers a matching state, last applied entry and membership after a crash, and continues from there';
-const SYNCED = 'retains everything applied before syncInPlace after a crash, if syncInPlace is implemented';
 const RESTORED = 'has the old or the restored state after a crash during restore';
 const POINTS = 'recovers a consistent state after a crash at any disk operation';
 const POINTS_RESTORED = 'has the old or the restored state after a crash at any disk operation of a restore';
@@ -27,24 +26,6 @@ const SECOND = 'rejects a second open of the same data, and keeps the first stat
 interface Mutant {
   readonly Machine: new (process: PlainProcess) => JournalStateMachine;
   readonly caughtBy: readonly string[];
-}
-
-/** Writes applied entries to its journal only in `syncInPlace`. */
-class LateJournal extends JournalStateMachine {
-  readonly #waiting: StateRecord[] = [];
-
-  override async persist(record: StateRecord): Promise<void> {
-    this.#waiting.push(record);
-  }
-
-  syncInPlace(): Promise<number> {
-    return this.inTurn(async () => {
-      for (const record of this.#waiting.splice(0)) {
-        await super.persist(record);
-      }
-      return 0;
-    });
-  }
 }
 
 const MUTANTS: Readonly<Record<string, Mutant>> = {
@@ -100,15 +81,6 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
     },
     caughtBy: [WRITE_ERROR, NOT_SYNCED, FULL, RESTORE_ERROR],
   },
-  'resolves syncInPlace before the data is durable': {
-    Machine: class extends LateJournal {
-      override async syncInPlace(): Promise<number> {
-        super.syncInPlace().catch(() => undefined);
-        return 0;
-      }
-    },
-    caughtBy: [SYNCED],
-  },
   'has no lock': {
     Machine: class extends JournalStateMachine {
       override lock(): void {}
@@ -128,12 +100,6 @@ describe('stateMachineSuite with crashes and disk errors', () => {
     assert.deepEqual(await failingCases(suiteFor(JournalStateMachine)), []);
   });
 
-  test('passes a state machine that writes only in syncInPlace', async () => {
-    const found = suiteFor(LateJournal).cases.find(({ name }) => name === SYNCED);
-    assert.ok(found !== undefined);
-    await found.run();
-  });
-
   for (const [name, { Machine, caughtBy }] of Object.entries(MUTANTS)) {
     test(`catches a machine that ${name}`, () => expectCaught(suiteFor(Machine), caughtBy));
   }
@@ -141,7 +107,7 @@ describe('stateMachineSuite with crashes and disk errors', () => {
   test('has a broken state machine for every case that needs a capability', () => {
     const optional = suiteFor(JournalStateMachine, []).notCovered.map(({ name }) => name);
     const caught = new Set(Object.values(MUTANTS).flatMap(({ caughtBy }) => caughtBy));
-    assert.equal(optional.length, 11);
+    assert.equal(optional.length, 10);
     assert.deepEqual(
       optional.filter((name) => !caught.has(name)),
       [],

@@ -75,7 +75,7 @@ test('a check that overlaps the replacement of a snapshot does not fail', async 
   const { promise: replaced, resolve } = Promise.withResolvers<void>();
   const exists = (path: string): Promise<boolean> => replaced.then(() => existsSync(path));
   const fileSystem = { ...systemFileSystem, exists };
-  const store = new FileSnapshotStore({ directory: temporaryDirectory(t), keepOlder: 0, fileSystem });
+  const store = new FileSnapshotStore({ directory: temporaryDirectory(t), fileSystem });
   const publish = async (index: number): Promise<void> => {
     const writer = await store.create(snapshotMeta({ term: 1, index }, [1]), 'test');
     await writer.publish();

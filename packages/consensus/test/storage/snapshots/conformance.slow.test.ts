@@ -13,14 +13,11 @@ describe('FileSnapshotStore on the real file system', () => {
   runSuite(snapshotStoreSuite({ persistent: true, create: () => fixtureOnDisk({}) }), test);
 });
 
-describe('FileSnapshotStore with small blocks and no older snapshots', () => {
-  runSuite(
-    snapshotStoreSuite({ persistent: true, create: () => fixtureOnDisk({ keepOlder: 0, blockBytes: 3000 }) }),
-    test,
-  );
+describe('FileSnapshotStore with small blocks', () => {
+  runSuite(snapshotStoreSuite({ persistent: true, create: () => fixtureOnDisk({ blockBytes: 3000 }) }), test);
 });
 
-for (const options of [{}, { keepOlder: 0, blockBytes: 4096 }, { keepOlder: 3, blockBytes: 30_000 }]) {
+for (const options of [{}, { blockBytes: 4096 }, { blockBytes: 30_000 }]) {
   describe(`FileSnapshotStore on a simulated disk ${JSON.stringify(options)}`, () => {
     const create = (): SimulatedFixture => new SimulatedFixture(options);
     const capabilities = ['crash', 'crash-points', 'faults', 'corruption'] as const;
@@ -28,7 +25,7 @@ for (const options of [{}, { keepOlder: 0, blockBytes: 4096 }, { keepOlder: 3, b
   });
 }
 
-async function fixtureOnDisk(options: { keepOlder?: number; blockBytes?: number }): Promise<Fixture<SnapshotStore>> {
+async function fixtureOnDisk(options: { blockBytes?: number }): Promise<Fixture<SnapshotStore>> {
   const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
   return {
     make: () => new FileSnapshotStore({ directory: join(root, 'made', 'by', 'the-store'), ...options }),

@@ -2,12 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import {
-  CODEC_ID,
-  collect,
-  expectBytes,
-  expectLatest,
-} from '../../../../testing/src/conformance/snapshot-store/context.ts';
+import { collect, expectBytes, expectLatest } from '../../../../testing/src/conformance/snapshot-store/context.ts';
 import { MemFileSystem } from '../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { CorruptionError } from '../../../src/base/errors.ts';
 import { type FileSnapshotStore, listSnapshotFiles, verifySnapshotFile } from '../../../src/storage/index.ts';
@@ -112,31 +107,28 @@ describe('a misplaced block', () => {
 });
 
 describe('a corrupt snapshot', () => {
-  test('is replaced by the previous snapshot if the corruption is detected on open', async () => {
-    const fileSystem = await diskWithTwo();
+  test('stays quarantined across restarts if the corruption is detected on open', async () => {
+    const fileSystem = await diskAfterTwoSnapshots();
     fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 100);
     const store = makeStore(fileSystem);
-    assert.deepEqual(await store.open(), OLDER.stored);
-    await expectLatest(store, OLDER);
-    const names = ['0000000000000001.snapshot', '0000000000000002.snapshot.damaged'];
+    assert.deepEqual(await store.open(), null);
+    const names = ['0000000000000002.snapshot.damaged'];
     assert.deepEqual(namesIn(fileSystem), names);
     await store.close();
     const again = makeStore(fileSystem);
-    assert.deepEqual(await again.open(), OLDER.stored);
+    assert.deepEqual(await again.open(), null);
     assert.deepEqual(again.listCorrupt(), [
-      { location: `${DIRECTORY}/${names[1]}`, problem: 'quarantined by an earlier run' },
+      { location: `${DIRECTORY}/${names[0]}`, problem: 'quarantined by an earlier run' },
     ]);
     await complete(again, SAMPLE);
     assert.deepEqual(namesIn(fileSystem), [...names, '0000000000000003.snapshot']);
   });
 
-  test('is no longer served once detected, and neither is an older one until it is discarded', async () => {
+  test('is no longer served once detected', async () => {
     const { fileSystem, store } = await openWithCorruptBlock();
     await expectCorruption(store, /corrupt at byte/);
     assert.equal(await store.latest(), null);
-    assert.deepEqual(namesIn(fileSystem), ['0000000000000001.snapshot', '0000000000000002.snapshot.damaged']);
-    assert.deepEqual(await store.discardLatest('it is corrupt'), OLDER.stored);
-    await expectLatest(store, OLDER);
+    assert.deepEqual(namesIn(fileSystem), ['0000000000000002.snapshot.damaged']);
     assert.match(store.listCorrupt()[0]?.problem ?? '', /is corrupt at byte/);
   });
 
@@ -147,16 +139,8 @@ describe('a corrupt snapshot', () => {
     await complete(store, next);
     await expectLatest(store, next);
     await complete(store, smallSample(40));
-    const names = ['2.snapshot.damaged', '3.snapshot', '4.snapshot'].map((name) => `000000000000000${name}`);
+    const names = ['2.snapshot.damaged', '4.snapshot'].map((name) => `000000000000000${name}`);
     assert.deepEqual(namesIn(fileSystem), names);
-  });
-
-  test('is detected by verify, which checks all retained snapshots', async () => {
-    const { store } = await openWithCorruptBlock();
-    const [newest, older] = await store.verify();
-    assert.match(newest?.problem ?? '', /is corrupt at byte/);
-    assert.deepEqual([newest?.snapshot, older?.snapshot, older?.problem], [SAMPLE.stored, OLDER.stored, null]);
-    assert.equal(await store.latest(), null);
   });
 
   test('still serves open readers that skip the corrupt block', async () => {
@@ -168,46 +152,6 @@ describe('a corrupt snapshot', () => {
     expectBytes(await collect(reader.chunks(from)), SAMPLE.bytes.subarray(from));
     await reader.close();
   });
-
-  test('can be declared with discardLatest, until no older snapshot is left', async () => {
-    const fileSystem = await diskWithTwo();
-    const store = await openStore(fileSystem);
-    assert.deepEqual(await store.discardLatest(new Error('no use')), OLDER.stored);
-    assert.equal(await store.discardLatest(new Error('no use either')), null);
-    assert.equal(await store.discardLatest('nothing is left'), null);
-    assert.equal(await store.latest(), null);
-    assert.match(store.listCorrupt()[0]?.problem ?? '', /2\.snapshot' cannot be used: Error: no use/);
-    assert.equal(namesIn(fileSystem).filter((name) => name.endsWith('.damaged')).length, 2);
-  });
-});
-
-describe('an unfinished snapshot', () => {
-  const at = `${DIRECTORY}/0000000000000001.unfinished`;
-
-  test('with a corrupt block is resumed before that block', async () => {
-    const fileSystem = new MemFileSystem();
-    const before = await openStore(fileSystem);
-    await writePart(before, SAMPLE, 2000);
-    await before.close();
-    fileSystem.flipBit(at, 8 * (blockAt(1) + 100));
-    const store = await openStore(fileSystem);
-    const writer = await store.create(SAMPLE.meta, CODEC_ID);
-    assert.deepEqual(
-      [writer.offsetBytes, writer.checksum],
-      [BLOCK_BYTES, crc32(SAMPLE.bytes.subarray(0, BLOCK_BYTES))],
-    );
-    await complete(store, SAMPLE);
-    await expectLatest(store, SAMPLE);
-  });
-
-  test('with a corrupt header is removed', async () => {
-    const fileSystem = new MemFileSystem();
-    await writePart(await openStore(fileSystem), SAMPLE, 2000);
-    fileSystem.flipBit(at, 300);
-    const store = await openStore(fileSystem.kill());
-    assert.deepEqual(store.listCorrupt(), []);
-    assert.equal((await store.create(SAMPLE.meta, CODEC_ID)).offsetBytes, 0);
-  });
 });
 
 test('treats a deleted file like a corrupt one, and replaces it with the next snapshot', async () => {
@@ -217,7 +161,6 @@ test('treats a deleted file like a corrupt one, and replaces it with the next sn
   assert.equal(await store.latest(), null);
   await complete(store, smallSample(20));
   await expectLatest(store, smallSample(20));
-  assert.equal(store.list().length, 1);
 });
 
 test('rejects a file with a newer format version and leaves it unchanged', async () => {
@@ -236,14 +179,15 @@ test('rejects a file with a newer format version and leaves it unchanged', async
 });
 
 test('lists the files without opening a store or modifying them', async () => {
-  const fileSystem = await diskWithTwo();
+  const fileSystem = await diskAfterTwoSnapshots();
   const store = await openStore(fileSystem);
   await writePart(store, smallSample(30), 1000);
   await store.close();
+  await (await fileSystem.openForWriting(PATH)).write(0, COMPLETE);
   fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 100);
   const names = namesIn(fileSystem);
   const { snapshots, corrupt, unfinished } = await listSnapshotFiles(DIRECTORY, fileSystem);
-  assert.deepEqual(snapshots, [{ path: PATH, snapshot: OLDER.stored, owner: '' }]);
+  assert.deepEqual(snapshots, [{ path: PATH, snapshot: SAMPLE.stored, owner: '' }]);
   assert.deepEqual(
     corrupt.map(({ path }) => path),
     [`${DIRECTORY}/0000000000000002.snapshot`],
@@ -265,7 +209,7 @@ async function diskWith(bytes: Uint8Array): Promise<MemFileSystem> {
   return fileSystem;
 }
 
-async function diskWithTwo(): Promise<MemFileSystem> {
+async function diskAfterTwoSnapshots(): Promise<MemFileSystem> {
   const fileSystem = new MemFileSystem();
   const store = await openStore(fileSystem);
   await complete(store, OLDER);
@@ -275,7 +219,7 @@ async function diskWithTwo(): Promise<MemFileSystem> {
 }
 
 async function openWithCorruptBlock(): Promise<{ fileSystem: MemFileSystem; store: FileSnapshotStore }> {
-  const fileSystem = await diskWithTwo();
+  const fileSystem = await diskAfterTwoSnapshots();
   fileSystem.flipBit(`${DIRECTORY}/0000000000000002.snapshot`, 8 * (blockAt(1) + 50));
   return { fileSystem, store: await openStore(fileSystem) };
 }

@@ -19,7 +19,7 @@ test('the workload completes without faults', async () => {
   await workload.run();
   assert.deepEqual([workload.published, workload.failures], [[0, 1, 2, 3, 4, 5], []]);
   await workload.check(fileSystem.kill());
-  assert.ok(OPERATIONS > 100, `${OPERATIONS} operations`);
+  assert.ok(OPERATIONS > 90, `${OPERATIONS} operations`);
 });
 
 describe('before any operation', () => {

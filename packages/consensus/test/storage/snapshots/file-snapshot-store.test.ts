@@ -25,50 +25,22 @@ import {
 const [FIRST, SECOND, THIRD] = [smallSample(10), smallSample(20), smallSample(30)];
 
 describe('older snapshots', () => {
-  for (const keepOlder of [0, 1, 2, 5]) {
-    test(`are retained up to keepOlder = ${keepOlder}`, async () => {
-      const fileSystem = new MemFileSystem();
-      const store = await openStore(fileSystem, keepOlder);
-      const samples = [10, 20, 30, 40].map((index) => smallSample(index));
-      for (const sample of samples) {
-        await complete(store, sample);
-      }
-      const expected = samples
-        .map(({ stored }) => stored)
-        .toReversed()
-        .slice(0, keepOlder + 1);
-      assert.deepEqual(
-        store.list().map(({ snapshot }) => snapshot),
-        expected,
-      );
-      assert.deepEqual(
-        store
-          .list()
-          .map(({ path }) => path)
-          .toReversed(),
-        fileSystem.filePaths(),
-      );
-      for (const { problem } of await store.verify()) {
-        assert.equal(problem, null);
-      }
-    });
-  }
-
-  test('are removed on open if keepOlder was lowered', async () => {
+  test('are removed on open if a killed process was still reading them', async () => {
     const fileSystem = new MemFileSystem();
-    const store = await openStore(fileSystem, 5);
+    const store = await openStore(fileSystem);
     for (const sample of [FIRST, SECOND, THIRD]) {
       await complete(store, sample);
+      await store.latest();
     }
-    await store.close();
     assert.equal(namesIn(fileSystem).length, 3);
-    await openStore(fileSystem, 0);
-    assert.deepEqual(namesIn(fileSystem), ['0000000000000003.snapshot']);
+    const restarted = fileSystem.kill();
+    await openStore(restarted);
+    assert.deepEqual(namesIn(restarted), ['0000000000000003.snapshot']);
   });
 
   test('are retained until their last reader closes', async () => {
     const fileSystem = new MemFileSystem();
-    const store = await openStore(fileSystem, 0);
+    const store = await openStore(fileSystem);
     await complete(store, FIRST);
     const readers = [await store.latest(), await store.latest()];
     await complete(store, SECOND);
@@ -85,20 +57,10 @@ describe('older snapshots', () => {
 });
 
 describe('an unfinished snapshot', () => {
-  test('is resumed after a restart, at its last byte', async () => {
-    const fileSystem = new MemFileSystem();
-    await writePart(await openStore(fileSystem), FIRST, 2 * BLOCK_BYTES + 77);
-    const store = await openStore(fileSystem.kill());
-    assert.equal((await store.create(FIRST.meta, CODEC_ID)).offsetBytes, 2 * BLOCK_BYTES + 77);
-    await complete(store, FIRST);
-    await expectLatest(store, FIRST);
-  });
-
   test('is resumed at its end if it was completely written', async () => {
     const fileSystem = new MemFileSystem();
-    const before = await openStore(fileSystem);
-    await writePart(before, FIRST, FIRST.bytes.byteLength);
-    const store = await openStore(fileSystem.kill());
+    const store = await openStore(fileSystem);
+    await writePart(store, FIRST, FIRST.bytes.byteLength);
     const writer = await store.create(FIRST.meta, CODEC_ID);
     assert.deepEqual(await writer.publish(), FIRST.stored);
     await expectLatest(store, FIRST);
@@ -113,24 +75,13 @@ describe('an unfinished snapshot', () => {
     ];
     for (const { meta: other, codecId } of others) {
       const fileSystem = new MemFileSystem();
-      await writePart(await openStore(fileSystem), FIRST, 1000);
-      const store = await openStore(fileSystem.kill());
+      const store = await openStore(fileSystem);
+      await writePart(store, FIRST, 1000);
       assert.equal((await store.create(other, codecId)).offsetBytes, 0);
-      assert.deepEqual(store.list(), []);
     }
   });
 
-  test('survives restarts that do not resume it', async () => {
-    let fileSystem = new MemFileSystem();
-    await writePart(await openStore(fileSystem), FIRST, 1000);
-    for (let n = 0; n < 3; n += 1) {
-      fileSystem = fileSystem.kill();
-      await openStore(fileSystem);
-    }
-    assert.equal((await (await openStore(fileSystem.kill())).create(FIRST.meta, CODEC_ID)).offsetBytes, 1000);
-  });
-
-  test('is the only one retained: older unfinished files are removed', async () => {
+  test('is removed on open', async () => {
     const fileSystem = new MemFileSystem();
     const store = await openStore(fileSystem);
     await writePart(store, SECOND, 1000);
@@ -140,9 +91,9 @@ describe('an unfinished snapshot', () => {
       await file.write(0, fileSystem.fileBytes(`${DIRECTORY}/0000000000000001.unfinished`));
     }
     const again = await openStore(fileSystem);
-    assert.deepEqual(namesIn(fileSystem), ['0000000000000007.unfinished']);
+    assert.deepEqual(namesIn(fileSystem), []);
     await complete(again, SECOND);
-    assert.deepEqual(namesIn(fileSystem), ['0000000000000007.snapshot']);
+    assert.deepEqual(namesIn(fileSystem), ['0000000000000008.snapshot']);
   });
 });
 
@@ -210,7 +161,7 @@ test('rejects reads after the reader or the store was closed', async () => {
 
 test('lets a writer read its published snapshot until it is closed, even after it was replaced', async () => {
   const fileSystem = new MemFileSystem();
-  const store = await openStore(fileSystem, 0);
+  const store = await openStore(fileSystem);
   const writer = await store.create(FIRST.meta, CODEC_ID);
   await writer.write(FIRST.bytes);
   await writer.publish();
@@ -242,8 +193,10 @@ test('returns chunks of at most one block, whatever the size of the writes', asy
 });
 
 test('rejects invalid options in the constructor', () => {
-  for (const options of [{ keepOlder: -1 }, { keepOlder: 0.5 }, { blockBytes: 511 }, { blockBytes: 2 ** 25 }]) {
+  for (const options of [{ blockBytes: 511 }, { blockBytes: 2 ** 25 }]) {
     assert.throws(() => new FileSnapshotStore({ directory: DIRECTORY, ...options }), RangeError);
   }
-  assert.ok(makeStore(new MemFileSystem(), 0) instanceof FileSnapshotStore);
+  const removed = { directory: DIRECTORY, keepOlder: 1 };
+  assert.throws(() => new FileSnapshotStore(removed), { code: 'CONFIG' });
+  assert.ok(makeStore(new MemFileSystem()) instanceof FileSnapshotStore);
 });

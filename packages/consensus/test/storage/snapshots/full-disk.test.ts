@@ -64,7 +64,7 @@ describe('a sync that fails', () => {
     test(`does not affect the next snapshot (${type})`, async () => {
       const faults = new Faults();
       const fileSystem = new MemFileSystem({ faults });
-      const store = await openStore(fileSystem, 0);
+      const store = await openStore(fileSystem);
       await complete(store, OLDER);
       faults.failing = type;
       await assert.rejects(complete(store, NEWER));
@@ -78,7 +78,7 @@ describe('a sync that fails', () => {
 test('publishes even if an older snapshot cannot be removed, reports that, and removes it on the next open', async () => {
   const faults = new Faults();
   const fileSystem = new MemFileSystem({ faults });
-  const store = makeStore(fileSystem, 0);
+  const store = makeStore(fileSystem);
   const failures: unknown[] = [];
   await store.open(undefined, { onCleanupFailure: (error) => failures.push(error) });
   await complete(store, OLDER);
@@ -88,7 +88,7 @@ test('publishes even if an older snapshot cannot be removed, reports that, and r
   assert.match(failures.join(), /0000000000000001\.snapshot/);
   await store.close();
   faults.failing = null;
-  await openStore(fileSystem, 0);
+  await openStore(fileSystem);
   assert.deepEqual(namesIn(fileSystem), ['0000000000000002.snapshot']);
 });
 

@@ -21,15 +21,12 @@ export function smallSample(index: number, sizeBytes = 2500): SampleSnapshot {
   return { meta, bytes, stored, chunks };
 }
 
-export function makeStore(fileSystem: MemFileSystem, keepOlder = 1): FileSnapshotStore {
-  return new FileSnapshotStore({ directory: DIRECTORY, fileSystem, keepOlder, blockBytes: BLOCK_BYTES });
+export function makeStore(fileSystem: MemFileSystem): FileSnapshotStore {
+  return new FileSnapshotStore({ directory: DIRECTORY, fileSystem, blockBytes: BLOCK_BYTES });
 }
 
-export async function openStore(
-  fileSystem: MemFileSystem = new MemFileSystem(),
-  keepOlder = 1,
-): Promise<FileSnapshotStore> {
-  const store = makeStore(fileSystem, keepOlder);
+export async function openStore(fileSystem: MemFileSystem = new MemFileSystem()): Promise<FileSnapshotStore> {
+  const store = makeStore(fileSystem);
   await store.open();
   return store;
 }

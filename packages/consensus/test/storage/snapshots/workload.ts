@@ -1,10 +1,7 @@
 /** A workload that covers the life cycle of a snapshot store, for runs with injected crashes and faults. */
 import assert from 'node:assert/strict';
-import { crc32 } from 'node:zlib';
 import {
   CODEC_ID,
-  collect,
-  expectBytes,
   expectLatest,
   type SampleSnapshot,
 } from '../../../../testing/src/conformance/snapshot-store/context.ts';
@@ -17,8 +14,6 @@ import { complete, makeStore, namesIn, smallSample, writePart } from './snapshot
 const SAMPLES: readonly SampleSnapshot[] = [2500, 1800, 2400, 600, 0, 1300].map((sizeBytes, n) =>
   smallSample(10 * (n + 1), sizeBytes),
 );
-
-const RETAINED = 2;
 
 /** Creates, interrupts, resumes, publishes, replaces and aborts snapshots, across a restart. */
 export class Workload {
@@ -71,8 +66,7 @@ export class Workload {
   }
 
   /**
-   * Checks what the next process finds: the last acknowledged snapshot or a newer complete one, the retained older
-   * snapshots, all of them intact, at most one unfinished snapshot, and no other files.
+   * Checks what the next process finds: the last acknowledged snapshot or a newer complete one, and no other files.
    */
   async check(fileSystem: MemFileSystem): Promise<void> {
     const store = makeStore(fileSystem);
@@ -80,30 +74,15 @@ export class Workload {
     const position = positionOf(found);
     assert.ok(position >= (this.published.at(-1) ?? -1), `found ${position}, acknowledged ${this.published.join()}`);
     await expectLatest(store, SAMPLES[position] ?? null);
-    const verified = await store.verify();
-    assert.ok(verified.length >= Math.min(RETAINED, this.published.length), `${verified.length} are left`);
-    assert.ok(verified.length <= RETAINED, `${verified.length} are kept`);
-    for (const { problem, path } of verified) {
-      assert.equal(problem, null, path);
-    }
     assert.deepEqual(store.listCorrupt(), []);
     const names = namesIn(fileSystem);
-    const unfinished = names.filter((name) => name.endsWith('.unfinished'));
-    assert.ok(unfinished.length <= 1, names.join());
-    assert.equal(names.length, verified.length + unfinished.length, names.join());
+    assert.equal(names.length, found === null ? 0 : 1, names.join());
     await checkUse(store, fileSystem);
   }
 }
 
-/** Checks that the store is still usable: resumable data is intact, and the next snapshot survives a crash. */
+/** Checks that the store is still usable: the next snapshot survives a crash. */
 async function checkUse(store: FileSnapshotStore, fileSystem: MemFileSystem): Promise<void> {
-  for (const sample of [...SAMPLES, smallSample(1), smallSample(2)]) {
-    const writer = await store.create(sample.meta, CODEC_ID);
-    const offset = writer.offsetBytes;
-    assert.equal(writer.checksum, crc32(sample.bytes.subarray(0, offset)));
-    expectBytes(await collect(writer.chunks()), sample.bytes.subarray(0, offset));
-    await writer.close({ keep: true });
-  }
   const last = smallSample(99);
   await complete(store, last);
   const next = makeStore(fileSystem.crash());

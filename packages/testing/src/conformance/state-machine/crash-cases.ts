@@ -48,30 +48,6 @@ export const stateCrashChecks: Checks<Context> = {
     }
   },
 
-  'retains everything applied before syncInPlace after a crash, if syncInPlace is implemented': async (context) => {
-    if (context.subject.machine.replicated.syncInPlace === undefined) {
-      return;
-    }
-    const history = context.history();
-    const reference = await ReferenceStates.of(context, history);
-    for (const [seed, ticks] of CRASH_TICKS.entries()) {
-      await context.withNewContext(async ({ subject }) => {
-        await subject.apply(history.slice(0, 20));
-        abandon(syncInPlace(subject));
-        await subject.apply(history.slice(20, 40));
-        await waitTicks(ticks);
-        // This call may overlap with the first one, which covers fewer entries.
-        const sizeBytes = await syncInPlace(subject);
-        assert.ok(
-          sizeBytes !== undefined && sizeBytes >= 0,
-          `syncInPlace resolved with ${sizeBytes}, which is not a size in bytes`,
-        );
-        await subject.crashAndReopen(seed);
-        await reference.expect(subject, 40, 40);
-      });
-    }
-  },
-
   'has the old or the restored state after a crash during restore': async (context) => {
     await context.subject.apply(context.history());
     const taken = await takeSnapshot(context.subject.machine);
@@ -161,10 +137,6 @@ async function applyAll(subject: Subject, entries: readonly Entry[]): Promise<vo
   for (const batch of cut(entries)) {
     await subject.apply(batch);
   }
-}
-
-async function syncInPlace({ machine }: Subject): Promise<number | undefined> {
-  return await machine.replicated.syncInPlace?.();
 }
 
 async function restore({ machine }: Subject, { meta, codecId, bytes }: TakenSnapshot): Promise<void> {

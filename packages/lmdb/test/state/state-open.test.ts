@@ -1,0 +1,28 @@
+import assert from 'node:assert/strict';
+import { cpSync, statSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
+import { test } from 'node:test';
+import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
+
+test('syncs the name of a state that a killed process installed, before removing the old state', async (context) => {
+  const directory = makeDirectory(context);
+  await (await openMachine(context, directory)).close();
+  cpSync(`${directory}/state-1`, `${directory}/state-2`, { recursive: true });
+  const handle = await open(directory);
+  const prototype: FileHandle = Object.getPrototypeOf(handle);
+  await handle.close();
+  const synced: (readonly string[])[] = [];
+  context.mock.method(prototype, 'sync', async function (this: FileHandle) {
+    if ((await this.stat()).ino === statSync(directory).ino) {
+      synced.push(namesIn(directory));
+    }
+  });
+  await openMachine(context, directory);
+  assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
+});
+
+test('rejects the removed option snapshotOnDemand', (context) => {
+  const options = { directory: makeDirectory(context), apply: () => null, snapshotOnDemand: true };
+  assert.throws(() => new LmdbStateMachine(options), { code: 'CONFIG' });
+});
