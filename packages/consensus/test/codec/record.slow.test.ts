@@ -21,7 +21,6 @@ import {
   assertForgeryIsRejectedOrValid,
   assertRejected,
   join,
-  toHex,
   withRightChecksum,
 } from './corruption.ts';
 
