@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-export const TARGET: URL = new URL('../consensus/src/telemetry/dashboard-page.ts', import.meta.url);
+export const TARGET: URL = new URL('../consensus/src/features/operations/dashboard-page.ts', import.meta.url);
 
 /** The text of the module. */
 export async function buildPage(): Promise<string> {

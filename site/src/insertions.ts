@@ -1,6 +1,7 @@
 /** The content that the site shows in place of a comment such as `<!-- site: errors -->`, which GitHub hides. */
+
+import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
 import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
-import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
 
 const INSERTIONS: ReadonlyMap<string, string> = new Map([
   ['errors', tableOf('| code | retry |', ERROR_CODES)],

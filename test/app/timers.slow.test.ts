@@ -4,7 +4,7 @@ import { type AppLimits, appBuilder, type CommandTaking, type When } from 'zlaye
 import { NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import type { StateSnapshot } from 'zlayer-consensus/ports';
 import { startTestCluster } from 'zlayer-consensus-testing';
-import { RowIndex } from '../../packages/consensus/src/app/row-index.ts';
+import { RowIndex } from '../../packages/consensus/src/features/app/row-index.ts';
 import { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 import { eventsOf, failureOf } from './support.ts';
 

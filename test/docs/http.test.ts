@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from '../../packages/consensus/src/network/http/index.ts';
-import { HEADERS, ROUTES } from '../../packages/consensus/src/network/http/wire.ts';
+import {
+  DEFAULT_HTTP_NETWORK,
+  DEFAULT_RAFT_SERVICE,
+} from '../../packages/consensus/src/adapters/network/http/index.ts';
+import { HEADERS, ROUTES } from '../../packages/consensus/src/adapters/network/http/wire.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
 const text = readRepositoryFile('docs/operations/networking.md');

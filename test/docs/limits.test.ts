@@ -2,9 +2,12 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { DEFAULT_CONFIG, NODE_TUNING } from '../../packages/consensus/src/config.ts';
-import { DEFAULT_HTTP_NETWORK, DEFAULT_RAFT_SERVICE } from '../../packages/consensus/src/network/http/index.ts';
-import { HTTP_TUNING } from '../../packages/consensus/src/network/http/options.ts';
+import {
+  DEFAULT_HTTP_NETWORK,
+  DEFAULT_RAFT_SERVICE,
+} from '../../packages/consensus/src/adapters/network/http/index.ts';
+import { HTTP_TUNING } from '../../packages/consensus/src/adapters/network/http/options.ts';
+import { DEFAULT_CONFIG, NODE_TUNING } from '../../packages/consensus/src/base/config.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
 const sections = findSections(readRepositoryFile('docs/reference/limits.md'), 2);

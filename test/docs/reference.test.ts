@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
 import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
-import { DEFAULT_CONFIG } from '../../packages/consensus/src/config.ts';
+import { HEALTH_CODES } from '../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
-import { HEALTH_CODES } from '../../packages/consensus/src/telemetry/health-reason.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 

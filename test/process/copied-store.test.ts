@@ -5,12 +5,12 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { HttpNetwork, raftService } from '../../packages/consensus/src/network/http/index.ts';
+import { HttpNetwork, raftService } from '../../packages/consensus/src/adapters/network/http/index.ts';
+import { openDurableStorage } from '../../packages/consensus/src/adapters/storage/data-directory.ts';
+import { MemStateMachine } from '../../packages/consensus/src/adapters/storage/memory/index.ts';
 import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../packages/consensus/src/storage/data-directory.ts';
-import { MemStateMachine } from '../../packages/consensus/src/storage/memory/index.ts';
-import { listen } from '../../packages/consensus/test/network/http/http-fixture.ts';
+import { listen } from '../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 
 type CounterNode = ConsensusNode<'add', number>;
 

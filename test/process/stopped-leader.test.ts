@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { type TestContext, test } from 'node:test';
-import { HttpNetwork, raftService } from '../../packages/consensus/src/network/http/index.ts';
+import { HttpNetwork, raftService } from '../../packages/consensus/src/adapters/network/http/index.ts';
+import { MemStateMachine, MemStorage } from '../../packages/consensus/src/adapters/storage/memory/index.ts';
 import type { ConsensusNode } from '../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../packages/consensus/src/node/consensus-node-builder.ts';
-import { MemStateMachine, MemStorage } from '../../packages/consensus/src/storage/memory/index.ts';
-import { closeServer, listen } from '../../packages/consensus/test/network/http/http-fixture.ts';
+import { closeServer, listen } from '../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 
 async function start(t: TestContext, id: number): Promise<ConsensusNode<'add', number>> {

@@ -9,7 +9,7 @@ const paths = globSync(
   [
     '{packages/*/,}test/**/*.test.ts',
     'tools/test/**/*.test.ts',
-    'packages/consensus/test/scripts/**/*.*',
+    'packages/consensus/test/core/scripts/**/*.*',
     'packages/testing/src/**/*.ts',
   ],
   {

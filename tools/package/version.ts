@@ -5,7 +5,7 @@ import { UsageError } from '../shared/command.ts';
 import { allWorkspaces, readManifest } from './workspaces.ts';
 
 const SEMANTIC_VERSION = /^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[a-z]+(\.(0|[1-9]\d*))?)?$/;
-const VERSION_CONSTANT_FILE = 'packages/consensus/src/cluster/node-report.ts';
+const VERSION_CONSTANT_FILE = 'packages/consensus/src/codec/rpc/node-report.ts';
 const DEPENDENCY_FIELDS = ['dependencies', 'devDependencies', 'peerDependencies'];
 
 /**

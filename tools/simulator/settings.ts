@@ -2,9 +2,9 @@
  * The settings of a run, apart from its faults. They are drawn from the seed, so that seeds cover many configurations.
  */
 
+import type { NodeConfig } from '../../packages/consensus/src/base/config.ts';
 import { withTuning } from '../../packages/consensus/src/base/tuning.ts';
-import type { AutopilotOptions } from '../../packages/consensus/src/cluster/autopilot.ts';
-import type { NodeConfig } from '../../packages/consensus/src/config.ts';
+import type { AutopilotOptions } from '../../packages/consensus/src/features/autopilot.ts';
 import type { SeededRandom } from '../../packages/testing/src/seeded-random.ts';
 
 /** The drawn or given settings of a run. */

@@ -5,7 +5,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type CommonNodeOptions, createNode } from '../src/index.ts';
-import { temporaryDirectory } from './storage/durable/run-log-process.ts';
+import { temporaryDirectory } from './adapters/storage/durable/run-log-process.ts';
 
 const LONG_TIMEOUT = { timeoutMs: 60_000 };
 

@@ -8,8 +8,8 @@ import { after, describe, test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../tools/shared/node-process.ts';
 import { LmdbStateMachine } from '../../lmdb/src/index.ts';
+import { MemStateMachine } from '../src/adapters/storage/memory/index.ts';
 import { ConfigError, type ConsensusNode, type Logger, startNode } from '../src/index.ts';
-import { MemStateMachine } from '../src/storage/memory/index.ts';
 
 const silent: Logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 

@@ -9,8 +9,8 @@ import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { operationsService } from 'zlayer-consensus/operations';
 import { memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { clusterStatus } from '../../consensus/src/telemetry/cluster-status.ts';
-import { closeServer, listen } from '../../consensus/test/network/http/http-fixture.ts';
+import { clusterStatus } from '../../consensus/src/node/telemetry/cluster-status.ts';
+import { closeServer, listen } from '../../consensus/test/adapters/network/http/http-fixture.ts';
 import { buildPage, TARGET } from '../build-page.ts';
 
 type Node = ConsensusNode<string, number, string[]>;

@@ -7,7 +7,7 @@ import { inspect } from 'node:util';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { ChangeQueue, type SingleRequest } from 'zlayer-coordination';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { Passwords } from '../src/auth/passwords.ts';
 import { RULES } from '../src/auth/rules.ts';
 import { jsonWebTokens, OWN_TOKENS } from '../src/auth/tokens.ts';

@@ -9,7 +9,7 @@ import { after, before, describe, test } from 'node:test';
 import { credentials } from '@grpc/grpc-js';
 import { Etcd3 } from 'etcd3';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { ApiClient } from './support/api-client.ts';
 import { Cluster, OWN_PROGRAM } from './support/cluster.ts';
 import { EtcdProcess } from './support/etcd-process.ts';

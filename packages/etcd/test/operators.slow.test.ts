@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { isRemoved } from '../src/member/is-removed.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import { checkPeerUrl } from '../src/member/start-member-node.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { makeCertificate } from '../../consensus/test/network/http/self-signed.ts';
+import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { withAutoTls } from '../src/auto-tls.ts';
 import type { EtcdOptions } from '../src/options.ts';
 import { resolveOptions } from '../src/resolve-options.ts';

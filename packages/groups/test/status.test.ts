@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, mock, test } from 'node:test';
-import { sampleNode } from '../../consensus/src/telemetry/measured.ts';
-import { prometheusText } from '../../consensus/src/telemetry/prometheus-text.ts';
+import { sampleNode } from '../../consensus/src/features/operations/measured.ts';
+import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
 import type { GroupsStatus, Host } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 import { TestHosts } from './support/test-hosts.ts';

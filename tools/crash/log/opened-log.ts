@@ -1,6 +1,7 @@
 /** Opens and reads a log store on real files. */
+
+import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
 import { lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
-import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import {
   type FoundLog,
   LogModel,

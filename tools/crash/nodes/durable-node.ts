@@ -1,14 +1,14 @@
 /** A complete node on real files, with short timeouts to keep tests fast. */
 import { join } from 'node:path';
-import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
+import type { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
+import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
+import type { ConsensusConfig } from '../../../packages/consensus/src/base/config.ts';
+import type { FileSystem } from '../../../packages/consensus/src/base/ports/file-system.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
-import type { FileSystem } from '../../../packages/consensus/src/ports/file-system.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
-import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
 import { type LedgerKind, type LedgerRequest, type LedgerResponse, type LedgerRow, makeLedger } from './ledger.ts';
 
 export type LedgerNode = ConsensusNode<LedgerRequest, LedgerResponse>;

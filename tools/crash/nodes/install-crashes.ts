@@ -1,7 +1,7 @@
 /** Kill points and checker of the snapshot installation workload. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
+import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';
 import { startDurableNode, whenLeading } from './durable-node.ts';

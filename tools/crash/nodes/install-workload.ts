@@ -3,7 +3,7 @@
  * it must install a snapshot to catch up.
  */
 import { join } from 'node:path';
-import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
+import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporter.ts';

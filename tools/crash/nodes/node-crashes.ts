@@ -1,5 +1,5 @@
 /** Kill points and checker of the single-node workload. */
-import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
+import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';
 import { startDurableNode, whenLeading } from './durable-node.ts';

@@ -1,6 +1,7 @@
 /** Runs a single voter that applies proposals, builds snapshots and compacts its log until the process is killed. */
+
+import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
 import { IndeterminateError } from '../../../packages/consensus/src/base/errors.ts';
-import { MemHub } from '../../../packages/consensus/src/network/memory/index.ts';
 import type { Reporter } from '../support/reporter.ts';
 import { reportingFileSystem } from '../support/reporter.ts';
 import { FINISHED, type VictimTask } from '../support/victim.ts';

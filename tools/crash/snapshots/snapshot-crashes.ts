@@ -1,8 +1,8 @@
 /** Kill points and checker of the snapshot store workload. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { SnapshotStore } from '../../../packages/consensus/src/ports/snapshot-store.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
+import type { SnapshotStore } from '../../../packages/consensus/src/base/ports/snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import type { Checked, CrashChecker, CrashWorkload, KilledProcess } from '../support/crash-run.ts';
 import type { KillTargets } from '../support/kill-point.ts';

@@ -1,12 +1,12 @@
 /** Writes, resumes, discards and publishes snapshots until the process is killed. */
 import { join } from 'node:path';
+import { openDurableStorage } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
-} from '../../../packages/consensus/src/ports/snapshot-store.ts';
-import { openDurableStorage } from '../../../packages/consensus/src/storage/data-directory.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
+} from '../../../packages/consensus/src/base/ports/snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Reporter } from '../support/reporter.ts';

@@ -1,7 +1,7 @@
 /** Progress reports of a process that will be killed. They are written synchronously, so the kill loses none. */
 import { writeSync } from 'node:fs';
-import type { FileSystem, OpenFile } from '../../../packages/consensus/src/ports/file-system.ts';
-import { systemFileSystem } from '../../../packages/consensus/src/system/system-file-system.ts';
+import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
+import type { FileSystem, OpenFile } from '../../../packages/consensus/src/base/ports/file-system.ts';
 import { type KillPoint, spin } from './kill-point.ts';
 
 const STDOUT = 1;

@@ -6,7 +6,7 @@ import {
   FRAME_TYPES,
   FrameReader,
   type FrameType,
-} from '../../../packages/consensus/src/codec/peer-frame.ts';
+} from '../../../packages/consensus/src/codec/peer/peer-frame.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';
 import { repairFrames } from '../mutation/repair.ts';

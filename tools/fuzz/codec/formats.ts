@@ -1,8 +1,9 @@
 /** The decoder, encoder and checksum repair of each recorded format, and the property that all formats must have. */
+
+import { decodeChange, encodeChange } from '../../../packages/consensus/src/adapters/storage/wal/log-format.ts';
 import { ConsensusError, type ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
-import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
+import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import {
   decodeEnvelope,
   decodeHandshakeResponse,
@@ -14,9 +15,8 @@ import {
   encodeLocalIdentity,
   encodePeerRequest,
   encodePeerResponse,
-} from '../../../packages/consensus/src/codec/peer-bytes.ts';
+} from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
 import { decodeEntries, encodeRecord } from '../../../packages/consensus/src/codec/record.ts';
-import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import {
   decodeReply,
   decodeRequest,
@@ -25,8 +25,9 @@ import {
   isMethodName,
   METHODS,
   type MethodName,
-} from '../../../packages/consensus/src/rpc/methods.ts';
-import { decodeChange, encodeChange } from '../../../packages/consensus/src/storage/wal/log-format.ts';
+} from '../../../packages/consensus/src/codec/rpc/methods.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
+import type { Message } from '../../../packages/consensus/src/core/message.ts';
 import { repairCallBody, repairChecksummed, repairMessage, repairRecords, repairRequest } from '../mutation/repair.ts';
 import type { FormatName } from '../recording/recording.ts';
 import { Finding, type FrameOutcome } from '../run/target.ts';

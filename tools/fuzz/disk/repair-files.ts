@@ -1,18 +1,18 @@
 /** Recomputes the checksums of log segments and snapshot files in place, as far as their length fields allow. */
 import { crc32 } from 'node:zlib';
-import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 import {
   BLOCK_HEADER_BYTES,
   HEADER_FIXED_BYTES,
   TRAILER_BYTES,
-} from '../../../packages/consensus/src/storage/snapshots/snapshot-file.ts';
+} from '../../../packages/consensus/src/adapters/storage/snapshots/snapshot-file.ts';
 import {
   BATCH_HEADER_BYTES,
   BATCH_KIND,
   FRAME_HEADER_BYTES,
   SEGMENT_HEADER_BYTES,
   SUCCESSOR_AT,
-} from '../../../packages/consensus/src/storage/wal/log-format.ts';
+} from '../../../packages/consensus/src/adapters/storage/wal/log-format.ts';
+import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 import { putCrc, readU32, repairChecksummed } from '../mutation/repair.ts';
 
 const HEADER_CRC_AT = 8;

@@ -1,7 +1,7 @@
 /** Recomputes checksums in place, so that mutated bytes reach the code behind the checksum test. */
 import { crc32 } from 'node:zlib';
 import { CHECKSUM_HEADER_BYTES } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
-import { FRAME_TYPES } from '../../../packages/consensus/src/codec/peer-frame.ts';
+import { FRAME_TYPES } from '../../../packages/consensus/src/codec/peer/peer-frame.ts';
 import { RECORD_HEADER_BYTES } from '../../../packages/consensus/src/codec/record.ts';
 
 const CRC_BYTES = 4;

@@ -3,17 +3,7 @@
  * writes, a partitioned node, and a new member that receives a snapshot. The same seed gives the same bytes.
  */
 
-import { encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import {
-  encodeEnvelope,
-  encodeHandshakeResponse,
-  encodeLocalIdentity,
-  encodePeerRequest,
-  encodePeerResponse,
-} from '../../../packages/consensus/src/codec/peer-bytes.ts';
-import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
+import type { Codec } from '../../../packages/consensus/src/base/ports/codec.ts';
 import type {
   HandshakeOptions,
   HandshakeResponse,
@@ -25,8 +15,18 @@ import type {
   PeerEvents,
   PeerRequest,
   PeerResponse,
-} from '../../../packages/consensus/src/ports/network.ts';
-import { ENCODED_SAMPLES } from '../../../packages/consensus/test/rpc/samples.ts';
+} from '../../../packages/consensus/src/base/ports/network.ts';
+import { encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
+import {
+  encodeEnvelope,
+  encodeHandshakeResponse,
+  encodeLocalIdentity,
+  encodePeerRequest,
+  encodePeerResponse,
+} from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
+import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { Message } from '../../../packages/consensus/src/core/message.ts';
+import { ENCODED_SAMPLES } from '../../../packages/consensus/test/codec/rpc/samples.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';

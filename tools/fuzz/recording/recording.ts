@@ -1,9 +1,9 @@
 /** The fuzzing corpus: bytes produced by real nodes, grouped by format. */
 
+import { BATCH_HEADER_BYTES } from '../../../packages/consensus/src/adapters/storage/wal/log-format.ts';
+import type { MethodName } from '../../../packages/consensus/src/codec/rpc/methods.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { MethodName } from '../../../packages/consensus/src/rpc/methods.ts';
-import { BATCH_HEADER_BYTES } from '../../../packages/consensus/src/storage/wal/log-format.ts';
-import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
+import { framesOf } from '../../../packages/consensus/test/adapters/storage/wal/segment-file.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 
 /** The files of one node. */

@@ -1,14 +1,14 @@
 /** Complete nodes in virtual time, with in-memory disks and an application that uses every kind of plain data. */
 
-import { msgpackCodec } from '../../../packages/consensus/src/codec/msgpack-codec.ts';
+import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
+import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
+import type { Codec } from '../../../packages/consensus/src/base/ports/codec.ts';
+import type { Network } from '../../../packages/consensus/src/base/ports/network.ts';
+import { msgpackCodec } from '../../../packages/consensus/src/codec/value/msgpack-codec.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
-import type { Codec } from '../../../packages/consensus/src/ports/codec.ts';
-import type { Network } from '../../../packages/consensus/src/ports/network.ts';
-import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/mem-state-machine.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
-import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
 import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';

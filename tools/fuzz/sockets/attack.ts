@@ -4,10 +4,19 @@
 import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { decodeHandshakeResponse } from '../../../packages/consensus/src/codec/peer-bytes.ts';
-import { FrameReader } from '../../../packages/consensus/src/codec/peer-frame.ts';
-import { NODE_HEADERS, ROUTES, STREAM_PROTOCOL, toHeaders } from '../../../packages/consensus/src/network/http/wire.ts';
-import { type Envelope, envelopeTo, type HandshakeResponse } from '../../../packages/consensus/src/ports/network.ts';
+import {
+  NODE_HEADERS,
+  ROUTES,
+  STREAM_PROTOCOL,
+  toHeaders,
+} from '../../../packages/consensus/src/adapters/network/http/wire.ts';
+import {
+  type Envelope,
+  envelopeTo,
+  type HandshakeResponse,
+} from '../../../packages/consensus/src/base/ports/network.ts';
+import { decodeHandshakeResponse } from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
+import { FrameReader } from '../../../packages/consensus/src/codec/peer/peer-frame.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { FrameOutcome } from '../run/target.ts';
 

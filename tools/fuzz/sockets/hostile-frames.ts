@@ -1,10 +1,10 @@
 /** Generates the bytes that an attacker sends on a stream: mutated peer traffic, in valid or corrupt frames. */
 
-import { decodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
-import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer-bytes.ts';
-import { encodeFrame, type FrameType } from '../../../packages/consensus/src/codec/peer-frame.ts';
+import { decodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
+import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
+import { encodeFrame, type FrameType } from '../../../packages/consensus/src/codec/peer/peer-frame.ts';
+import { decodeRequest } from '../../../packages/consensus/src/codec/rpc/methods.ts';
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
-import { decodeRequest } from '../../../packages/consensus/src/rpc/methods.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { FORMATS } from '../codec/formats.ts';
 import { mutateBytes } from '../mutation/mutate-bytes.ts';

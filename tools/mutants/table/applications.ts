@@ -1,7 +1,7 @@
 /** Bugs that make a timer or an effect of an application run twice, early or never. */
 import type { Mutant } from '../mutant.ts';
 
-const EXECUTOR = 'packages/consensus/src/app/executor.ts';
+const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
 
 const options = { workload: 'app', durationMs: 6000 } as const;
 
@@ -23,7 +23,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     origin: 'the hazard of any index that is derived from the state',
     patches: [
       {
-        file: 'packages/consensus/src/app/memory-store.ts',
+        file: 'packages/consensus/src/features/app/memory-store.ts',
         search: 'await restored.buildIndexes(new Slices(clock, timers));',
         replace: '',
       },

@@ -2,7 +2,7 @@
 import type { Mutant } from '../mutant.ts';
 import { repeatedFaults } from '../mutant.ts';
 
-const FOLDER = 'packages/consensus/src/storage/wal';
+const FOLDER = 'packages/consensus/src/adapters/storage/wal';
 const LOG_LOSS = 'packages/consensus/src/core/role/log-loss.ts';
 
 export const LOG_FILES_MUTANTS: readonly Mutant[] = [

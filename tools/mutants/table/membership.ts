@@ -4,7 +4,7 @@ import type { Mutant } from '../mutant.ts';
 import { repeatedFaults } from '../mutant.ts';
 
 const STATE = 'packages/consensus/src/core/membership/membership-state.ts';
-const PEERS = 'packages/consensus/src/engine/peers.ts';
+const PEERS = 'packages/consensus/src/engine/replication/peers.ts';
 const CHURN = { faults: ['membership', 'partition', 'crash', 'partial'], intensity: 3 } as const;
 
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
@@ -148,7 +148,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §4.2.1',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/members.ts',
+        file: 'packages/consensus/src/node/membership/members.ts',
         search: 'if (status.matchIndex < targetIndex)',
         replace: 'if (status.matchIndex < targetIndex) return true;\n    if (status.matchIndex < targetIndex)',
       },
@@ -202,7 +202,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'formerly in this library, with `initialize`; others are in the survey drmingdrmer/raft-rejoin-bug',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/identity.ts',
+        file: 'packages/consensus/src/engine/identity.ts',
         search: 'if (envelope.toInstanceId !== instanceId)',
         replace: "if (envelope.toInstanceId === '')",
       },
@@ -234,12 +234,12 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     origin: 'formerly in this library, where the first node bootstrapped without contacting its peers',
     patches: [
       {
-        file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
+        file: 'packages/consensus/src/node/membership/auto-bootstrap.ts',
         search: "'failure' in result ? failureOf(result, isStarting) : problemOf",
         replace: "'failure' in result ? null : problemOf",
       },
       {
-        file: 'packages/consensus/src/cluster/auto-bootstrap.ts',
+        file: 'packages/consensus/src/node/membership/auto-bootstrap.ts',
         search: 'return unreached.length === 0 ? null :',
         replace: 'return unreached.length >= 0 ? null :',
       },

@@ -1,8 +1,8 @@
 /** Bugs in the results that clients receive (§8). */
 import type { Mutant } from '../mutant.ts';
 
-const TRACKER = 'packages/consensus/src/engine/batch-tracker.ts';
-const FORWARD = 'packages/consensus/src/rpc/forward-batch.ts';
+const TRACKER = 'packages/consensus/src/engine/calls/batch-tracker.ts';
+const FORWARD = 'packages/consensus/src/engine/calls/forward-batch.ts';
 
 export const PROPOSAL_MUTANTS: readonly Mutant[] = [
   {
@@ -24,7 +24,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: '§8; etcd #17332, where a timeout looks like a rejection',
     patches: [
       {
-        file: 'packages/consensus/src/engine/calls.ts',
+        file: 'packages/consensus/src/engine/calls/calls.ts',
         search: 'if (call?.mayHaveEffect === true)',
         replace: "if (call?.mayHaveEffect === true && call.kind.countedAs !== 'request')",
       },
@@ -60,7 +60,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: FORWARD, search: 'request.term !== group.core.term', replace: 'request.term > group.core.term' },
       {
-        file: 'packages/consensus/src/engine/proposals.ts',
+        file: 'packages/consensus/src/engine/calls/proposals.ts',
         search: 'batch.term !== core.term',
         replace: 'batch.term > core.term',
       },
@@ -73,7 +73,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'formerly in this library',
     patches: [
       {
-        file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
+        file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
         search: 'if (this.#options.fatalApplyErrors === true)',
         replace: 'if (this.#options.fatalApplyErrors !== false)',
       },
@@ -87,7 +87,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'similar to etcd #13766, where one entry stopped all nodes that applied it',
     patches: [
       {
-        file: 'packages/consensus/src/engine/runtime.ts',
+        file: 'packages/consensus/src/node/runtime/runtime.ts',
         search: 'codec.check(bytes, start, end);',
         replace: 'undefined;',
       },
@@ -101,7 +101,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'a hazard of relying on the network adapter alone to check senders',
     patches: [
       {
-        file: 'packages/consensus/src/rpc/server.ts',
+        file: 'packages/consensus/src/node/rpc/server.ts',
         search: "if (method !== 'snapshot' && !this.#deps.group.status.membership.membership.nodes.has(from)) {",
         replace: 'if (from === 0) {',
       },
@@ -115,7 +115,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'formerly in this library',
     patches: [
       {
-        file: 'packages/consensus/src/engine/admission.ts',
+        file: 'packages/consensus/src/engine/calls/admission.ts',
         search: 'isTooLong ? queueDelayError(delayMs) : null',
         replace: 'null',
       },

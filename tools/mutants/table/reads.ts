@@ -230,7 +230,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     origin: '§8: a read sees the state between two entries; formerly in this library',
     patches: [
       {
-        file: 'packages/consensus/src/apply/apply-queue.ts',
+        file: 'packages/consensus/src/engine/apply/apply-queue.ts',
         search: 'if (this.startedMs !== null) {',
         replace: 'if (Number.isNaN(this.startedMs)) {',
       },

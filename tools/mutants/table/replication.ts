@@ -150,7 +150,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     origin: 'the fsync errors that PostgreSQL ignored until 2018; hashicorp/raft-wal pull 32',
     patches: [
       {
-        file: 'packages/consensus/src/storage/wal/segment-writer.ts',
+        file: 'packages/consensus/src/adapters/storage/wal/segment-writer.ts',
         search: 'await segment.file.write(this.#offset, bytes);',
         replace: 'await segment.file.write(this.#offset, bytes).catch(() => undefined);',
       },

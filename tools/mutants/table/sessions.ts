@@ -1,9 +1,9 @@
 /** Client session bugs that apply a request twice or never, or return the wrong response (thesis §6.3). */
 import type { Mutant } from '../mutant.ts';
 
-const STATE_MACHINE = 'packages/consensus/src/apply/replicated-state.ts';
-const CURSOR = 'packages/consensus/src/apply/command-cursor.ts';
-const TABLE = 'packages/consensus/src/apply/session-table.ts';
+const STATE_MACHINE = 'packages/consensus/src/engine/apply/replicated-state.ts';
+const CURSOR = 'packages/consensus/src/engine/apply/command-cursor.ts';
+const TABLE = 'packages/consensus/src/engine/apply/session-table.ts';
 
 /** All clients have sessions, which last for most of a run. */
 const options = { settings: { sessionTtlMs: 20_000 } } as const;
@@ -29,7 +29,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.3',
     patches: [
       {
-        file: 'packages/consensus/src/engine/runtime.ts',
+        file: 'packages/consensus/src/node/runtime/runtime.ts',
         search: 'new ReplicatedState(given.stateMachine, codec);',
         replace: 'new ReplicatedState(given.stateMachine, Object.assign(codec, { clock: given.clock }));',
       },

@@ -94,12 +94,12 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: '§7 on the last included index; similar to etcd #13766',
     patches: [
       {
-        file: 'packages/consensus/src/storage/memory/mem-state-machine.ts',
+        file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
         search: "this.#checkUsable('snapshot');",
         replace: 'await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));',
       },
       {
-        file: 'packages/consensus/src/snapshot/snapshot-builder.ts',
+        file: 'packages/consensus/src/engine/snapshot/snapshot-builder.ts',
         search: 'this.#barrier = view.then(lift, lift);',
         replace: 'lift();',
       },
@@ -125,7 +125,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §10.2.1 with a durable state machine (thesis §5.2)',
     patches: [
       {
-        file: 'packages/consensus/src/apply/apply-queue.ts',
+        file: 'packages/consensus/src/engine/apply/apply-queue.ts',
         search: 'Math.min(this.committedIndex, log.durableIndex)',
         replace: 'Math.max(this.committedIndex, log.durableIndex)',
       },

@@ -4,14 +4,14 @@
  */
 
 import { ProtocolError } from '../../../packages/consensus/src/base/errors.ts';
-import type { NodeReport } from '../../../packages/consensus/src/cluster/node-report.ts';
+import type { PeerRequest } from '../../../packages/consensus/src/base/ports/network.ts';
 import { encodeBatch } from '../../../packages/consensus/src/codec/batch.ts';
-import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
+import { encodeRequest } from '../../../packages/consensus/src/codec/rpc/methods.ts';
+import type { NodeReport } from '../../../packages/consensus/src/codec/rpc/node-report.ts';
 import { wrapPlain } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import type { PeerRequest } from '../../../packages/consensus/src/ports/network.ts';
-import { encodeRequest } from '../../../packages/consensus/src/rpc/methods.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { messageOf, NON_MEMBER, sendAs } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { mutateBytes } from '../../fuzz/mutation/mutate-bytes.ts';

@@ -1,7 +1,7 @@
 /** The startup code of a node in a cluster whose membership is managed by the autopilot. */
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
-import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/cluster/autopilot.ts';
-import { type JoinClient, joinCluster } from '../../../packages/consensus/src/cluster/join-cluster.ts';
+import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/features/autopilot.ts';
+import { type JoinClient, joinCluster } from '../../../packages/consensus/src/features/join-cluster.ts';
 import { callNode } from './call-node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import type { KvNode, SimNode } from './sim-node.ts';

@@ -1,7 +1,8 @@
 /** One node of a simulated cluster: a machine with a disk and at most one running process. */
 
+import type { ConsensusConfig } from '../../../packages/consensus/src/base/config.ts';
 import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
-import type { ConsensusConfig } from '../../../packages/consensus/src/config.ts';
+import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Leader } from '../../../packages/consensus/src/core/leader/leader.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
@@ -9,7 +10,6 @@ import type { CoreState } from '../../../packages/consensus/src/core/state.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
-import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { SimDisk, type TailFault } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';

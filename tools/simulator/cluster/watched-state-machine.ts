@@ -1,9 +1,7 @@
 /** A state machine wrapper that reports every operation to the oracles, and can simulate a slow `apply`. */
-import { blankEntry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
-import { type LogId, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
-import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
-import { FailedRequest } from '../../../packages/consensus/src/ports/apply-function.ts';
-import type { StoreIdentity } from '../../../packages/consensus/src/ports/log-store.ts';
+
+import { FailedRequest } from '../../../packages/consensus/src/base/ports/apply-function.ts';
+import type { StoreIdentity } from '../../../packages/consensus/src/base/ports/log-store.ts';
 import type {
   AppliedState,
   Command,
@@ -12,7 +10,10 @@ import type {
   StateMachine,
   StateRecord,
   StateSnapshot,
-} from '../../../packages/consensus/src/ports/state-machine.ts';
+} from '../../../packages/consensus/src/base/ports/state-machine.ts';
+import { blankEntry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
+import { type LogId, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
+import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import {
   digestOf,

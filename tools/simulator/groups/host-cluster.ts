@@ -1,9 +1,9 @@
 /** The hosts of a run: starts and stops their processes, and reports failures that no injected fault explains. */
 
 import { ByteReader, protocolErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
-import { decodePooledMessage } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { decodePooledMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { REPLICA_MESSAGES } from '../../../packages/consensus/src/host/shared-network.ts';
+import { REPLICA_MESSAGES } from '../../../packages/consensus/src/features/host/shared-network.ts';
 import type { Host } from '../../../packages/groups/src/index.ts';
 import type { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';

@@ -1,8 +1,9 @@
 /** A model of a log store's contents, built from the writes to it. */
+
+import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
 import { type Entry, lastIndexOf, lastLogIdOf } from '../../../packages/consensus/src/core/entry.ts';
 import { type HardState, INITIAL_HARD_STATE } from '../../../packages/consensus/src/core/hard-state.ts';
 import { isSameLogId, type LogId, type LogIndex, NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
-import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 
 export type LogWrite =
   | { readonly type: 'append'; readonly entries: readonly Entry[] }

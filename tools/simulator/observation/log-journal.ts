@@ -1,6 +1,7 @@
 /** Tracks which writes to one disk are durable and which are in flight, across process restarts. */
+
+import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
 import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
-import type { LogStoreState } from '../../../packages/consensus/src/ports/log-store.ts';
 import { LogImage, type LogWrite } from './log-image.ts';
 
 export class LogJournal {

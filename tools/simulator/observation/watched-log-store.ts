@@ -1,13 +1,14 @@
 /** A log store wrapper that reports all writes and their completion to an observer. */
-import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
-import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
-import type { LogId, LogIndex } from '../../../packages/consensus/src/core/ids.ts';
+
 import type {
   LogStore,
   LogStoreOpenOptions,
   LogStoreState,
   StoreIdentity,
-} from '../../../packages/consensus/src/ports/log-store.ts';
+} from '../../../packages/consensus/src/base/ports/log-store.ts';
+import { type Entry, lastIndexOf } from '../../../packages/consensus/src/core/entry.ts';
+import type { HardState } from '../../../packages/consensus/src/core/hard-state.ts';
+import type { LogId, LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import { LogImage, type LogWrite } from './log-image.ts';
 
 export interface LogStoreWatcher {

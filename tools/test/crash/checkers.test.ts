@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { issueWrite } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 import { logCrashes } from '../../crash/log/log-crashes.ts';

@@ -1,12 +1,12 @@
 /** Three complete nodes on one virtual clock, each with a disk that can fail, and a record of acknowledged writes. */
 
 import assert from 'node:assert/strict';
+import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/index.ts';
+import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
 import { ConsensusError, FatalError } from '../../../packages/consensus/src/base/errors.ts';
-import type { NodeConfig } from '../../../packages/consensus/src/config.ts';
+import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/events.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
-import { MemStateMachine } from '../../../packages/consensus/src/storage/memory/index.ts';
-import type { NodeEvent } from '../../../packages/consensus/src/telemetry/events.ts';
 import { addressOf, NodeCluster } from '../../../packages/consensus/test/support/cluster.ts';
 import { type Watched, watch } from '../../../packages/consensus/test/support/fake-node.ts';
 import { FakeTime } from '../../../packages/consensus/test/support/fake-time.ts';

@@ -1,11 +1,11 @@
 /** The disk of one node, with fault injection. It survives restarts of the node. */
 
-import type { Random, Timers } from '../../../packages/consensus/src/ports/clock.ts';
-import { FileSnapshotStore } from '../../../packages/consensus/src/storage/snapshots/file-snapshot-store.ts';
-import { FileLogStore } from '../../../packages/consensus/src/storage/wal/file-log-store.ts';
-import { PREALLOCATED_NAME } from '../../../packages/consensus/src/storage/wal/log-format.ts';
-import { LogRecovery } from '../../../packages/consensus/src/storage/wal/recover-log.ts';
-import { corruptSegment } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
+import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
+import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
+import { PREALLOCATED_NAME } from '../../../packages/consensus/src/adapters/storage/wal/log-format.ts';
+import { LogRecovery } from '../../../packages/consensus/src/adapters/storage/wal/recover-log.ts';
+import type { Random, Timers } from '../../../packages/consensus/src/base/ports/clock.ts';
+import { corruptSegment } from '../../../packages/consensus/test/adapters/storage/wal/segment-file.ts';
 import type { LogStoreCorruption } from '../../../packages/testing/src/conformance/log-store/context.ts';
 import {
   type DiskFault,

@@ -1,7 +1,7 @@
 /** Runs one disk fault against a node of a cluster, and checks how the node reacts. */
 import assert from 'node:assert/strict';
+import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
 import { FatalError } from '../../../packages/consensus/src/base/errors.ts';
-import type { NodeConfig } from '../../../packages/consensus/src/config.ts';
 import { causesOf, FaultCluster, type FaultMember } from './fault-cluster.ts';
 
 export type FaultRole = 'leader' | 'follower';

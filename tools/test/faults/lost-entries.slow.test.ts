@@ -1,7 +1,7 @@
 /** Complete nodes whose disks lose acknowledged entries, or whose wall clocks jump. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { framesOf } from '../../../packages/consensus/test/storage/wal/segment-file.ts';
+import { framesOf } from '../../../packages/consensus/test/adapters/storage/wal/segment-file.ts';
 import { FaultCluster, type FaultMember } from './fault-cluster.ts';
 
 const YEAR_MS = 365 * 24 * 3_600_000;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, test } from 'node:test';
 import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
-import { MESSAGE_TYPES } from '../../../packages/consensus/src/codec/message-bytes.ts';
+import { MESSAGE_TYPES } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import { FORMATS, tryFormat } from '../../fuzz/codec/formats.ts';
 import { repairSegment, repairSnapshotFile } from '../../fuzz/disk/repair-files.ts';
 import { recordCluster } from '../../fuzz/recording/record-cluster.ts';

@@ -8,7 +8,7 @@ import { setVersion } from '../../package/version.ts';
 import { publishedWorkspaces, ROOT, readManifest, withRequiredPackages } from '../../package/workspaces.ts';
 
 const FILES = globSync(
-  ['{,packages/*/}{package.json,README.md}', 'package-lock.json', 'packages/consensus/src/cluster/node-report.ts'],
+  ['{,packages/*/}{package.json,README.md}', 'package-lock.json', 'packages/consensus/src/codec/rpc/node-report.ts'],
   { cwd: ROOT },
 );
 

@@ -1,8 +1,8 @@
 /** The time limit and the abort signal of a call. */
 
-import type { Clock, Timers } from '../ports/clock.ts';
 import { whenAborted } from './abort.ts';
 import { describeValue, IndeterminateError } from './errors.ts';
+import type { Clock, Timers } from './ports/clock.ts';
 import { checkOptions, type OptionRules, SIGNAL } from './validation.ts';
 
 /** The options of every call that waits. */

@@ -1,5 +1,5 @@
 /** One timer for the deadlines of many calls. */
-import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
+import type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 
 /**
  * Thousands of calls start and finish per second, but few time out. The timer is therefore armed for the earliest

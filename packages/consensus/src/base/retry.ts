@@ -1,9 +1,9 @@
 /** The retry loop, and the classification of the errors that are worth a retry. */
 
-import type { Timers } from '../ports/clock.ts';
 import { abortable } from './abort.ts';
 import type { Deadline } from './deadline.ts';
 import { ConsensusError, PeerRefusedError } from './errors.ts';
+import type { Timers } from './ports/clock.ts';
 
 /** Decides which errors `retry` retries, and when. */
 export interface RetryPolicy {

@@ -1,5 +1,5 @@
 /** Splits long synchronous work into time slices, so that heartbeats and requests wait for at most one slice. */
-import type { Clock, Timers } from '../ports/clock.ts';
+import type { Clock, Timers } from './ports/clock.ts';
 
 /** The normal length of a slice, in ms. */
 const SLICE_MS = 2;

@@ -3,13 +3,13 @@
  * with its replication progress into a `ClusterView`, which is the input of all policies (see policies.ts).
  */
 
-import type { ConsensusConfig } from '../config.ts';
+import type { ConsensusConfig } from '../base/config.ts';
+import type { Clock } from '../base/ports/clock.ts';
+import type { NodeReport } from '../codec/rpc/node-report.ts';
 import type { LogIndex, NodeId, Term } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
 import type { PeerStatus } from '../core/status.ts';
 import type { Group } from '../engine/group.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { NodeReport } from './node-report.ts';
 
 /**
  * - `healthy`: the member responds and holds the entries up to `ClusterView.caughtUpIndex`.

@@ -7,20 +7,20 @@
  * other one. A node that follows a leader skips the probe, because the leader has reached it at that address.
  */
 
+import { BackgroundTask } from '../base/background-task.ts';
+import type { ConsensusConfig } from '../base/config.ts';
 import { withTimeout } from '../base/deadline.ts';
 import { ConsensusError } from '../base/errors.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { Clock, Timers } from '../base/ports/clock.ts';
+import type { Network } from '../base/ports/network.ts';
+import type { Logger } from '../base/ports/telemetry.ts';
+import type { Events } from '../base/telemetry/events.ts';
+import { callPeer } from '../codec/rpc/methods.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
+import type { Health } from '../engine/health.ts';
+import type { Identity } from '../engine/identity.ts';
 import type { Switches } from '../engine/switches.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
-import type { Network } from '../ports/network.ts';
-import type { Logger } from '../ports/telemetry.ts';
-import { callPeer } from '../rpc/methods.ts';
-import type { Events } from '../telemetry/events.ts';
-import type { Health } from '../telemetry/health.ts';
-import { BackgroundTask } from './background-task.ts';
-import type { Identity } from './identity.ts';
 import { probe } from './probe.ts';
 
 /** The time between two probes, in election timeouts. A change of role triggers one at once. */

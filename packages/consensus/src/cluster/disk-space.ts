@@ -1,12 +1,12 @@
 /** Measures the free and used space of this node's stores. `votersBlockingWrites` decides when writes are rejected. */
 
-import type { ConsensusConfig } from '../config.ts';
+import { BackgroundTask } from '../base/background-task.ts';
+import type { ConsensusConfig } from '../base/config.ts';
+import type { Clock } from '../base/ports/clock.ts';
+import type { LogStore } from '../base/ports/log-store.ts';
+import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
+import type { Logger } from '../base/ports/telemetry.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { LogStore } from '../ports/log-store.ts';
-import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import type { Logger } from '../ports/telemetry.ts';
-import { BackgroundTask } from './background-task.ts';
 
 /** Used space is measured less often than free space, because that requires the size of every file. */
 const USED_BYTES_INTERVAL_MS = 10_000;

@@ -1,17 +1,17 @@
 /** Detects conditions of this node that an operator should know about, and reports them through `Health`. */
 
+import type { ConsensusConfig } from '../base/config.ts';
 import { PeerRefusedError } from '../base/errors.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { Clock } from '../base/ports/clock.ts';
+import type { Observer } from '../base/ports/telemetry.ts';
+import type { Events } from '../base/telemetry/events.ts';
 import type { Effect } from '../core/effect.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { CLOCK_TOLERANCE_MS } from '../core/role/log-time.ts';
 import type { Group } from '../engine/group.ts';
+import type { Health } from '../engine/health.ts';
 import type { Switches } from '../engine/switches.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Observer } from '../ports/telemetry.ts';
-import type { Events } from '../telemetry/events.ts';
-import type { Health } from '../telemetry/health.ts';
 
 type RejectedClaim = Extract<Effect, { type: 'claim-rejected' }>;
 

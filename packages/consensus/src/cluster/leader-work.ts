@@ -1,13 +1,13 @@
 /** Work that runs only on the leader: the tasks of `whileLeader`, and the timers and effects of an application. */
 
+import type { ConsensusConfig } from '../base/config.ts';
 import type { ConsensusError } from '../base/errors.ts';
-import type { ConsensusConfig } from '../config.ts';
+import type { Clock } from '../base/ports/clock.ts';
+import type { Logger } from '../base/ports/telemetry.ts';
+import type { Events } from '../base/telemetry/events.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { ConditionWaiters } from '../engine/condition-waiters.ts';
 import type { Group } from '../engine/group.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { Logger } from '../ports/telemetry.ts';
-import type { Events } from '../telemetry/events.ts';
 
 /**
  * - `leading`: work may start. This leader has applied everything that earlier leaders committed.

@@ -1,12 +1,12 @@
 /** Finds out through a handshake which node runs at an address. */
 
+import type { ConsensusConfig } from '../base/config.ts';
 import { withTimeout } from '../base/deadline.ts';
 import { PeerRefusedError, UnreachableError } from '../base/errors.ts';
+import type { Timers } from '../base/ports/clock.ts';
+import type { HandshakeResponse, Network, Peer } from '../base/ports/network.ts';
 import { isError } from '../base/realm.ts';
-import type { ConsensusConfig } from '../config.ts';
 import type { NodeId } from '../core/ids.ts';
-import type { Timers } from '../ports/clock.ts';
-import type { HandshakeResponse, Network, Peer } from '../ports/network.ts';
 
 export interface ProbeDeps {
   readonly network: Network;

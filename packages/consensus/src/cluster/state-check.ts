@@ -11,18 +11,18 @@
  * that was part of the majority (see `findRepairingVoter`).
  */
 
-import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotError } from '../base/errors.ts';
+import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../base/ports/state-machine.ts';
+import type { Events } from '../base/telemetry/events.ts';
+import { type NodeReport, RETAINED_CHECKSUMS } from '../codec/rpc/node-report.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
+import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
 import type { Group } from '../engine/group.ts';
-import type { SnapshotStore } from '../ports/snapshot-store.ts';
-import type { StateChecksum } from '../ports/state-machine.ts';
-import type { Events } from '../telemetry/events.ts';
-import type { Health } from '../telemetry/health.ts';
+import type { Health } from '../engine/health.ts';
 import type { ClusterView } from './cluster-view.ts';
-import { type NodeReport, RETAINED_CHECKSUMS } from './node-report.ts';
 
 export interface StateCheckDeps {
   readonly nodeId: NodeId;

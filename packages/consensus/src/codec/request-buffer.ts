@@ -4,10 +4,10 @@
  */
 
 import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
-import type { ValueCodec } from './msgpack-codec.ts';
 import { PLAIN, PLAIN_HEADER_BYTES } from './session-bytes.ts';
-import { REQUEST_RULES } from './value-format.ts';
-import { ValueWriter } from './value-writer.ts';
+import type { ValueCodec } from './value/msgpack-codec.ts';
+import { REQUEST_RULES } from './value/value-format.ts';
+import { ValueWriter } from './value/value-writer.ts';
 
 /** Beyond this size, a new buffer is started. Requests that were already encoded keep the old one. */
 const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;

@@ -19,12 +19,12 @@
  */
 
 import { SerializationError } from '../base/errors.ts';
+import type { Codec } from '../base/ports/codec.ts';
 import type { Entry } from '../core/entry.ts';
-import type { Codec } from '../ports/codec.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from './batch.ts';
 import { ByteReader, putCounter, putU32, u32At } from './bytes.ts';
 import { crcOf } from './crc.ts';
-import { requestCodecOf, type ValueCodec } from './msgpack-codec.ts';
+import { requestCodecOf, type ValueCodec } from './value/msgpack-codec.ts';
 
 type RequestEncoder = Pick<Codec<unknown, unknown>, 'encodeRequest'>;
 

@@ -1,9 +1,10 @@
 /** The encoding of stored metadata: the hard state, the store identity, snapshot metadata and the applied position. */
+
+import type { StoreIdentity } from '../base/ports/log-store.ts';
+import type { StoredSnapshot } from '../base/ports/snapshot-store.ts';
+import type { AppliedState } from '../base/ports/state-machine.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import type { StoreIdentity } from '../ports/log-store.ts';
-import type { StoredSnapshot } from '../ports/snapshot-store.ts';
-import type { AppliedState } from '../ports/state-machine.ts';
 import { type ByteReader, type ByteWriter, corruptionErrorIn, type MakeError } from './bytes.ts';
 import { beginChecksummed, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';

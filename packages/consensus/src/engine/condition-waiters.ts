@@ -3,8 +3,8 @@
 import { whenAborted } from '../base/abort.ts';
 import { callAll } from '../base/call-all.ts';
 import { BusyError } from '../base/errors.ts';
-import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
-import type { RaftMetrics } from '../telemetry/metrics.ts';
+import type { Clock, TimerHandle, Timers } from '../base/ports/clock.ts';
+import type { RaftMetrics } from '../base/telemetry/metrics.ts';
 
 /** `metrics` is computed at most once per pass, and shared by all listeners. */
 export type Listener = (metrics: () => RaftMetrics) => void;

@@ -1,16 +1,16 @@
 /** Executes the effects of a group by passing each one to the component that performs the I/O. */
 
-import type { Applier } from '../apply/applier.ts';
+import type { Events } from '../base/telemetry/events.ts';
 import type { Effect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
-import type { Snapshots } from '../snapshot/snapshots.ts';
-import type { Events } from '../telemetry/events.ts';
+import type { Applier } from './apply/applier.ts';
 import type { ExternalEffect, Group } from './group.ts';
 import type { Hibernation } from './hibernation.ts';
-import type { LogCache } from './log-cache.ts';
-import type { Peers } from './peers.ts';
-import type { Persister } from './persister.ts';
+import type { LogCache } from './replication/log-cache.ts';
+import type { Peers } from './replication/peers.ts';
+import type { Persister } from './replication/persister.ts';
+import type { Snapshots } from './snapshot/snapshots.ts';
 
 export interface EffectRouterDeps {
   readonly group: Group;

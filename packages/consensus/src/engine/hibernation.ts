@@ -10,8 +10,8 @@
  */
 
 import type { Term } from '../core/ids.ts';
+import type { NodeHooks } from '../node/runtime/node-hooks.ts';
 import type { Group } from './group.ts';
-import type { NodeHooks } from './node-hooks.ts';
 
 export interface HibernationDeps {
   readonly group: Group;

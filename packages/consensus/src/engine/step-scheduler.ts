@@ -1,5 +1,5 @@
 /** Decides when a group processes its inputs (`StepScheduler`) and when the core's deadlines fire (`Ticker`). */
-import type { Clock, TimerHandle, Timers } from '../ports/clock.ts';
+import type { Clock, TimerHandle, Timers } from '../base/ports/clock.ts';
 import type { ExternalEffect, Group } from './group.ts';
 
 export interface StepSchedulerDeps {

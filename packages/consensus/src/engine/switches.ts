@@ -1,8 +1,8 @@
 /** Combines the user's switches for ticks, heartbeats and elections with the health problems that forbid leading. */
 
-import type { ConsensusConfig } from '../config.ts';
+import type { ConsensusConfig } from '../base/config.ts';
+import type { HealthCode } from '../base/telemetry/health-reason.ts';
 import type { Input } from '../core/input.ts';
-import type { HealthCode } from '../telemetry/health-reason.ts';
 
 export type SwitchName = 'tick' | 'heartbeat' | 'elect';
 

@@ -4,11 +4,10 @@
  * @module zlayer-consensus/raft
  */
 
-import '../system/check-node-version.ts';
+import '../base/system/check-node-version.ts';
 
 export type { CallOptions } from '../base/deadline.ts';
-export type { AddLearnerOptions } from '../cluster/members.ts';
-export type { NodeInfo } from '../cluster/node-info.ts';
+export type { NodeInfo } from '../base/node-info.ts';
 export type { MembershipChange } from '../core/membership/membership.ts';
 export type {
   AppendRequest,
@@ -25,6 +24,7 @@ export type {
 } from '../core/message.ts';
 export type { Status } from '../core/status.ts';
 export type { RuntimeSwitches, Trigger } from './controls.ts';
+export type { AddLearnerOptions } from './membership/members.ts';
 export type { RaftDataMetrics, RaftServerMetrics } from './metrics-views.ts';
 export { Raft } from './raft.ts';
 export type {

@@ -1,6 +1,7 @@
 /** openraft's views of the metrics: the watch channel, `RaftDataMetrics` and `RaftServerMetrics`. */
-import type { Runtime } from '../engine/runtime.ts';
-import type { RaftMetrics } from '../telemetry/metrics.ts';
+
+import type { RaftMetrics } from '../base/telemetry/metrics.ts';
+import type { Runtime } from './runtime/runtime.ts';
 
 /**
  * Yields the current metrics, and then the latest ones whenever they may have changed. A slow consumer skips

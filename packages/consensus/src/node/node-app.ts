@@ -1,8 +1,8 @@
 /** How a node runs an application of `zlayer-consensus/app`. These are only types, so a plain node loads none of it. */
 
-import type { ApplyGuard } from '../apply/apply-guard.ts';
-import type { Clock, Timers } from '../ports/clock.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
+import type { Clock, Timers } from '../base/ports/clock.ts';
+import type { StateMachine } from '../base/ports/state-machine.ts';
+import type { ApplyGuard } from '../features/determinism/apply-guard.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
 /** Defines the state of a node with an application. */

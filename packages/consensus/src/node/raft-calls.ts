@@ -4,8 +4,8 @@ import { CALL_OPTIONS, type CallOptions } from '../base/deadline.ts';
 import { BOOLEAN, type OptionRules } from '../base/validation.ts';
 import type { LogId } from '../core/ids.ts';
 import type { ReadPolicy } from '../core/input.ts';
-import type { ChangeManner } from '../engine/changes.ts';
-import type { ResultMapper } from '../engine/proposals.ts';
+import type { ChangeManner } from '../engine/calls/changes.ts';
+import type { ResultMapper } from '../engine/calls/proposals.ts';
 
 /** The result of a write that is committed and applied on this node. */
 export interface ClientWriteResponse<Response> {

@@ -1,12 +1,16 @@
 /** `Raft`: the lower-level API of a node. It has the methods of openraft's `Raft`, in camel case and with deadlines. */
 
+import { type ConsensusConfig, publicConfig } from '../base/config.ts';
 import { type CallOptions, Deadline, NO_OPTIONS, timeLimit } from '../base/deadline.ts';
 import { LeaseExpiredError } from '../base/errors.ts';
+import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../base/node-info.ts';
+import type { InboundHandler } from '../base/ports/network.ts';
+import type { SnapshotHeader, SnapshotReader } from '../base/ports/snapshot-store.ts';
+import type { Observer } from '../base/ports/telemetry.ts';
+import type { NodeEvent } from '../base/telemetry/events.ts';
+import type { NodeHealth } from '../base/telemetry/health-reason.ts';
+import type { RaftMetrics } from '../base/telemetry/metrics.ts';
 import { checkFunction, checkOptions, type OptionRules, SIGNAL } from '../base/validation.ts';
-import { initialize, isInitialized } from '../cluster/bootstrap.ts';
-import { type AddLearnerOptions, Members, resolveInstanceIds, warnIfNoFaultTolerance } from '../cluster/members.ts';
-import { checkChange, checkNodeInfo, checkNodeInfos, type NodeInfo } from '../cluster/node-info.ts';
-import { type ConsensusConfig, publicConfig } from '../config.ts';
 import { frozen } from '../core/frozen.ts';
 import type { LogId, NodeId } from '../core/ids.ts';
 import type { MembershipChange, StoredMembership } from '../core/membership/membership.ts';
@@ -23,16 +27,11 @@ import type {
   VoteResponse,
 } from '../core/message.ts';
 import type { Status } from '../core/status.ts';
+import type { ResultMapper } from '../engine/calls/proposals.ts';
 import { assertInCluster } from '../engine/group.ts';
-import type { ResultMapper } from '../engine/proposals.ts';
-import type { Runtime } from '../engine/runtime.ts';
-import type { InboundHandler } from '../ports/network.ts';
-import type { SnapshotHeader, SnapshotReader } from '../ports/snapshot-store.ts';
-import type { Observer } from '../ports/telemetry.ts';
-import type { NodeEvent } from '../telemetry/events.ts';
-import type { NodeHealth } from '../telemetry/health-reason.ts';
-import type { RaftMetrics } from '../telemetry/metrics.ts';
 import { RuntimeSwitches, Trigger } from './controls.ts';
+import { initialize, isInitialized } from './membership/bootstrap.ts';
+import { type AddLearnerOptions, Members, resolveInstanceIds, warnIfNoFaultTolerance } from './membership/members.ts';
 import {
   dataMetrics,
   MetricsWatch,
@@ -51,6 +50,7 @@ import {
 } from './raft-calls.ts';
 import { type RaftOptions, startRuntime } from './raft-options.ts';
 import { RpcCalls } from './rpc-calls.ts';
+import type { Runtime } from './runtime/runtime.ts';
 import { Wait } from './wait.ts';
 
 /**

@@ -2,9 +2,10 @@
 
 import { types } from 'node:util';
 import { ConsensusError, describeValue, ProtocolError } from '../base/errors.ts';
+import type { SnapshotHeader } from '../base/ports/snapshot-store.ts';
 import { checkFunction, checkNodeId, checkObject } from '../base/validation.ts';
-import { decodeMessage, encodeMessage } from '../codec/message-bytes.ts';
-import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer-bytes.ts';
+import { decodeMessage, encodeMessage } from '../codec/peer/message-bytes.ts';
+import { decodeSnapshotHeader, encodeSnapshotHeader } from '../codec/peer/peer-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type {
   AppendRequest,
@@ -18,10 +19,9 @@ import type {
   VoteRequest,
   VoteResponse,
 } from '../core/message.ts';
-import type { CallKind } from '../engine/calls.ts';
-import type { Runtime } from '../engine/runtime.ts';
-import type { SnapshotHeader } from '../ports/snapshot-store.ts';
-import { streamSnapshot } from '../snapshot/snapshot-stream.ts';
+import type { CallKind } from '../engine/calls/calls.ts';
+import { streamSnapshot } from '../engine/snapshot/snapshot-stream.ts';
+import type { Runtime } from './runtime/runtime.ts';
 
 type RequestMessage = AppendRequest | VoteRequest | PreVoteRequest | HeartbeatRequest;
 

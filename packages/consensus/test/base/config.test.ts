@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ConfigError } from '../../src/base/errors.ts';
-import { withTuning } from '../../src/base/tuning.ts';
-import { checkNode } from '../../src/cluster/node-info.ts';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
 import {
   type ConsensusConfig,
   DEFAULT_CONFIG,
   NODE_TUNING,
   resolveConfig,
   resolveNodeConfig,
-} from '../../src/config.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
+} from '../../src/base/config.ts';
+import { ConfigError } from '../../src/base/errors.ts';
+import { checkNode } from '../../src/base/node-info.ts';
+import { withTuning } from '../../src/base/tuning.ts';
 
 function problemsOf(config: object): string[] {
   try {

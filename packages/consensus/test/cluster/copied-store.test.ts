@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PeerRefusedError, UnreachableError } from '../../src/base/errors.ts';
-import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/ports/network.ts';
+import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/base/ports/network.ts';
 import type { FakeNode } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/base/config.ts';
 import { withLossMark } from '../../src/core/hard-state.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { UnreachableError } from '../../src/base/errors.ts';
-import type { Network, PeerConnection } from '../../src/ports/network.ts';
+import type { Network, PeerConnection } from '../../src/base/ports/network.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 
 test('reports LEADER_UNREACHABLE while a follower receives heartbeats but cannot call the leader', async () => {

@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { planAutopilot } from '../../src/cluster/autopilot.ts';
 import type { ClusterView, MemberView } from '../../src/cluster/cluster-view.ts';
-import type { NodeReport } from '../../src/cluster/node-report.ts';
 import {
   canGrantDrain,
   canStop,
@@ -14,7 +12,9 @@ import {
   rankSuccessors,
   votersBlockingWrites,
 } from '../../src/cluster/policies.ts';
+import type { NodeReport } from '../../src/codec/rpc/node-report.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
+import { planAutopilot } from '../../src/features/autopilot.ts';
 import { membershipOf } from '../support/core-kit.ts';
 
 const REPORT: NodeReport = {

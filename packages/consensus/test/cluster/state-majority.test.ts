@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { StateChecksum } from '../../src/base/ports/state-machine.ts';
 import { findMajority } from '../../src/cluster/state-check.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
-import type { StateChecksum } from '../../src/ports/state-machine.ts';
 import { membershipOf } from '../support/core-kit.ts';
 
 const AT = logId(2, 100);

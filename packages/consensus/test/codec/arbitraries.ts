@@ -1,10 +1,6 @@
 /** Generators of arbitrary values for every binary format, covering all fields and all integer sizes. */
 
 import { fc } from '../../../../test/support/fast-check.ts';
-import { blankEntry, type Entry, MAX_ENTRY_COUNT, membershipEntry, normalEntry } from '../../src/core/entry.ts';
-import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
-import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
-import type { AppendRequest, Message, SnapshotMeta } from '../../src/core/message.ts';
 import type {
   Envelope,
   HandshakeResponse,
@@ -12,8 +8,12 @@ import type {
   PeerRequest,
   PeerResponse,
   RemoteFailure,
-} from '../../src/ports/network.ts';
-import type { SnapshotHeader, StoredSnapshot } from '../../src/ports/snapshot-store.ts';
+} from '../../src/base/ports/network.ts';
+import type { SnapshotHeader, StoredSnapshot } from '../../src/base/ports/snapshot-store.ts';
+import { blankEntry, type Entry, MAX_ENTRY_COUNT, membershipEntry, normalEntry } from '../../src/core/entry.ts';
+import { COUNTER_MAX, type LogId, type NodeId } from '../../src/core/ids.ts';
+import type { BasicNode, JsonValue, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
+import type { AppendRequest, Message, SnapshotMeta } from '../../src/core/message.ts';
 
 /** Generates objects with the normal prototype. */
 function record<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {

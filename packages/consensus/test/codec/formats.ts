@@ -2,7 +2,7 @@
 
 import type { fc } from '../../../../test/support/fast-check.ts';
 import { CorruptionError, ProtocolError } from '../../src/base/errors.ts';
-import { decodeMessage, encodeMessage } from '../../src/codec/message-bytes.ts';
+import { decodeMessage, encodeMessage } from '../../src/codec/peer/message-bytes.ts';
 import {
   decodeEnvelope,
   decodeHandshakeResponse,
@@ -18,7 +18,7 @@ import {
   encodePeerResponse,
   encodeRemoteFailure,
   encodeSnapshotHeader,
-} from '../../src/codec/peer-bytes.ts';
+} from '../../src/codec/peer/peer-bytes.ts';
 import { decodeStoredSnapshot, encodeStoredSnapshot } from '../../src/codec/store-bytes.ts';
 import {
   envelopes,

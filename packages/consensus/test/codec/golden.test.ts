@@ -5,9 +5,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
-import { encodeFrame, FRAME_TYPES, FrameReader, type OutgoingFrame } from '../../src/codec/peer-frame.ts';
+import { encodeFrame, FRAME_TYPES, FrameReader, type OutgoingFrame } from '../../src/codec/peer/peer-frame.ts';
 import { decodeRecord, encodeRecord } from '../../src/codec/record.ts';
+import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
 import { blankEntry, type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import type { Membership } from '../../src/core/membership/membership.ts';
 import type { Message } from '../../src/core/message.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { RaftMetrics } from '../../src/base/telemetry/metrics.ts';
 import { ConditionWaiters } from '../../src/engine/condition-waiters.ts';
-import type { RaftMetrics } from '../../src/telemetry/metrics.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 function makeKit() {

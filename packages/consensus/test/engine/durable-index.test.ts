@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { Applier } from '../../src/apply/applier.ts';
-import { ApplyQueue } from '../../src/apply/apply-queue.ts';
+import { MemLogStore } from '../../src/adapters/storage/memory/index.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import { blankEntry } from '../../src/core/entry.ts';
 import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
-import { LogCache } from '../../src/engine/log-cache.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
-import { MemLogStore } from '../../src/storage/memory/index.ts';
+import { Applier } from '../../src/engine/apply/applier.ts';
+import { ApplyQueue } from '../../src/engine/apply/apply-queue.ts';
+import { LogCache } from '../../src/engine/replication/log-cache.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { UNOBSERVED, wrapState } from '../support/wrap-state.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConsensusError, FatalError, IndeterminateError } from '../../src/base/errors.ts';
-import type { NodeEvent } from '../../src/telemetry/events.ts';
+import type { NodeEvent } from '../../src/base/telemetry/events.ts';
 import { heartbeatResponse } from '../support/core-kit.ts';
 import { watch } from '../support/fake-node.ts';
 import { steppedCore } from '../support/open-core.ts';

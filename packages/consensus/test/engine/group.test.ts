@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { resolveNodeConfig } from '../../src/base/config.ts';
 import { CorruptionError, NotLeaderError } from '../../src/base/errors.ts';
-import { resolveNodeConfig } from '../../src/config.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { type ExternalEffect, Group } from '../../src/engine/group.ts';
-import { loadInitialState } from '../../src/engine/recovery.ts';
+import { loadInitialState } from '../../src/engine/recovery/recovery.ts';
 import { StepScheduler } from '../../src/engine/step-scheduler.ts';
 import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
 import { FatalError, StorageError } from '../../src/base/errors.ts';
 import { withStorageTimeout } from '../../src/engine/storage-timeout.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { FakeCluster, type FakeNode, watch } from '../support/fake-node.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';

@@ -1,9 +1,9 @@
 /** A file log with two segments and every kind of frame. */
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { jointMembership, uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
+import { FileLogStore } from '../../src/adapters/storage/index.ts';
 import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import { FileLogStore } from '../../src/storage/index.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

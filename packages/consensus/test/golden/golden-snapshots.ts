@@ -2,12 +2,12 @@
 
 import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
 import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
+import { MemStateMachine, type MemStateMachineOptions } from '../../src/adapters/storage/memory/index.ts';
+import { FileSnapshotStore } from '../../src/adapters/storage/snapshots/file-snapshot-store.ts';
+import type { Codec } from '../../src/base/ports/codec.ts';
+import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
 import { type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
 import { logId } from '../../src/core/ids.ts';
-import type { Codec } from '../../src/ports/codec.ts';
-import { MemStateMachine, type MemStateMachineOptions } from '../../src/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/storage/snapshots/file-snapshot-store.ts';
 import { Driven } from '../support/driven.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import { ConsensusNodeBuilder, type NodeEvent } from '../../src/index.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
-import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 
 /** Proposes requests until the event is emitted. */

@@ -1,10 +1,10 @@
 /** The builder validates a node's options and adapters before it opens anything. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
 import { ConfigError } from '../../src/base/errors.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 
 const NO_PARTS = [null, 5, 'x', {}, () => 1];
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UnreachableError } from '../../src/base/errors.ts';
+import type { Network, PeerConnection } from '../../src/base/ports/network.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
-import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { type KvNode, startCluster } from '../support/cluster.ts';
 import { override } from '../support/override.ts';
 

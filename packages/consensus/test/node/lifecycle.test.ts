@@ -1,6 +1,12 @@
 /** Building, bootstrapping and shutting down a `ConsensusNode`. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
+import type { LogStore } from '../../src/base/ports/log-store.ts';
+import type { NodeStorage } from '../../src/base/ports/node-storage.ts';
+import type { SnapshotStore } from '../../src/base/ports/snapshot-store.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import {
   AlreadyInitializedError,
   ConfigError,
@@ -12,12 +18,6 @@ import {
   StoppedError,
   TimeoutError,
 } from '../../src/index.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
-import type { LogStore } from '../../src/ports/log-store.ts';
-import type { NodeStorage } from '../../src/ports/node-storage.ts';
-import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
-import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
 import { collect } from '../support/collect.ts';
 import { Gate } from '../support/gate.ts';

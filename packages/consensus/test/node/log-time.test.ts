@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MemHub } from '../../src/network/memory/index.ts';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 
 const DAY_MS = 24 * 3_600_000;

@@ -5,10 +5,12 @@ import { describe, test } from 'node:test';
 import { runSeed } from '../../../../tools/simulator/run/run-seed.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
+import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts';
+import { FileLogStore, FileSnapshotStore } from '../../src/adapters/storage/index.ts';
+import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
 import { NoClusterError } from '../../src/base/errors.ts';
-import { HttpNetwork, raftService } from '../../src/network/http/index.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
-import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import {
   backupStorage,
   inspectBackup,
@@ -16,10 +18,8 @@ import {
   recoverQuorum,
   restoreBackup,
   verifyStorage,
-} from '../../src/offline/index.ts';
-import { openDurableStorage } from '../../src/storage/data-directory.ts';
-import { FileLogStore, FileSnapshotStore } from '../../src/storage/index.ts';
-import { MemStateMachine, MemStorage } from '../../src/storage/memory/index.ts';
+} from '../../src/features/offline/index.ts';
+import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
 /** Only a JavaScript caller can pass this. */

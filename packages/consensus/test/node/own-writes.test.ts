@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError } from '../../src/base/errors.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import { type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 import { Gate } from '../support/fake-gate.ts';
 import { override } from '../support/override.ts';

@@ -9,8 +9,8 @@ import {
   QuorumNotEnoughError,
   TimeoutError,
 } from '../../src/base/errors.ts';
+import type { Network, PeerConnection } from '../../src/base/ports/network.ts';
 import { Status } from '../../src/core/status.ts';
-import type { Network, PeerConnection } from '../../src/ports/network.ts';
 import { type KvNode, startCluster } from '../support/cluster.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 import { override } from '../support/override.ts';

@@ -1,9 +1,9 @@
 /** Rolling upgrades of the application's request version. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
+import type { RequestVersions } from '../../src/base/ports/state-machine.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import type { RequestVersions } from '../../src/ports/state-machine.ts';
-import { MemStateMachine } from '../../src/storage/memory/index.ts';
 import { addressOf, type Cluster, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 import { virtualPorts } from '../support/fake-ports.ts';
 

@@ -12,11 +12,11 @@ import {
   NotLeaderError,
   QuorumNotEnoughError,
 } from '../../src/base/errors.ts';
-import { Members } from '../../src/cluster/members.ts';
+import { type MethodName, unwrapResponse } from '../../src/codec/rpc/methods.ts';
 import { NO_LOG_ID } from '../../src/core/ids.ts';
-import { type MethodName, unwrapResponse } from '../../src/rpc/methods.ts';
-import { Proposer } from '../../src/rpc/proposer.ts';
-import { Reader } from '../../src/rpc/reader.ts';
+import { Members } from '../../src/node/membership/members.ts';
+import { Proposer } from '../../src/node/proposer.ts';
+import { Reader } from '../../src/node/reader.ts';
 import { failed, ok } from '../support/fake-network.ts';
 import { watch } from '../support/fake-node.ts';
 import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { MemHub } from '../../src/network/memory/index.ts';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemStateMachine, type MemStateMachineOptions, MemStorage } from '../../src/adapters/storage/memory/index.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import { MemStateMachine, type MemStateMachineOptions, MemStorage } from '../../src/storage/memory/index.ts';
 
 type Apply<State, Response> = MemStateMachineOptions<State, unknown, Response>['apply'];
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
+import type { Codec, SnapshotStore, SnapshotWriter } from '../../src/base/ports/index.ts';
 import { type ConsensusNode, ConsensusNodeBuilder, msgpackCodec } from '../../src/index.ts';
-import { MemHub } from '../../src/network/memory/index.ts';
-import type { Codec, SnapshotStore, SnapshotWriter } from '../../src/ports/index.ts';
-import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
 
 /** A codec that cannot decode its own output for the string 'poison'. */
 function forgetfulCodec(): Codec<string, number> {

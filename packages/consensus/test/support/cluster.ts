@@ -12,19 +12,24 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
+import {
+  type ApplyContext,
+  MemLogStore,
+  MemSnapshotStore,
+  MemStateMachine,
+} from '../../src/adapters/storage/memory/index.ts';
+import type { NodeConfig } from '../../src/base/config.ts';
+import type { Clock, Random, Timers } from '../../src/base/ports/clock.ts';
+import type { LogStore } from '../../src/base/ports/log-store.ts';
+import type { Network } from '../../src/base/ports/network.ts';
+import type { SnapshotStore } from '../../src/base/ports/snapshot-store.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
+import type { Logger } from '../../src/base/ports/telemetry.ts';
+import { systemClock, systemRandom, systemTimers } from '../../src/base/system/system-ports.ts';
 import { withTuning } from '../../src/base/tuning.ts';
-import type { NodeConfig } from '../../src/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import type { Clock, Random, Timers } from '../../src/ports/clock.ts';
-import type { LogStore } from '../../src/ports/log-store.ts';
-import type { Network } from '../../src/ports/network.ts';
-import type { SnapshotStore } from '../../src/ports/snapshot-store.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
-import type { Logger } from '../../src/ports/telemetry.ts';
-import { type ApplyContext, MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/storage/memory/index.ts';
-import { systemClock, systemRandom, systemTimers } from '../../src/system/system-ports.ts';
 import { virtualPorts } from './fake-ports.ts';
 import type { FakeTime } from './fake-time.ts';
 

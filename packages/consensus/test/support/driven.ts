@@ -1,10 +1,10 @@
 /** A `StateDriver` for tests, which also exposes the state. */
 import { StateDriver } from '../../../testing/src/conformance/state-machine/state-driver.ts';
-import { msgpackCodec } from '../../src/codec/msgpack-codec.ts';
+import type { Codec } from '../../src/base/ports/codec.ts';
+import type { StoreIdentity } from '../../src/base/ports/log-store.ts';
+import type { AppliedState, StateMachine } from '../../src/base/ports/state-machine.ts';
+import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
-import type { Codec } from '../../src/ports/codec.ts';
-import type { StoreIdentity } from '../../src/ports/log-store.ts';
-import type { AppliedState, StateMachine } from '../../src/ports/state-machine.ts';
 
 export class Driven<Request, Response, View = unknown> extends StateDriver<
   Request,

@@ -1,8 +1,6 @@
 /** A network port that records outgoing messages and returns scripted responses. */
 
 import { UnreachableError } from '../../src/base/errors.ts';
-import { toRemoteFailure } from '../../src/codec/remote-error.ts';
-import type { Message } from '../../src/core/message.ts';
 import type {
   HandshakeResponse,
   InboundHandler,
@@ -13,7 +11,7 @@ import type {
   PeerEvents,
   PeerRequest,
   PeerResponse,
-} from '../../src/ports/network.ts';
+} from '../../src/base/ports/network.ts';
 import {
   decodeRequest,
   encodeReply,
@@ -21,7 +19,9 @@ import {
   type ResponseOf,
   type SnapshotChunk,
   type SnapshotResponse,
-} from '../../src/rpc/methods.ts';
+} from '../../src/codec/rpc/methods.ts';
+import { toRemoteFailure } from '../../src/codec/rpc/remote-error.ts';
+import type { Message } from '../../src/core/message.ts';
 
 type Options = { readonly signal: AbortSignal };
 

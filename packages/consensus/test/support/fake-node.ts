@@ -1,19 +1,19 @@
 /** Complete nodes whose stores and state machine a test can hold or fail, alone or in a `NodeCluster`. */
 
 import { TEST_SEED } from '../../../../test/support/random.ts';
+import { MemLogStore } from '../../src/adapters/storage/memory/index.ts';
+import type { NodeConfig } from '../../src/base/config.ts';
+import type { Network } from '../../src/base/ports/network.ts';
+import type { NodeEvent } from '../../src/base/telemetry/events.ts';
 import { withTuning } from '../../src/base/tuning.ts';
 import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
 import { requestIn, wrapPlain } from '../../src/codec/session-bytes.ts';
-import type { NodeConfig } from '../../src/config.ts';
 import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import { type LogId, logId, type NodeId } from '../../src/core/ids.ts';
 import type { BasicNode } from '../../src/core/membership/membership.ts';
-import type { Runtime } from '../../src/engine/runtime.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
-import type { Network } from '../../src/ports/network.ts';
-import { MemLogStore } from '../../src/storage/memory/index.ts';
-import type { NodeEvent } from '../../src/telemetry/events.ts';
+import type { Runtime } from '../../src/node/runtime/runtime.ts';
 import { addressOf, NodeCluster, VIRTUAL_TIME_CONFIG } from './cluster.ts';
 import { RecordingLogger, RecordingObserver, SeededRandom, textCodec } from './fake-ports.ts';
 import { encodeText, FakeStateMachine } from './fake-state-machine.ts';

@@ -2,12 +2,12 @@
 
 import type { TestContext } from 'node:test';
 import { seededRandom, TEST_SEED } from '../../../../test/support/random.ts';
-import { resolveNodeConfig } from '../../src/config.ts';
-import type { RuntimeDeps } from '../../src/engine/runtime-deps.ts';
-import type { Random } from '../../src/ports/clock.ts';
-import type { Codec } from '../../src/ports/codec.ts';
-import type { Logger, Observer } from '../../src/ports/telemetry.ts';
-import { systemClock, systemTimers } from '../../src/system/system-ports.ts';
+import { resolveNodeConfig } from '../../src/base/config.ts';
+import type { Random } from '../../src/base/ports/clock.ts';
+import type { Codec } from '../../src/base/ports/codec.ts';
+import type { Logger, Observer } from '../../src/base/ports/telemetry.ts';
+import { systemClock, systemTimers } from '../../src/base/system/system-ports.ts';
+import type { RuntimeDeps } from '../../src/node/runtime/runtime-deps.ts';
 import { decodeText, encodeText } from './fake-state-machine.ts';
 import { FakeTime } from './fake-time.ts';
 

@@ -1,10 +1,6 @@
 /** A state machine whose state is the list of applied requests, with injectable failures and delays. */
 import { text as textOf } from 'node:stream/consumers';
-import type { Entry } from '../../src/core/entry.ts';
-import { NO_LOG_ID } from '../../src/core/ids.ts';
-import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
-import type { SnapshotMeta } from '../../src/core/message.ts';
-import type { ApplyContext } from '../../src/ports/apply-function.ts';
+import type { ApplyContext } from '../../src/base/ports/apply-function.ts';
 import type {
   AppliedState,
   Command,
@@ -12,7 +8,11 @@ import type {
   SnapshotFormat,
   StateMachine,
   StateSnapshot,
-} from '../../src/ports/state-machine.ts';
+} from '../../src/base/ports/state-machine.ts';
+import type { Entry } from '../../src/core/entry.ts';
+import { NO_LOG_ID } from '../../src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../src/core/membership/membership.ts';
+import type { SnapshotMeta } from '../../src/core/message.ts';
 import { Gate } from './fake-gate.ts';
 
 export type StateMachineCall = 'open' | 'apply' | 'snapshot' | 'chunk' | 'restore' | 'close';

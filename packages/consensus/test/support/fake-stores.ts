@@ -1,14 +1,19 @@
 /** In-memory stores with injectable failures and delays. */
 
 import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
+import { MemLogStore, MemSnapshotStore } from '../../src/adapters/storage/memory/index.ts';
 import { StorageError } from '../../src/base/errors.ts';
+import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../src/base/ports/log-store.ts';
+import type {
+  SnapshotReader,
+  SnapshotStore,
+  SnapshotWriter,
+  StoredSnapshot,
+} from '../../src/base/ports/snapshot-store.ts';
 import type { Entry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../src/core/ids.ts';
 import type { SnapshotMeta } from '../../src/core/message.ts';
-import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../src/ports/log-store.ts';
-import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } from '../../src/ports/snapshot-store.ts';
-import { MemLogStore, MemSnapshotStore } from '../../src/storage/memory/index.ts';
 import { Gate } from './fake-gate.ts';
 import { override } from './override.ts';
 

@@ -3,7 +3,7 @@
  * `spend`. Either the test advances the time, or it calls `runFreely` once.
  */
 import { VirtualClock, WALL_START_MS } from '../../../testing/src/simulated/time/virtual-clock.ts';
-import type { TimerHandle } from '../../src/ports/clock.ts';
+import type { TimerHandle } from '../../src/base/ports/clock.ts';
 
 /** Reaching this many iterations means that a callback reschedules itself forever. */
 const TURNS_MAX = 100_000;

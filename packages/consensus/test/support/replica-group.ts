@@ -1,16 +1,16 @@
 /** The replicas of one group, each a bare `Runtime` with fake stores, as a host starts them. */
 
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
+import { MemLogStore } from '../../src/adapters/storage/memory/index.ts';
+import { type NodeConfig, resolveNodeConfig } from '../../src/base/config.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import { wrapPlain } from '../../src/codec/session-bytes.ts';
-import { type NodeConfig, resolveNodeConfig } from '../../src/config.ts';
 import { firstEntry } from '../../src/core/handler/change-membership.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { Runtime } from '../../src/engine/runtime.ts';
-import type { ReplicaHost } from '../../src/engine/runtime-deps.ts';
-import { createReplicaHost } from '../../src/host/replica-host.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
-import { MemLogStore } from '../../src/storage/memory/index.ts';
-import { MetricsRegistry } from '../../src/telemetry/metrics-registry.ts';
+import { createReplicaHost } from '../../src/features/host/replica-host.ts';
+import { Runtime } from '../../src/node/runtime/runtime.ts';
+import type { ReplicaHost } from '../../src/node/runtime/runtime-deps.ts';
+import { MetricsRegistry } from '../../src/node/telemetry/metrics-registry.ts';
 import { addressOf, VIRTUAL_TIME_CONFIG } from './cluster.ts';
 import { basicNode, drive } from './fake-node.ts';
 import { RecordingLogger, RecordingObserver, SeededRandom, textCodec } from './fake-ports.ts';

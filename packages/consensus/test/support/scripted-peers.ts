@@ -1,6 +1,6 @@
 /** One complete node with scripted peers, which grant votes and acknowledge appends unless a test silences them. */
 
-import type { NodeConfig } from '../../src/config.ts';
+import type { NodeConfig } from '../../src/base/config.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { Message } from '../../src/core/message.ts';
 import { ELECTION_MIN_MS, heartbeatResponse, voteResponse } from './core-kit.ts';

@@ -1,9 +1,9 @@
 /** `Calls` with its dependencies, for tests without a whole node. */
 
-import { type ConsensusConfig, resolveConfig } from '../../src/config.ts';
-import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/admission.ts';
-import { Calls } from '../../src/engine/calls.ts';
-import type { LeaderHint } from '../../src/engine/rejection-error.ts';
+import { type ConsensusConfig, resolveConfig } from '../../src/base/config.ts';
+import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/calls/admission.ts';
+import { Calls } from '../../src/engine/calls/calls.ts';
+import type { LeaderHint } from '../../src/engine/calls/rejection-error.ts';
 import { basicNode } from './fake-node.ts';
 import { RecordingObserver } from './fake-ports.ts';
 import type { FakeTime } from './fake-time.ts';

@@ -1,9 +1,9 @@
 /** Connects a state machine to the library without a whole node. */
 import { LOG_IDENTITY } from '../../../testing/src/conformance/fixture.ts';
-import type { ApplierDeps } from '../../src/apply/applier.ts';
-import { CheckedCodec } from '../../src/apply/checked-codec.ts';
-import { ReplicatedState } from '../../src/apply/replicated-state.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
+import type { StateMachine } from '../../src/base/ports/state-machine.ts';
+import type { ApplierDeps } from '../../src/engine/apply/applier.ts';
+import { CheckedCodec } from '../../src/engine/apply/checked-codec.ts';
+import { ReplicatedState } from '../../src/engine/apply/replicated-state.ts';
 import { textCodec } from './fake-ports.ts';
 
 /** Wraps the state machine as a node does. Its requests are strings. */

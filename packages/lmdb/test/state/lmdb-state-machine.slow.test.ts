@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
+import { msgpackCodec } from '../../../consensus/src/codec/value/msgpack-codec.ts';
 import { runSuite } from '../../../testing/src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../../testing/src/conformance/state-machine/suite.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';

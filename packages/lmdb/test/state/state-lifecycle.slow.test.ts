@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { open } from 'lmdb';
-import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
+import { FailedRequest } from '../../../consensus/src/base/ports/apply-function.ts';
 import { collect } from '../../../consensus/test/support/collect.ts';
 import {
   entry,

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { MemHub } from '../../../consensus/src/network/memory/index.ts';
+import { MemHub } from '../../../consensus/src/adapters/network/memory/index.ts';
+import { openDurableStorage } from '../../../consensus/src/adapters/storage/data-directory.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 

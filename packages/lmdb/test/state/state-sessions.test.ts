@@ -1,11 +1,11 @@
 /** Client sessions with an on-disk state. They are stored in the same transaction as their requests' changes. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { MemHub } from '../../../consensus/src/adapters/network/memory/index.ts';
+import { openDurableStorage } from '../../../consensus/src/adapters/storage/data-directory.ts';
 import { encodeRegistration, putSessionHeader } from '../../../consensus/src/codec/session-bytes.ts';
-import { MemHub } from '../../../consensus/src/network/memory/index.ts';
 import type { ConsensusNode } from '../../../consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../consensus/src/node/consensus-node-builder.ts';
-import { openDurableStorage } from '../../../consensus/src/storage/data-directory.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { makeDirectory } from './state-kit.ts';
 

@@ -1,8 +1,8 @@
 /** Tests of `startTestCluster`: virtual time, faults and error messages. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import type { ApplyContext } from '../../../consensus/src/adapters/storage/memory/index.ts';
 import { ConfigError, IndeterminateError } from '../../../consensus/src/base/errors.ts';
-import type { ApplyContext } from '../../../consensus/src/storage/memory/index.ts';
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../src/index.ts';
 
 interface Sale {

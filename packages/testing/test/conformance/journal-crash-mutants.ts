@@ -1,6 +1,7 @@
 /** Log stores with bugs that only a crash or a second open reveals, and the cases that catch each. */
+
+import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/base/ports/log-store.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
-import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
 import { JournalLogStore, type JournalRecord } from './journal-log-store.ts';
 import type { PlainProcess } from './plain-disk.ts';
 import { encodeLine } from './plain-disk.ts';

@@ -1,10 +1,10 @@
 /** A log store that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
 import { CorruptionError, StorageError } from '../../../consensus/src/base/errors.ts';
+import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/base/ports/log-store.ts';
 import { type Entry, lastIndexOf } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import type { LogId, LogIndex } from '../../../consensus/src/core/ids.ts';
-import type { LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
 import type { LogStoreCorruption, LogStoreFixture } from '../../src/conformance/log-store/context.ts';
 import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';
 import { PlainLogStore } from './plain-log-store.ts';

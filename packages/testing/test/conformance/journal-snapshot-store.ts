@@ -1,8 +1,8 @@
 /** A snapshot store that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 import { crc32 } from 'node:zlib';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
+import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/base/ports/snapshot-store.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import type { SnapshotStoreCorruption, SnapshotStoreFixture } from '../../src/conformance/snapshot-store/context.ts';
 import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';
 import { type PlainSnapshot, PlainSnapshotStore, PlainWriter } from './plain-snapshot-store.ts';

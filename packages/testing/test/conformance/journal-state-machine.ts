@@ -1,19 +1,19 @@
 /** A state machine that journals to a `PlainDisk`. Tests override individual steps to inject bugs. */
 
+import { MemStateMachine } from '../../../consensus/src/adapters/storage/memory/index.ts';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
-import { NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
-import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
-import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import type { StoreIdentity } from '../../../consensus/src/ports/log-store.ts';
+import type { StoreIdentity } from '../../../consensus/src/base/ports/log-store.ts';
 import type {
   AppliedState,
   Command,
   Commands,
   StateMachine,
   StateSnapshot,
-} from '../../../consensus/src/ports/state-machine.ts';
-import { MemStateMachine } from '../../../consensus/src/storage/memory/index.ts';
-import { checkStoreOwner, storeName } from '../../../consensus/src/storage/store-identity.ts';
+} from '../../../consensus/src/base/ports/state-machine.ts';
+import { checkStoreOwner, storeName } from '../../../consensus/src/base/storage/store-identity.ts';
+import { NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
+import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import { collect } from '../../src/conformance/snapshot-store/context.ts';
 import { inChunks, type StateMachineFixture } from '../../src/conformance/state-machine/context.ts';
 import { decodeLine, encodeLine, type PlainDisk, type PlainProcess, plainFixture } from './plain-disk.ts';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { MemLogStore } from '../../../consensus/src/adapters/storage/memory/index.ts';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
+import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/base/ports/log-store.ts';
 import type { Entry } from '../../../consensus/src/core/entry.ts';
 import type { HardState } from '../../../consensus/src/core/hard-state.ts';
 import { type LogId, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
-import type { LogStoreOpenOptions, LogStoreState } from '../../../consensus/src/ports/log-store.ts';
-import { MemLogStore } from '../../../consensus/src/storage/memory/index.ts';
 import { type ConformanceSuite, runSuite } from '../../src/conformance/conformance-suite.ts';
 import { logStoreSuite } from '../../src/conformance/log-store/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';

@@ -1,15 +1,15 @@
 /** A minimal correct log store. Tests override individual steps to inject bugs. */
 
 import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
-import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../../../consensus/src/core/entry.ts';
-import { type HardState, INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
-import { type LogId, type LogIndex, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
 import type {
   LogStore,
   LogStoreOpenOptions,
   LogStoreState,
   StoreIdentity,
-} from '../../../consensus/src/ports/log-store.ts';
+} from '../../../consensus/src/base/ports/log-store.ts';
+import { canFollow, type Entry, lastIndexOf, lastLogIdOf } from '../../../consensus/src/core/entry.ts';
+import { type HardState, INITIAL_HARD_STATE } from '../../../consensus/src/core/hard-state.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../../../consensus/src/core/ids.ts';
 
 /** Retains its data when closed, like a file. */
 export class PlainLogStore implements LogStore {

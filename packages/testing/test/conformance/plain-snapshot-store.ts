@@ -1,13 +1,13 @@
 /** A minimal correct snapshot store. Tests override individual steps to inject bugs. */
 import { crc32 } from 'node:zlib';
 import { SnapshotError, StorageError } from '../../../consensus/src/base/errors.ts';
-import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 import type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
   StoredSnapshot,
-} from '../../../consensus/src/ports/snapshot-store.ts';
+} from '../../../consensus/src/base/ports/snapshot-store.ts';
+import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
 
 /** A snapshot in a single byte array. */
 export interface PlainSnapshot {

@@ -1,7 +1,7 @@
 /** Runs the suites on the library's stores, over in-memory disks with crashes, errors and corruption. */
 import { describe, test } from 'node:test';
-import { FileSnapshotStore } from '../../../consensus/src/storage/index.ts';
-import { MemLogStore, MemSnapshotStore } from '../../../consensus/src/storage/memory/index.ts';
+import { FileSnapshotStore } from '../../../consensus/src/adapters/storage/index.ts';
+import { MemLogStore, MemSnapshotStore } from '../../../consensus/src/adapters/storage/memory/index.ts';
 import { runSuite } from '../../src/conformance/conformance-suite.ts';
 import { FaultSwitch } from '../../src/conformance/fault-switch.ts';
 import type { Fixture, FixtureFault } from '../../src/conformance/fixture.ts';

@@ -1,8 +1,8 @@
 /** Snapshot stores with bugs that a crash, a disk error or corrupt data reveals, and the cases that catch each. */
 import { crc32 } from 'node:zlib';
 import { IdentityError, StorageError } from '../../../consensus/src/base/errors.ts';
+import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/base/ports/snapshot-store.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import type { SnapshotWriter, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import { sampleSnapshot } from '../../src/conformance/snapshot-store/context.ts';
 import { JournalSnapshotStore, JournalWriter, type SnapshotRecord } from './journal-snapshot-store.ts';
 import type { PlainProcess } from './plain-disk.ts';

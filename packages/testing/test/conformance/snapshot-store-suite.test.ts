@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import type { SnapshotReader, StoredSnapshot } from '../../../consensus/src/base/ports/snapshot-store.ts';
 import { NO_MEMBERSHIP } from '../../../consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import type { SnapshotReader, StoredSnapshot } from '../../../consensus/src/ports/snapshot-store.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { snapshotStoreSuite } from '../../src/conformance/snapshot-store/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';

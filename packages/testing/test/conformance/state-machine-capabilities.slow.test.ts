@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
+import { msgpackCodec } from '../../../consensus/src/codec/value/msgpack-codec.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import type { FixtureCapability } from '../../src/conformance/fixture.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';

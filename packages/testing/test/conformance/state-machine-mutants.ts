@@ -1,10 +1,11 @@
 /** State machines with one bug each, and the cases that catch it. */
-import { msgpackCodec } from '../../../consensus/src/codec/msgpack-codec.ts';
+
+import { MemStateMachine, type MemStateMachineOptions } from '../../../consensus/src/adapters/storage/memory/index.ts';
+import { FailedRequest } from '../../../consensus/src/base/ports/apply-function.ts';
+import type { Codec } from '../../../consensus/src/base/ports/codec.ts';
+import type { AppliedState, Commands, StateSnapshot } from '../../../consensus/src/base/ports/state-machine.ts';
+import { msgpackCodec } from '../../../consensus/src/codec/value/msgpack-codec.ts';
 import type { SnapshotMeta } from '../../../consensus/src/core/message.ts';
-import { FailedRequest } from '../../../consensus/src/ports/apply-function.ts';
-import type { Codec } from '../../../consensus/src/ports/codec.ts';
-import type { AppliedState, Commands, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
-import { MemStateMachine, type MemStateMachineOptions } from '../../../consensus/src/storage/memory/index.ts';
 
 export interface Put {
   readonly key: string;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { AppliedState, StateSnapshot } from '../../../consensus/src/ports/state-machine.ts';
+import type { AppliedState, StateSnapshot } from '../../../consensus/src/base/ports/state-machine.ts';
 import type { ConformanceSuite } from '../../src/conformance/conformance-suite.ts';
 import { stateMachineSuite } from '../../src/conformance/state-machine/suite.ts';
 import { expectCaught, failingCases } from './failing-cases.ts';

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { NotLeaderError, PayloadTooLargeError, SerializationError } from '../../../src/base/errors.ts';
+import type { LogStore } from '../../../src/base/ports/log-store.ts';
+import type { AppliedState, Commands } from '../../../src/base/ports/state-machine.ts';
 import type { LogId } from '../../../src/core/ids.ts';
-import type { LogStore } from '../../../src/ports/log-store.ts';
-import type { AppliedState, Commands } from '../../../src/ports/state-machine.ts';
 import {
   addressOf,
   type KvRequest,

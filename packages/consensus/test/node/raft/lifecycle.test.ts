@@ -11,9 +11,9 @@ import {
   PeerRefusedError,
   StoppedError,
 } from '../../../src/base/errors.ts';
+import { encodeRequest } from '../../../src/codec/rpc/methods.ts';
 import { type LogId, NO_LOG_ID } from '../../../src/core/ids.ts';
 import type { Raft } from '../../../src/node/raft.ts';
-import { encodeRequest } from '../../../src/rpc/methods.ts';
 import {
   addressOf,
   type Cluster,

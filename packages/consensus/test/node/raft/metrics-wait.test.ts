@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { StoppedError, TimeoutError } from '../../../src/base/errors.ts';
-import type { RaftMetrics } from '../../../src/telemetry/metrics.ts';
+import type { RaftMetrics } from '../../../src/base/telemetry/metrics.ts';
 import { addressOf, startCluster, writeMany } from '../../support/cluster.ts';
 import { collect } from '../../support/collect.ts';
 import { virtualPorts } from '../../support/fake-ports.ts';

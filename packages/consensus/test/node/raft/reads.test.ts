@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { LeaseExpiredError, NotLeaderError, QuorumNotEnoughError, TimeoutError } from '../../../src/base/errors.ts';
-import type { Commands } from '../../../src/ports/state-machine.ts';
+import type { Commands } from '../../../src/base/ports/state-machine.ts';
 import { type KvRequest, type KvResponse, startCluster } from '../../support/cluster.ts';
 import { Gate } from '../../support/gate.ts';
 import { override } from '../../support/override.ts';

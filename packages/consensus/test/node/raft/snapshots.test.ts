@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SnapshotError, StoppedError } from '../../../src/base/errors.ts';
+import type { SnapshotHeader, SnapshotStore } from '../../../src/base/ports/snapshot-store.ts';
 import type { SnapshotResponse } from '../../../src/core/message.ts';
-import type { SnapshotHeader, SnapshotStore } from '../../../src/ports/snapshot-store.ts';
 import { addressOf, type Cluster, type KvNode, startCluster, writeMany } from '../../support/cluster.ts';
 import { collect } from '../../support/collect.ts';
 import { Gate } from '../../support/gate.ts';

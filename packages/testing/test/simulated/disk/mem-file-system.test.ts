@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { OpenFile } from '../../../../consensus/src/ports/file-system.ts';
+import type { OpenFile } from '../../../../consensus/src/base/ports/file-system.ts';
+import { bytes, fileSystemCases } from '../../../../consensus/test/adapters/system/file-system-contract.ts';
 import { SeededRandom } from '../../../../consensus/test/support/fake-ports.ts';
-import { bytes, fileSystemCases } from '../../../../consensus/test/system/file-system-contract.ts';
 import {
   type DiskFault,
   type DiskFaults,

@@ -1,0 +1,102 @@
+/**
+ * Certificates that name a node, and the authentication of servers. Without a token or such a certificate, only
+ * loopback connections are allowed, unless `allowUnauthenticated` is set. `callers.ts` authenticates the other end.
+ */
+import type { Duplex } from 'node:stream';
+import type { PeerCertificate, TLSSocket } from 'node:tls';
+import { PeerRefusedError, UnauthenticatedError } from '../../../base/errors.ts';
+import type { InboundHandler } from '../../../base/ports/network.ts';
+import type { NodeId } from '../../../core/ids.ts';
+import { verifiedCertificate } from './tls.ts';
+import type { AuthToken } from './tokens.ts';
+
+/** The node that a certificate was issued to. */
+export interface CertifiedNode {
+  /** The `clusterName` in the node's configuration. */
+  readonly clusterName: string;
+  readonly nodeId: NodeId;
+}
+
+/** Extracts the node from a certificate whose chain has been verified. Returns `null` if it names no node. */
+export type IdentifyCertificate = (certificate: PeerCertificate) => CertifiedNode | null;
+
+export interface AuthConfig {
+  readonly authToken: AuthToken | undefined;
+  readonly allowUnauthenticated: boolean;
+  readonly identifyCertificate: IdentifyCertificate;
+}
+
+/** The node that is expected at the other end. `nodeId` is `null` until it is known. */
+export interface ExpectedNode {
+  readonly clusterName: string;
+  readonly nodeId: NodeId | null;
+}
+
+/** Returns the local node's handler for a caller that claims to be `from`, or throws if the caller is rejected. */
+export type NodeFor = (from: NodeId | null) => InboundHandler;
+
+export const AUTH_HINT: string =
+  'set an authToken on the HttpNetwork and raftService of every node, use certificates that name the nodes, or set allowUnauthenticated';
+
+/** Matches one `type:name` pair. Node.js quotes names with special characters, which our names never contain. */
+const ALT_NAME = /([^:,"]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/gy;
+
+/** Returns the alternative names of a certificate, with their kinds, such as `DNS` or `URI`. */
+export function altNamesOf({ subjectaltname = '' }: PeerCertificate): readonly Record<'kind' | 'name', string>[] {
+  return [...subjectaltname.matchAll(ALT_NAME)].map(([, kind = '', name = '']) => ({ kind, name }));
+}
+
+/** The default `IdentifyCertificate`: reads the alternative name `URI:zlayer-consensus:/CLUSTER/NODE`. */
+export function identifyByAltName(certificate: PeerCertificate): CertifiedNode | null {
+  for (const { kind, name } of altNamesOf(certificate)) {
+    const [, clusterName, nodeId] = /^zlayer-consensus:\/([\w.!~*'()%-]+)\/([1-9]\d{0,15})$/.exec(name) ?? [];
+    if (kind === 'URI' && clusterName !== undefined) {
+      return { clusterName: decodeURIComponent(clusterName), nodeId: Number(nodeId) };
+    }
+  }
+  return null;
+}
+
+/**
+ * Authenticates the server, before anything is sent to it.
+ * @throws UnauthenticatedError, or PeerRefusedError if its certificate names another node or cluster
+ */
+export function authenticateServer(socket: Duplex, config: AuthConfig, expected: ExpectedNode): void {
+  const certificate = verifiedCertificate(socket);
+  const certified = certificate === null ? null : config.identifyCertificate(certificate);
+  requireMatch(certified, expected);
+  if (certified === null && needsCertificate(config) && !isLocal(socket)) {
+    throw unauthenticated('a server on another machine', socket);
+  }
+}
+
+/** Checks that a certificate, if there is one, was issued to the expected cluster and node. */
+export function requireMatch(certified: CertifiedNode | null, { clusterName, nodeId }: ExpectedNode): void {
+  if (certified === null) {
+    return;
+  }
+  const issued = `the certificate was issued to node ${certified.nodeId} of the cluster "${certified.clusterName}"`;
+  if (certified.clusterName !== clusterName) {
+    throw new PeerRefusedError('cluster', `${issued}, but this cluster is "${clusterName}"`);
+  }
+  if (nodeId !== null && certified.nodeId !== nodeId) {
+    throw new PeerRefusedError('node', `${issued}, not to node ${nodeId}`);
+  }
+}
+
+export function unauthenticated(what: string, socket: Duplex): UnauthenticatedError {
+  const { authorizationError } = socket as Partial<TLSSocket>;
+  const why = authorizationError === undefined || authorizationError === null ? '' : ` (${authorizationError})`;
+  return new UnauthenticatedError(`cannot authenticate ${what}${why}: ${AUTH_HINT}`);
+}
+
+/** True if a remote peer needs a certificate, because there is no token and `allowUnauthenticated` is not set. */
+function needsCertificate({ authToken, allowUnauthenticated }: AuthConfig): boolean {
+  return authToken === undefined && !allowUnauthenticated;
+}
+
+/** True for a loopback connection. */
+export function isLocal(socket: Duplex): boolean {
+  const { remoteAddress = '' } = socket as { readonly remoteAddress?: string };
+  return remoteAddress === '::1' || /^(::ffff:)?127\./.test(remoteAddress);
+}

@@ -1,0 +1,253 @@
+/** Determines who sent an HTTP request, and with which role. `checkAccess` then decides what that caller may do. */
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import { isIP } from 'node:net';
+import type { PeerCertificate } from 'node:tls';
+import { ConfigError, type ConfigProblem, UnauthenticatedError } from '../../../base/errors.ts';
+import { type Authorize, type Caller, includesRole, ROLES, type Role } from '../../../base/ports/access.ts';
+import { systemClock } from '../../../base/system/system-ports.ts';
+import { BOOLEAN, FUNCTION, type OptionRules, rule, SYNC_FUNCTION } from '../../../base/validation.ts';
+import {
+  type AuthConfig,
+  altNamesOf,
+  type CertifiedNode,
+  type IdentifyCertificate,
+  identifyByAltName,
+  isLocal,
+  unauthenticated,
+} from './auth.ts';
+import { markAuthenticated } from './connection-limits.ts';
+import { HttpRejection } from './rejection.ts';
+import { hasExpired, verifiedCertificate } from './tls.ts';
+import { type AuthToken, acceptedTokenProblems, hasToken } from './tokens.ts';
+
+/** A token, a certificate name, or both, and the role of their holder. With both, the caller must present both. */
+export interface Credential {
+  readonly role: Role;
+  readonly token?: AuthToken;
+  /** The common name, or a DNS or URI alternative name, of a client certificate that the server has verified. */
+  readonly certificate?: string;
+}
+
+/** Credentials by name. If several match, the first applies. The name appears in audit events. */
+export type Credentials = Readonly<Record<string, Credential>>;
+
+/** The options that determine who may call a listener. */
+export interface AccessOptions {
+  /** The secret of the nodes, which grants the role `peer`. */
+  readonly authToken?: AuthToken;
+  /**
+   * The credentials of clients, operators and monitors. If set, even loopback callers need a credential. A function is
+   * called on every use, so that credentials can be added and withdrawn while the node is running.
+   */
+  readonly credentials?: Credentials | (() => Credentials);
+  /** Restricts the calls of callers other than peers, for example to a key prefix. */
+  readonly authorize?: Authorize | undefined;
+  /** If true and no token or `credentials` are set, callers on other machines need no credential. Default `false`. */
+  readonly allowUnauthenticated?: boolean | undefined;
+  /** The host names, besides `localhost`, under which loopback callers without a credential are served. Default none. */
+  readonly allowedHosts?: readonly string[] | undefined;
+  /** Extracts the node from a certificate. Default: reads the alternative name `URI:zlayer-consensus:/CLUSTER/NODE`. */
+  readonly identifyCertificate?: IdentifyCertificate | undefined;
+}
+
+export const ACCESS_OPTIONS: OptionRules<AccessOptions> = {
+  authToken: true,
+  credentials: true,
+  authorize: SYNC_FUNCTION,
+  allowUnauthenticated: BOOLEAN,
+  allowedHosts: rule(
+    'a list of host names',
+    (value) => Array.isArray(value) && value.every((name) => typeof name === 'string'),
+  ),
+  identifyCertificate: FUNCTION,
+};
+
+/** Validated `AccessOptions`, with their defaults. */
+export interface AccessConfig extends AuthConfig {
+  readonly credentials: AccessOptions['credentials'];
+  readonly authorize: Authorize | undefined;
+  readonly allowedHosts: readonly string[];
+}
+
+/** A caller over HTTP. */
+export interface HttpCaller extends Caller {
+  /** The node that the caller's certificate names, if any. Check it with `requireMatch`. */
+  readonly certified: CertifiedNode | null;
+}
+
+export const DEFAULT_ACCESS: AccessConfig = {
+  authToken: undefined,
+  credentials: undefined,
+  authorize: undefined,
+  allowUnauthenticated: false,
+  allowedHosts: [],
+  identifyCertificate: identifyByAltName,
+};
+
+/**
+ * Applies the defaults. Check the types of the options with `ACCESS_OPTIONS` first.
+ * @throws ConfigError that lists every invalid credential
+ */
+export function resolveAccess(options: AccessOptions): AccessConfig {
+  const { authToken, credentials, authorize, allowUnauthenticated = false } = options;
+  const { allowedHosts = [], identifyCertificate = identifyByAltName } = options;
+  const config = { authToken, credentials, authorize, allowUnauthenticated, allowedHosts, identifyCertificate };
+  const problems = credentialProblems(options);
+  if (problems.length > 0) {
+    throw new ConfigError(problems);
+  }
+  return config;
+}
+
+/** Validates `authToken` and `credentials`. An explicit `undefined` is an error, since it would disable the check. */
+export function credentialProblems(options: Pick<AccessOptions, 'authToken' | 'credentials'>): ConfigProblem[] {
+  const problems = 'authToken' in options ? acceptedTokenProblems('authToken', options.authToken) : [];
+  if (!('credentials' in options)) {
+    return problems;
+  }
+  const credentials = typeof options.credentials === 'function' ? options.credentials() : options.credentials;
+  if (typeof credentials !== 'object' || credentials === null || Array.isArray(credentials)) {
+    return [...problems, { field: 'credentials', rule: 'must map names to { role, token, certificate }' }];
+  }
+  for (const [name, given] of Object.entries(credentials)) {
+    const field = `credentials.${name}`;
+    const { role, token, certificate, ...unknown }: Credential = Object(given);
+    const has = (key: keyof Credential): boolean => Object.hasOwn(Object(given), key);
+    if (!ROLES.includes(role)) {
+      problems.push({ field: `${field}.role`, rule: `must be one of ${ROLES.join(', ')}` });
+    }
+    if (Object.keys(unknown).length > 0 || !(has('token') || has('certificate'))) {
+      problems.push({ field, rule: 'must have a role, a token or a certificate or both, and nothing else' });
+    }
+    if (has('certificate') && (typeof certificate !== 'string' || certificate === '')) {
+      problems.push({ field: `${field}.certificate`, rule: 'must be a name in the certificate' });
+    }
+    problems.push(...(has('token') ? acceptedTokenProblems(`${field}.token`, token) : []));
+  }
+  return problems;
+}
+
+/**
+ * Authenticates the caller, before any other part of the request is processed. A named credential takes precedence
+ * over the `authToken`, which takes precedence over a node's certificate.
+ * @throws UnauthenticatedError; or HttpRejection (503) if a token or the credentials cannot be read
+ */
+export function authenticateCaller(request: IncomingMessage, config: AccessConfig): HttpCaller {
+  const { socket, headers } = request;
+  const certificate = verifiedCertificate(socket);
+  if (certificate !== null && hasExpired(certificate, systemClock.wallMs())) {
+    throw new UnauthenticatedError('the certificate has expired');
+  }
+  const certified = certificate === null ? null : config.identifyCertificate(certificate);
+  const callerAs = (name: string, role: Role, isAnonymous = false): HttpCaller => {
+    markAuthenticated(socket);
+    const identity = Object.freeze({ name, role, address: socket.remoteAddress ?? 'unknown' });
+    return { identity, isAnonymous, certified, authorize: config.authorize };
+  };
+  // A node also accepts connections, so a certificate that is limited to client authentication belongs to no node.
+  const unnamedRole = certificate !== null && isClientOnly(certificate) ? 'write' : 'peer';
+  const { named, hasAuthToken } = matchCredentials(headers.authorization, certificate, config);
+  if (named !== null) {
+    return callerAs(named.name, named.role);
+  }
+  if (hasAuthToken) {
+    return callerAs('authToken', unnamedRole);
+  }
+  if (config.authToken !== undefined) {
+    throw new UnauthenticatedError('the bearer token is missing or wrong');
+  }
+  if (certified !== null) {
+    return callerAs(`certificate ${certified.nodeId}`, unnamedRole);
+  }
+  requireAnonymousAllowed(request, config);
+  return callerAs('anonymous', unnamedRole, true);
+}
+
+/**
+ * True if a request that was authenticated as `caller` would no longer be, or would get a lower role. A source that
+ * cannot be read, such as a deleted token file, withdraws nothing from a peer, so that the cluster keeps its quorum.
+ */
+export function isWithdrawn(request: IncomingMessage, config: AccessConfig, { identity }: Caller): boolean {
+  try {
+    const now = authenticateCaller(request, config);
+    return now.identity.name !== identity.name || !includesRole(now.identity.role, identity.role);
+  } catch (error) {
+    return !(error instanceof HttpRejection && identity.role === 'peer');
+  }
+}
+
+function matchCredentials(
+  authorization: string | undefined,
+  certificate: PeerCertificate | null,
+  { authToken, credentials = {} }: AccessConfig,
+): { readonly named: { readonly name: string; readonly role: Role } | null; readonly hasAuthToken: boolean } {
+  const names = certificate === null ? [] : namesOf(certificate);
+  const errors: unknown[] = [];
+  // A source that cannot be read must not lock out the holders of the others.
+  const attempt = <T>(read: () => T, fallback: T): T => {
+    try {
+      return read();
+    } catch (error) {
+      errors.push(error);
+      return fallback;
+    }
+  };
+  const matches = ({ token, certificate: name }: Credential): boolean =>
+    (token !== undefined || name !== undefined) &&
+    (name === undefined || names.includes(name)) &&
+    (token === undefined || (authorization !== undefined && hasToken(authorization, token)));
+  const all = attempt(() => Object.entries(typeof credentials === 'function' ? credentials() : credentials), []);
+  const [found] = all.filter(([, credential]) => attempt(() => matches(credential), false));
+  const hasAuthToken = authToken !== undefined && attempt(() => hasToken(authorization, authToken), false);
+  if (found === undefined && !hasAuthToken && errors.length > 0) {
+    throw new HttpRejection('unauthenticated', new Error(`a credential cannot be read: ${String(errors[0])}`), 503);
+  }
+  return { named: found === undefined ? null : { name: found[0], role: found[1].role }, hasAuthToken };
+}
+
+function namesOf(certificate: PeerCertificate): readonly string[] {
+  const altNames = altNamesOf(certificate).filter(({ kind }) => kind === 'DNS' || kind === 'URI');
+  return [certificate.subject?.CN ?? [], altNames.map(({ name }) => name)].flat();
+}
+
+const SERVER_AUTH_OID = '1.3.6.1.5.5.7.3.1';
+
+function isClientOnly({ ext_key_usage: usages }: PeerCertificate): boolean {
+  return usages !== undefined && !usages.includes(SERVER_AUTH_OID);
+}
+
+function requireAnonymousAllowed({ socket, headers }: IncomingMessage, config: AccessConfig): void {
+  if (config.credentials !== undefined) {
+    throw new UnauthenticatedError('the token or certificate matches none of the credentials');
+  }
+  // A proxy on this machine may forward requests from other machines.
+  const isForwarded = ['forwarded', 'x-forwarded-for', 'via'].some((name) => headers[name] !== undefined);
+  if (!config.allowUnauthenticated && (isForwarded || !isLocal(socket))) {
+    throw unauthenticated('a caller on another machine', socket);
+  }
+  const problem = foreignSiteProblem(headers, config.allowUnauthenticated ? null : config.allowedHosts);
+  if (problem !== null) {
+    throw new UnauthenticatedError(problem);
+  }
+}
+
+/**
+ * Detects a request that a web page of another site made a browser send. Such a request has a foreign `Origin`, or, if
+ * the page has pointed its own name at this machine (DNS rebinding), a foreign `Host`.
+ * @param allowedHosts The names that are accepted besides `localhost` and IP addresses; `null` accepts any `Host`.
+ * @returns The reason to reject the request, or `null`.
+ */
+export function foreignSiteProblem(
+  { host = '', origin }: IncomingHttpHeaders,
+  allowedHosts: readonly string[] | null,
+): string | null {
+  if (origin !== undefined && URL.parse(origin)?.host !== host) {
+    return 'cross-origin requests are not allowed';
+  }
+  const name = host
+    .replace(/:\d+$/, '')
+    .replace(/^\[(.*)\]$/, '$1')
+    .toLowerCase();
+  const isAllowed = name === 'localhost' || isIP(name) !== 0 || allowedHosts?.some((own) => own.toLowerCase() === name);
+  return isAllowed === false ? 'without a credential, Host must be localhost, an IP address or an allowed host' : null;
+}

@@ -1,0 +1,255 @@
+/** Reads frames from a socket and writes frames to it, with flow control in both directions. */
+
+import { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import type { Timers } from '../../../base/ports/clock.ts';
+import { MAX_FRAME_BYTES } from '../../../base/ports/network.ts';
+import { releaseBuffer } from '../../../base/system/release-buffer.ts';
+import {
+  encodeFrame,
+  type Frame,
+  FrameReader,
+  frameBytes,
+  type OutgoingFrame,
+} from '../../../codec/peer/peer-frame.ts';
+import type { Message } from '../../../core/message.ts';
+
+/** The read budget per event-loop tick, shared by all inbound streams: about 500 small frames, or a few large ones. */
+export const TICK_BYTES: number = 4 * 1024 * 1024;
+
+/** The fixed cost of handling a frame, charged against the budget in addition to its bytes. */
+const FRAME_COST_BYTES = 8 * 1024;
+
+/**
+ * A well-behaved node waits for replies, so one read contains few of its messages. Messages beyond this number count as
+ * a flood and are charged more. Everything received in one tick is still alive at the next garbage collection, and V8
+ * grows its young generation by the amount that survives.
+ */
+const FLOOD_MESSAGES = 256;
+const FLOOD_COST_BYTES = 16 * FRAME_COST_BYTES;
+
+export interface FrameReceiverOptions {
+  readonly timers: Pick<Timers, 'scheduleImmediate'>;
+  /** Returns this stream's read budget for one tick. */
+  readonly budgetBytes: () => number;
+  /** True on the server side. No frames are then read while responses are waiting for the socket to drain. */
+  readonly isServer: boolean;
+  /** The body of a `message` is valid only during this call. */
+  readonly onFrame: (frame: Frame) => void;
+  /** Called if the data is corrupt or `onFrame` throws. The callback must close the receiver. */
+  readonly onError: (error: unknown) => void;
+}
+
+/** Reads frames from a socket, up to a budget per event-loop tick, so that a flooding peer delays only itself. */
+export class FrameReceiver {
+  readonly #socket: Duplex;
+  readonly #options: FrameReceiverOptions;
+  #reader: FrameReader | null;
+  /** The budget used since the receiver last yielded to the event loop. */
+  #usedBytes = 0;
+  #isYielding = false;
+  /** The number of messages received from the last read. */
+  #messages = 0;
+
+  constructor(socket: Duplex, options: FrameReceiverOptions) {
+    this.#socket = socket;
+    this.#options = options;
+    // A `Socket` allocates a new buffer for each read, which can be freed. Other streams may share theirs with a
+    // writer.
+    this.#reader = new FrameReader({
+      maxFrameBytes: MAX_FRAME_BYTES,
+      ...(socket instanceof Socket && { onUnused: releaseBuffer }),
+    });
+    socket.on('drain', () => this.#take());
+  }
+
+  /** See `FrameReader.bufferedBytes`. */
+  get bufferedBytes(): number {
+    return this.#reader?.bufferedBytes ?? 0;
+  }
+
+  /** True if reading is paused until the peer has read the pending responses. */
+  get isBlocked(): boolean {
+    return this.#options.isServer && this.#socket.writableNeedDrain;
+  }
+
+  /** Discards all further data. */
+  close(): void {
+    this.#reader = null;
+    this.#take();
+  }
+
+  /** Adds data from the socket. The socket is paused until all complete frames have been handled. */
+  add(chunk: Uint8Array): void {
+    // Discarded data counts against the budget too.
+    this.#count(chunk.byteLength);
+    this.#messages = 0;
+    this.#reader?.add(chunk);
+    this.#take();
+  }
+
+  #take(): void {
+    try {
+      for (let frame = this.#next(); frame !== null; frame = this.#next()) {
+        this.#messages += frame.type === 'message' ? 1 : 0;
+        this.#count(this.#messages > FLOOD_MESSAGES ? FLOOD_COST_BYTES : FRAME_COST_BYTES);
+        this.#options.onFrame(frame);
+      }
+    } catch (error) {
+      this.#options.onError(error);
+    }
+    if (this.#mustWait) {
+      this.#socket.pause();
+    } else if (this.#socket.isPaused()) {
+      this.#socket.resume();
+    }
+  }
+
+  #next(): Frame | null {
+    return this.#reader === null || this.#mustWait ? null : this.#reader.next();
+  }
+
+  get #mustWait(): boolean {
+    return this.#isYielding || (this.#reader !== null && this.isBlocked);
+  }
+
+  #count(bytes: number): void {
+    this.#usedBytes += bytes;
+    if (!this.#isYielding && this.#usedBytes >= this.#options.budgetBytes()) {
+      this.#isYielding = true;
+      this.#options.timers.scheduleImmediate(() => {
+        this.#isYielding = false;
+        this.#usedBytes = 0;
+        this.#take();
+      });
+    }
+  }
+}
+
+/** The priority queue of a frame: see `FrameWriter`. */
+type FrameQueue = 'small' | 'large';
+
+export function queueOf(message: Message): FrameQueue {
+  return message.type === 'append-request' && message.entries.length > 0 ? 'large' : 'small';
+}
+
+interface QueuedFrame {
+  readonly chunks: readonly Uint8Array[];
+  readonly bytes: number;
+  readonly onWritten: (() => void) | null;
+}
+
+/** Up to this size, the frames of one tick are copied into one buffer, which is cheaper than a vectored write. */
+const JOINED_BYTES_MAX = 16 * 1024;
+
+/** Extra queue capacity for small frames only, so that a queue full of appends does not drop heartbeats. */
+const SMALL_RESERVE_BYTES = 1024 * 1024;
+
+const RESOLVED = Promise.resolve();
+
+/**
+ * Writes frames to a socket from two queues. Small frames are always written; large frames wait while the socket is
+ * full:
+ *
+ * ```text
+ *   small  heartbeat, vote, reply ... ────────────────┐
+ *   large  append, append, chunk ... ──(not full?)────┴──> socket
+ * ```
+ *
+ * A heartbeat therefore never waits behind more than one large frame. The frames of one tick are sent in one write.
+ */
+export class FrameWriter {
+  readonly #socket: Duplex;
+  readonly #maxQueueBytes: number;
+  readonly #onWrite: ((bytes: number) => void) | undefined;
+  #small: Uint8Array[] = [];
+  #large: QueuedFrame[] = [];
+  #queuedBytes = 0;
+  #isScheduled = false;
+  #isClosed = false;
+
+  constructor(socket: Duplex, options: { readonly maxQueueBytes: number }, onWrite?: (bytes: number) => void) {
+    this.#onWrite = onWrite;
+    this.#socket = socket;
+    this.#maxQueueBytes = options.maxQueueBytes;
+    socket.on('drain', this.flush);
+  }
+
+  /** The bytes that are queued here or buffered in the socket. */
+  get waitingBytes(): number {
+    return this.#queuedBytes + this.#socket.writableLength;
+  }
+
+  /**
+   * Queues a frame. Returns false if the queue is full; an empty queue accepts a frame of any size.
+   * @param onWritten Called when the frame is committed to the socket. From then on it may reach the peer.
+   */
+  write(queue: FrameQueue, frame: OutgoingFrame, onWritten: (() => void) | null = null): boolean {
+    const bytes = frameBytes(frame.body);
+    const limit = queue === 'small' ? this.#maxQueueBytes + SMALL_RESERVE_BYTES : this.#maxQueueBytes;
+    const { waitingBytes } = this;
+    if (this.#isClosed || (waitingBytes > 0 && waitingBytes + bytes > limit)) {
+      return false;
+    }
+    const chunks = encodeFrame(frame);
+    this.#queuedBytes += bytes;
+    if (queue === 'small') {
+      this.#small.push(...chunks);
+      onWritten?.();
+    } else {
+      this.#large.push({ chunks, bytes, onWritten });
+    }
+    if (!this.#isScheduled) {
+      this.#isScheduled = true;
+      // This is cheaper than `queueMicrotask`, which creates an async resource.
+      void RESOLVED.then(this.flush);
+    }
+    return true;
+  }
+
+  /** Drops all queued frames and rejects further writes. */
+  close(): void {
+    this.#isClosed = true;
+    this.#small = [];
+    this.#large = [];
+    this.#queuedBytes = 0;
+  }
+
+  /** Writes the queued frames now instead of at the end of the tick. */
+  readonly flush = (): void => {
+    const socket = this.#socket;
+    this.#isScheduled = false;
+    if (this.#isClosed || socket.destroyed || socket.writableEnded) {
+      return;
+    }
+    do {
+      this.#writeNext();
+    } while (this.#large.length > 0 && socket.writable && !socket.writableNeedDrain);
+  };
+
+  /** Writes all small frames, even to a full socket, and then large frames until the socket is full. */
+  #writeNext(): void {
+    const socket = this.#socket;
+    const chunks = this.#small;
+    this.#small = [];
+    let bytes = chunks.reduce((sum, chunk) => sum + chunk.byteLength, 0);
+    while (this.#large.length > 0 && !socket.writableNeedDrain && bytes < socket.writableHighWaterMark) {
+      // Safe: the loop condition ensures that the queue is not empty.
+      const frame = this.#large.shift() as QueuedFrame;
+      bytes += frame.bytes;
+      frame.onWritten?.();
+      chunks.push(...frame.chunks);
+    }
+    this.#queuedBytes -= bytes;
+    this.#onWrite?.(bytes);
+    if (bytes > JOINED_BYTES_MAX) {
+      socket.cork();
+      for (const chunk of chunks) {
+        socket.write(chunk);
+      }
+      socket.uncork();
+    } else if (bytes > 0) {
+      socket.write(chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes));
+    }
+  }
+}

@@ -1,0 +1,209 @@
+/**
+ * Both ends of connection setup, which has two steps:
+ *
+ * 1. The handshake: `POST /handshake` returns 200 and the node's identity. It is a plain request, so it passes any
+ * proxy. That distinguishes a peer that is down from a proxy that blocks upgrades, and it lets the peer's service
+ * discover the server that it is mounted in.
+ * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
+ * without identities only tests whether upgrades get through.
+ */
+
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import { PeerRefusedError, ProtocolError, UnreachableError } from '../../../base/errors.ts';
+import type { Caller } from '../../../base/ports/access.ts';
+import {
+  type Envelope,
+  envelopeTo,
+  type HandshakeResponse,
+  type InboundHandler,
+  isClientId,
+  type LocalIdentity,
+  type Peer,
+  type PeerEvents,
+} from '../../../base/ports/network.ts';
+import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../../codec/peer/peer-bytes.ts';
+import type { NodeFor } from './auth.ts';
+import { type Attempt, call, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
+import type { HttpNetworkConfig } from './options.ts';
+import { type PeerStreams, ServerStream } from './server-stream.ts';
+import {
+  HEADERS,
+  KEEP_ALIVE_DELAY_MS,
+  NO_STREAM,
+  NODE_HEADERS,
+  nodeIdIn,
+  ROUTES,
+  requireProtocol,
+  STREAM_PROTOCOL,
+  stringIn,
+  toHeaders,
+} from './wire.ts';
+
+/** Requests the identity of the node at an address. With a `caller`, that node first checks that it can reach it. */
+export async function requestHandshake(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
+  const { config, addr } = attempt;
+  const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
+  const response = await call(attempt, {
+    method: 'POST',
+    route: ROUTES.handshake,
+    headers: { ...callBack, 'content-length': '0' },
+    // The callback needs a connection of its own.
+    timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
+  });
+  if ('socket' in response) {
+    response.socket.destroy();
+    throw new UnreachableError(addr, 'the server is not a node (it responded with an unrequested upgrade)');
+  }
+  if (response.status !== 200 || !isFromNode(response)) {
+    throw errorOf(response, attempt);
+  }
+  requireProtocol(response.headers);
+  try {
+    return decodeHandshakeResponse(response.body);
+  } catch (error) {
+    throw new UnreachableError(addr, 'the handshake response cannot be decoded', error);
+  }
+}
+
+/** Returns this node's handshake response, after calling the sender back if it requested that. */
+export async function handleHandshake(
+  headers: IncomingHttpHeaders,
+  nodeFor: NodeFor,
+  { signal, clientsOnly }: { readonly signal: AbortSignal; readonly clientsOnly: boolean },
+): Promise<Uint8Array> {
+  requireProtocol(headers);
+  const caller = headers[HEADERS.callBack] === undefined ? null : callerIn(headers);
+  if (caller !== null && isClientId(caller.nodeId)) {
+    throw new ProtocolError('only a node may request a call back');
+  }
+  const inbound = nodeFor(caller?.nodeId ?? null);
+  if (caller !== null) {
+    await inbound.callBack(caller, { signal });
+  }
+  // Without the members' addresses, a client keeps to the endpoints that it was given.
+  return encodeHandshakeResponse({ ...inbound.handshakeResponse(), ...(clientsOnly && { addresses: [] }) });
+}
+
+function callerIn(headers: IncomingHttpHeaders): Peer {
+  const addr = stringIn(headers, 'callBack');
+  return { nodeId: nodeIdIn(headers, 'from'), instanceId: stringIn(headers, 'fromInstanceId'), addr };
+}
+
+/** The dependencies of a connection to one peer. */
+export interface ConnectionDeps {
+  readonly config: HttpNetworkConfig;
+  readonly peer: Peer;
+  readonly events: PeerEvents;
+  /** Returns this node's current identity. */
+  readonly identity: () => LocalIdentity;
+  readonly inbound: Pick<InboundHandler, 'countBytes'>;
+}
+
+const UPGRADE = { upgrade: STREAM_PROTOCOL, connection: 'Upgrade' };
+
+const PROXY_HINT =
+  'Any proxy in between must forward upgrades; nginx needs "proxy_http_version 1.1;", "proxy_set_header Upgrade $http_upgrade;" and "proxy_set_header Connection upgrade;"';
+
+/**
+ * Performs the handshake and the upgrade, and checks the peer's identity.
+ * @throws UnreachableError, PeerRefusedError, UnauthenticatedError, or the signal's reason
+ */
+export async function openStream({ config, peer, identity }: ConnectionDeps, signal: AbortSignal): Promise<Duplex> {
+  const own = identity();
+  const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
+  const attempt = { config, addr: peer.addr, expected, signal };
+  const handshakeResponse = await requestHandshake(attempt, null);
+  const { socket, headers } = await upgrade(attempt, envelopeTo(peer, own));
+  try {
+    requireIdentity(handshakeResponse, peer, own);
+    requireProtocol(headers);
+    return socket;
+  } catch (error) {
+    socket.destroy();
+    throw error;
+  }
+}
+
+/** Requests the upgrade. The handshake has just succeeded, so a failure that is not a rejection points to a proxy. */
+export async function upgrade(attempt: Attempt, envelope: Envelope | null): Promise<Upgraded> {
+  const explain = (reason: string): string =>
+    `it responds to requests, but the upgrade to a stream failed (${reason}). ${PROXY_HINT}`;
+  const response = await call(attempt, {
+    method: 'GET',
+    route: ROUTES.stream,
+    headers: { ...toHeaders(envelope ?? {}), ...UPGRADE },
+    timeoutMs: attempt.config.connectTimeoutMs,
+    explain,
+  });
+  if ('socket' in response) {
+    return response;
+  }
+  const failure = errorOf(response, attempt);
+  const isRejected = isCredentialRejected(response) || (isFromNode(response) && response.status !== NO_STREAM);
+  const reason = isFromNode(response) ? failure.message : `HTTP ${response.status}`;
+  throw isRejected ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
+}
+
+/** The sender of a request, and its access to the local node. */
+export interface Authenticated {
+  readonly caller: Caller;
+  readonly nodeFor: NodeFor;
+}
+
+/** Accepts an upgrade and registers its stream. Throws to reject it, in which case nothing has been written. */
+export function acceptStream(
+  request: IncomingMessage,
+  socket: Duplex,
+  { caller, nodeFor }: Authenticated,
+  streams: PeerStreams,
+): void {
+  const { method, httpVersion, headers } = request;
+  if (method !== 'GET' || httpVersion !== '1.1' || headers.upgrade?.toLowerCase() !== STREAM_PROTOCOL) {
+    throw new ProtocolError(`expected an HTTP/1.1 GET request with an upgrade to ${STREAM_PROTOCOL}`);
+  }
+  const envelope = envelopeIn(headers);
+  const inbound = nodeFor(envelope?.from ?? null);
+  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS }).map((line) => line.join(': '));
+  const responseHead = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
+  if (envelope === null) {
+    socket.end(responseHead, () => socket.destroy());
+    return;
+  }
+  inbound.admit(envelope);
+  streams.reserveSlot(envelope.from);
+  socket.write(responseHead);
+  // Unref the socket, so that a connected peer does not keep an otherwise idle process alive.
+  request.socket.setTimeout(0).setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_DELAY_MS).unref();
+  streams.add(new ServerStream({ streams, inbound, caller, from: envelope.from, request, socket }));
+}
+
+/** Parses the identities in an upgrade request. Returns `null` for a test upgrade, which has none. */
+function envelopeIn(headers: IncomingHttpHeaders): Envelope | null {
+  const protocol = requireProtocol(headers);
+  if (headers[HEADERS.to] === undefined) {
+    return null;
+  }
+  return {
+    ...protocol,
+    clusterId: headers[HEADERS.clusterId] === undefined ? null : stringIn(headers, 'clusterId'),
+    from: nodeIdIn(headers, 'from'),
+    fromInstanceId: stringIn(headers, 'fromInstanceId'),
+    to: nodeIdIn(headers, 'to'),
+    toInstanceId: stringIn(headers, 'toInstanceId'),
+  };
+}
+
+/** Checks that the node that accepted the stream is the intended peer. */
+function requireIdentity(identity: LocalIdentity, { nodeId, instanceId, addr }: Peer, own: LocalIdentity): void {
+  if (identity.nodeId !== nodeId) {
+    throw new PeerRefusedError('node', `${addr} is node ${identity.nodeId}, not node ${nodeId}`);
+  }
+  if (identity.instanceId !== instanceId) {
+    const found = `has the instance id ${identity.instanceId} instead of ${instanceId}`;
+    throw new PeerRefusedError('instance', `node ${nodeId} at ${addr} ${found}: was its disk replaced?`);
+  }
+  if (own.clusterId !== null && identity.clusterId !== null && identity.clusterId !== own.clusterId) {
+    throw new PeerRefusedError('cluster', `${addr} is part of another cluster (${identity.clusterId})`);
+  }
+}

@@ -1,0 +1,360 @@
+/** The client side of the HTTP network: one reconnecting connection per peer. `raftService` is the server side. */
+import type { Duplex } from 'node:stream';
+import { isDeepStrictEqual } from 'node:util';
+import { abortable } from '../../../base/abort.ts';
+import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../../base/errors.ts';
+import type { TimerHandle } from '../../../base/ports/clock.ts';
+import type {
+  HandshakeOptions,
+  HandshakeResponse,
+  InboundHandler,
+  Network,
+  NetworkSettings,
+  Peer,
+  PeerConnection,
+  PeerEvents,
+  PeerRequest,
+  PeerResponse,
+} from '../../../base/ports/network.ts';
+import { systemClock } from '../../../base/system/system-ports.ts';
+import { encodeMessage } from '../../../codec/peer/message-bytes.ts';
+import { frameBytes } from '../../../codec/peer/peer-frame.ts';
+import type { Message } from '../../../core/message.ts';
+import { ClientStream } from './client-stream.ts';
+import { queueOf } from './frame-io.ts';
+import { type ConnectionDeps, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { toUnreachable } from './http-client.ts';
+import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
+import { addressProblem } from './peer-address.ts';
+import { CREDENTIAL_CHECK_MS, checkedTls, hasExpired, readTls, verifiedCertificate } from './tls.ts';
+import { bearerHeaders } from './tokens.ts';
+
+/**
+ * A `Network` that sends to each peer over one upgraded HTTP connection. The peers must serve `raftService`.
+ *
+ * @example
+ * ```ts
+ * const network = new HttpNetwork({ authToken: { file: tokenFile } });
+ * const secure = new HttpNetwork({ tls: { ca, cert, key } });
+ * ```
+ */
+export class HttpNetwork implements Network {
+  readonly #options: HttpNetworkOptions;
+  #config: HttpNetworkConfig;
+  readonly #connections = new Set<HttpConnection>();
+  readonly #closing = new AbortController();
+  #inbound: InboundHandler | null = null;
+
+  /** @throws ConfigError (`CONFIG`) that lists every invalid option */
+  constructor(options: HttpNetworkOptions = {}) {
+    this.#options = options;
+    this.#config = resolveNetworkOptions(options);
+  }
+
+  /**
+   * Called by the node when it starts.
+   * @param settings The node's settings. They apply where the network's own options are not set.
+   */
+  async open(inbound: InboundHandler, settings: Partial<NetworkSettings> = {}): Promise<void> {
+    this.#inbound = inbound;
+    this.#config = resolveNetworkOptions(this.#options, settings);
+  }
+
+  connect(peer: Peer, events: PeerEvents): PeerConnection {
+    const inbound = this.#opened();
+    const deps = { peer, events, inbound, config: this.#config, identity: () => inbound.identity() };
+    const connection = new HttpConnection(deps, () => this.#connections.delete(connection));
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  addressProblem(address: string): string | null {
+    return addressProblem(address);
+  }
+
+  async handshake(addr: string, options: HandshakeOptions): Promise<HandshakeResponse> {
+    const signal = AbortSignal.any([options.signal, this.#closing.signal]);
+    const { clusterName } = this.#opened().identity();
+    const attempt = { config: this.#config, addr, expected: { clusterName, nodeId: null }, signal };
+    const handshakeResponse = await requestHandshake(attempt, options.caller ?? null);
+    // Check that upgrades get through too. The node ID is now known, so the certificate is checked against it.
+    const { socket } = await upgrade({ ...attempt, expected: { clusterName, nodeId: handshakeResponse.nodeId } }, null);
+    socket.destroy();
+    return handshakeResponse;
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(new UnreachableError('any peer', 'the network was closed'));
+    for (const connection of this.#connections) {
+      connection.close();
+    }
+  }
+
+  #opened(): InboundHandler {
+    if (this.#inbound === null) {
+      throw new TypeError('the network is used before open()');
+    }
+    return this.#inbound;
+  }
+}
+
+/**
+ * A connection to one peer that reconnects automatically:
+ *
+ * ```text
+ *   idle ──send──> connecting ──> open ──lost──> backoff ──(delay ends)──> idle, or connecting if messages are queued
+ *                      └──────failed──────────────^
+ * ```
+ *
+ * It connects on demand. While it is connecting, messages are queued. During the backoff, small messages are queued for
+ * the next attempt and large ones are dropped. A failed attempt drops all queued messages.
+ *
+ * When the credentials change, a new stream replaces the open one, which is closed once its requests are complete. The
+ * peer can then withdraw the old credentials without interrupting a call.
+ */
+class HttpConnection implements PeerConnection {
+  readonly #deps: ConnectionDeps;
+  readonly #onClose: () => void;
+  readonly #closing = new AbortController();
+  /** At most one of these three is set: the connection is connecting, open, or in backoff. */
+  #opening: Promise<void> | null = null;
+  #stream: ClientStream | null = null;
+  #backoffTimer: TimerHandle | null = null;
+  /** A stream with outdated credentials, whose requests are not complete yet. */
+  #retired: ClientStream | null = null;
+  #credentialTimer: TimerHandle | null = null;
+  /** The messages that are queued until a stream is open. */
+  readonly #queued: Message[] = [];
+  #queuedBytes = 0;
+  /** The number of failed attempts since the peer last responded. */
+  #failures = 0;
+  #lastError: Error;
+  #isReportScheduled = false;
+
+  constructor(deps: ConnectionDeps, onClose: () => void) {
+    this.#deps = deps;
+    this.#onClose = onClose;
+    this.#lastError = new UnreachableError(deps.peer.addr, 'no connection was established');
+  }
+
+  send(message: Message): boolean {
+    if (this.#stream !== null) {
+      return this.#stream.send(message);
+    }
+    if (this.#isClosed) {
+      return false;
+    }
+    if (this.#backoffTimer !== null && (queueOf(message) === 'large' || isFinal(this.#lastError))) {
+      this.#reportLoss();
+      return true;
+    }
+    const bytes = frameBytes(encodeMessage(message));
+    if (this.#queuedBytes > 0 && this.#queuedBytes + bytes > this.#deps.config.maxQueueBytes) {
+      return false;
+    }
+    this.#queued.push(message);
+    this.#queuedBytes += bytes;
+    void this.#open();
+    return true;
+  }
+
+  request(request: PeerRequest, { signal }: { readonly signal: AbortSignal }): Promise<PeerResponse> {
+    if (signal.aborted) {
+      return Promise.reject(signal.reason);
+    }
+    return this.#stream?.request(request, signal) ?? this.#requestOnceOpen(request, signal);
+  }
+
+  close(): void {
+    if (this.#isClosed) {
+      return;
+    }
+    this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was closed locally');
+    this.#closing.abort(this.#lastError);
+    this.#backoffTimer?.cancel();
+    this.#credentialTimer?.cancel();
+    this.#retired?.close(this.#lastError);
+    this.#takeQueued();
+    this.#stream?.close(this.#lastError);
+    this.#stream = null;
+    this.#onClose();
+  }
+
+  get #isClosed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
+  /** Waits for the stream, then sends the request. Fails immediately during the backoff. */
+  async #requestOnceOpen(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
+    await abortable(this.#open(), signal).catch(() => undefined);
+    if (signal.aborted) {
+      // Use an error that is safe to retry, because the request was never sent.
+      throw new UnreachableError(
+        this.#deps.peer.addr,
+        'the request was aborted before anything was sent',
+        signal.reason,
+      );
+    }
+    if (this.#stream === null) {
+      throw this.#lastError;
+    }
+    return await this.#stream.request(request, signal);
+  }
+
+  /** Starts an attempt unless closed or in backoff. Resolves when the attempt has ended, successfully or not. */
+  async #open(): Promise<void> {
+    if (!this.#isClosed && this.#backoffTimer === null) {
+      this.#opening ??= this.#connect();
+      await this.#opening;
+    }
+  }
+
+  /** Opens a stream, which replaces the open one if there is one. */
+  async #connect(): Promise<void> {
+    try {
+      const credentials = credentialsOf(this.#deps.config);
+      const socket = await openStream(this.#deps, this.#closing.signal);
+      const stream: ClientStream = new ClientStream(this.#deps, socket, (error) => this.#onLost(stream, error));
+      if (this.#isClosed) {
+        stream.close(this.#lastError);
+        return;
+      }
+      this.#retired?.close(this.#lastError);
+      this.#retired = this.#stream;
+      this.#opening = null;
+      this.#stream = stream;
+      this.#watchCredentials(credentials, socket);
+      // Reset the last error, so that a rejection is reported again if it recurs.
+      this.#lastError = new UnreachableError(this.#deps.peer.addr, 'the connection was lost');
+      for (const message of this.#takeQueued()) {
+        stream.send(message);
+      }
+    } catch (cause) {
+      const error = toUnreachable(this.#deps.peer.addr, cause);
+      this.#stream?.close(error);
+      this.#backOff(error);
+    }
+  }
+
+  #onLost(stream: ClientStream, error: Error): void {
+    if (stream === this.#stream && this.#opening === null) {
+      this.#backOff(error);
+      return;
+    }
+    // Its replacement is open, or is being opened.
+    this.#stream = stream === this.#stream ? null : this.#stream;
+    this.#deps.events.onUnreachable(error);
+  }
+
+  /** Replaces the stream once the credentials differ from `used`, or the peer's certificate has expired. */
+  #watchCredentials(used: object | null, socket: Duplex): void {
+    const { config } = this.#deps;
+    if (config.tls === undefined && typeof (config.authToken ?? '') === 'string') {
+      return;
+    }
+    this.#credentialTimer = config.timers.setTimer(CREDENTIAL_CHECK_MS, () => {
+      if (this.#retired?.isIdle === true) {
+        this.#retired.close(this.#lastError);
+        this.#retired = null;
+      }
+      const certificate = verifiedCertificate(socket);
+      const isExpired = certificate !== null && hasExpired(certificate, systemClock.wallMs());
+      // A peer accepts only two streams, so the next replacement waits until the retired one is closed.
+      const isOutdated = this.#retired === null && !isDeepStrictEqual(credentialsOf(config, used) ?? used, used);
+      if (isExpired || isOutdated) {
+        void this.#open();
+      } else {
+        this.#watchCredentials(used, socket);
+      }
+    });
+  }
+
+  /** Drops the queued messages, reports the error, and delays the next attempt. */
+  #backOff(error: Error): void {
+    if (this.#isClosed) {
+      return;
+    }
+    const { config, events } = this.#deps;
+    const isRepeated = isRejection(error) && error.message === this.#lastError.message;
+    if (this.#stream?.hasResponded === true) {
+      this.#failures = 0;
+    }
+    this.#credentialTimer?.cancel();
+    this.#retired?.close(error);
+    this.#retired = null;
+    this.#opening = null;
+    this.#stream = null;
+    this.#lastError = error;
+    this.#takeQueued();
+    this.#backoffTimer = config.timers.setTimer(isFinal(error) ? config.rejectedRetryMs : this.#nextBackoffMs(), () => {
+      this.#backoffTimer = null;
+      if (this.#queued.length > 0) {
+        void this.#open();
+      }
+    });
+    if (!isRepeated) {
+      events.onUnreachable(error);
+    }
+  }
+
+  /** Exponential backoff. Half of the delay is random, so that nodes that lost the same peer do not retry together. */
+  #nextBackoffMs(): number {
+    const { backoffMinMs, backoffMaxMs, random } = this.#deps.config;
+    const fullMs = Math.min(backoffMaxMs, backoffMinMs * 2 ** this.#failures);
+    this.#failures += 1;
+    return fullMs * (0.5 + 0.5 * random.next());
+  }
+
+  #takeQueued(): readonly Message[] {
+    this.#queuedBytes = 0;
+    return this.#queued.splice(0);
+  }
+
+  /** Reports dropped messages once per tick. After a rejection, which was already reported, it reports nothing. */
+  #reportLoss(): void {
+    if (this.#isReportScheduled || isRejection(this.#lastError)) {
+      return;
+    }
+    this.#isReportScheduled = true;
+    // Not `queueMicrotask`, which fake timers replace.
+    void Promise.resolve().then(() => {
+      this.#isReportScheduled = false;
+      if (!this.#isClosed) {
+        this.#deps.events.onUnreachable(this.#lastError);
+      }
+    });
+  }
+}
+
+/**
+ * Returns the credentials that a new connection would use, or `null` while they are invalid, as between the writes of a
+ * certificate and its key. An attempt to connect reports the reason.
+ */
+function credentialsOf({ authToken, tls }: HttpNetworkConfig, known: object | null = null): object | null {
+  try {
+    const options = tls === undefined ? {} : readTls(tls);
+    const { ca, cert, key, pfx } = options;
+    const credentials = { ...bearerHeaders(authToken), ca, cert, key, pfx };
+    // Validation is slow, so it is skipped while nothing has changed.
+    if (tls !== undefined && known !== null && !isDeepStrictEqual(credentials, known)) {
+      checkedTls(options);
+    }
+    return credentials;
+  } catch {
+    return null;
+  }
+}
+
+/** True if one of the two nodes rejected the other. A repeated rejection is reported only once. */
+function isRejection(error: Error): boolean {
+  return ConsensusError.is(error) && (error.code === 'UNAUTHENTICATED' || error.code === 'PEER_REFUSED');
+}
+
+/**
+ * True for a rejection that needs an operator, so that retrying soon is pointless. Reaching the wrong node is not
+ * final: it can resolve itself, for example when a stale DNS record expires.
+ */
+function isFinal(error: Error): boolean {
+  // Only `PeerRefusedError` has a `reason`. `instanceof` would miss an error from another copy of this package.
+  return isRejection(error) && (error as PeerRefusedError).reason !== 'node';
+}

@@ -1,0 +1,468 @@
+/** The server end of inbound streams, and the limits that they share. `client-stream.ts` describes the frames. */
+
+import type { IncomingMessage } from 'node:http';
+import type { Duplex } from 'node:stream';
+import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../../base/errors.ts';
+import type { Caller } from '../../../base/ports/access.ts';
+import {
+  type Envelope,
+  type InboundHandler,
+  isClientId,
+  MAX_FRAME_BYTES,
+  type PeerRequest,
+  type PeerResponse,
+} from '../../../base/ports/network.ts';
+import { decodePooledMessage, encodeMessage } from '../../../codec/peer/message-bytes.ts';
+import {
+  decodeEnvelope,
+  decodePeerRequest,
+  encodeLocalIdentity,
+  encodePeerResponse,
+  encodeRemoteFailure,
+} from '../../../codec/peer/peer-bytes.ts';
+import { type Frame, type FrameType, frameBytes } from '../../../codec/peer/peer-frame.ts';
+import { toRemoteFailure } from '../../../codec/rpc/remote-error.ts';
+import type { NodeId } from '../../../core/ids.ts';
+import type { Message } from '../../../core/message.ts';
+import { isWithdrawn } from './callers.ts';
+import { FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
+import type { RaftServiceConfig } from './options.ts';
+import { type HttpRejection, type RejectionKind, STATUSES, toRejection } from './rejection.ts';
+import { NO_REQUEST } from './wire.ts';
+
+/** How long a rejected stream stays open, so that the error can reach the peer. */
+const LINGER_MS = 1000;
+
+/** While a frame arrives slowly, its sender gets an ack this often, because its probes are stuck behind that frame. */
+const ARRIVING_INTERVAL_MS = 100;
+
+/** A second in which this much data arrives does not count towards the frame timeout: the link is slow, not stalled. */
+const PROGRESS_BYTES = 4096;
+
+/** Responses above this size use the large queue, and are subject to the memory limit. */
+const LARGE_RESPONSE_BYTES = 64 * 1024;
+
+/** Request IDs wrap around, so only this many recent IDs count as already used. */
+const PAST_IDS = 65_536;
+
+interface ServerStreamOptions {
+  readonly streams: PeerStreams;
+  readonly inbound: InboundHandler;
+  readonly caller: Caller;
+  readonly from: NodeId;
+  /** The upgrade request that opened the stream. */
+  readonly request: IncomingMessage;
+  readonly socket: Duplex;
+}
+
+/** The server end of one stream: passes its messages and requests to the node, and sends the replies back. */
+export class ServerStream implements PeerStream {
+  readonly from: NodeId;
+  readonly #options: ServerStreamOptions;
+  readonly #receiver: FrameReceiver;
+  readonly #writer: FrameWriter;
+  /** The requests that are being handled, by ID. */
+  readonly #handling = new Map<number, AbortController>();
+  readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
+  /** The IDs of large requests increase, so a write that the network duplicates is detected by its ID. */
+  #lastLargeId = NO_REQUEST;
+  #isOpen = true;
+  /** How long the peer has had an incomplete frame or unread responses without making progress. */
+  #stalledMs = 0;
+  #hasReceivedFrame = false;
+  #bytesSinceCheck = 0;
+  /** When the incomplete frame started or was last acknowledged. `null` between frames. */
+  #arrivingSinceMs: number | null = null;
+
+  constructor(options: ServerStreamOptions) {
+    const { socket, streams, inbound, from } = options;
+    this.from = from;
+    this.#options = options;
+    this.#writer = new FrameWriter(socket, streams.config, (bytes) => inbound.countBytes?.(from, 'sent', bytes));
+    this.#receiver = new FrameReceiver(socket, {
+      ...streams.config,
+      budgetBytes: () => streams.budgetBytes,
+      isServer: true,
+      onFrame: (frame) => this.#onFrame(frame),
+      onError: (error) => this.reject(error),
+    });
+    socket.on('data', (chunk: Uint8Array) => {
+      inbound.countBytes?.(from, 'received', chunk.byteLength);
+      this.#bytesSinceCheck += chunk.byteLength;
+      this.#receiver.add(chunk);
+      this.#ackProgress();
+      this.#enforceMemoryLimit();
+    });
+    // The cause does not matter here: the peer will reconnect.
+    for (const event of ['error', 'close', 'end']) {
+      socket.on(event, () => this.close());
+    }
+    this.#sendHelloAck();
+  }
+
+  get bufferedBytes(): number {
+    return this.#receiver.bufferedBytes + this.#writer.waitingBytes;
+  }
+
+  /** Closes the stream if its credential has expired or was withdrawn, or if the peer has stalled for too long. */
+  check(): void {
+    const { request, streams, caller } = this.#options;
+    const { frameTimeoutMs } = streams.config;
+    if (!caller.isAnonymous && isWithdrawn(request, streams.config, caller)) {
+      this.reject(new ConsensusError('UNREACHABLE', 'the credential that opened this stream is no longer accepted'));
+    }
+    const { bufferedBytes, isBlocked } = this.#receiver;
+    const isStalled = !this.#hasReceivedFrame && (bufferedBytes > 0 || isBlocked);
+    const lostMs = this.#bytesSinceCheck < PROGRESS_BYTES ? CHECK_INTERVAL_MS : 0;
+    this.#hasReceivedFrame = false;
+    this.#bytesSinceCheck = 0;
+    this.#stalledMs = isStalled ? this.#stalledMs + lostMs : 0;
+    if (this.#stalledMs >= frameTimeoutMs) {
+      const what = isBlocked ? 'responses were not read' : 'a frame was not finished';
+      this.reject(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms`));
+    }
+  }
+
+  /** Sends the error to the peer and closes the stream, after a protocol violation or an exceeded limit. */
+  reject(error: unknown): void {
+    if (!this.#isOpen) {
+      return;
+    }
+    const { streams, request, socket } = this.#options;
+    streams.counters.onRejected(error, request);
+    const body = [encodeRemoteFailure(toRemoteFailure(error))];
+    this.#writer.write('small', { type: 'error', id: NO_REQUEST, body });
+    this.#writer.flush();
+    // Do not wait indefinitely for a peer that does not read.
+    const timer = streams.config.timers.setTimer(LINGER_MS, () => socket.destroy());
+    socket.once('close', () => timer.cancel());
+    this.#release();
+    socket.end(() => socket.destroy());
+  }
+
+  /** Closes the socket immediately, because a closing server waits for its sockets. */
+  close(): void {
+    this.#writer.flush();
+    this.#release();
+    this.#options.socket.destroy();
+  }
+
+  #onFrame({ type, id, body }: Frame): void {
+    const { streams, inbound, from } = this.#options;
+    this.#hasReceivedFrame = true;
+    if (type === 'message') {
+      const message = decodePooledMessage(body);
+      streams.counters.messages += 1;
+      inbound.receive(from, message, this.#reply);
+    } else if (type === 'request') {
+      streams.counters.requests += 1;
+      this.#handleRequest(id, decodePeerRequest(body)).catch((error: unknown) => this.reject(error));
+    } else if (type === 'error') {
+      this.#abandon(id);
+    } else if (type === 'hello') {
+      this.#onHello(decodeEnvelope(body));
+    } else {
+      throw new ProtocolError(`unexpected ${type} frame from the client`);
+    }
+  }
+
+  /** Handles a liveness probe. It repeats the peer's identity, which is checked again. */
+  #onHello(envelope: Envelope): void {
+    if (envelope.from !== this.from) {
+      throw new ProtocolError(`the stream of node ${this.from} sent a hello from node ${envelope.from}`);
+    }
+    this.#options.inbound.admit(envelope);
+    this.#sendHelloAck();
+  }
+
+  #ackProgress(): void {
+    if (this.#receiver.bufferedBytes === 0) {
+      this.#arrivingSinceMs = null;
+      return;
+    }
+    const nowMs = this.#options.streams.config.clock.nowMs();
+    this.#arrivingSinceMs ??= nowMs;
+    if (nowMs - this.#arrivingSinceMs >= ARRIVING_INTERVAL_MS) {
+      this.#arrivingSinceMs = nowMs;
+      this.#sendHelloAck();
+    }
+  }
+
+  /** Sends a `hello-ack` with this node's identity. */
+  #sendHelloAck(): void {
+    this.#write('hello-ack', [encodeLocalIdentity(this.#options.inbound.identity())]);
+  }
+
+  /**
+   * Handles a request. An error from the node becomes the response; any other failure rejects and closes the stream.
+   */
+  async #handleRequest(id: number, request: PeerRequest): Promise<void> {
+    const isLarge = !request.isUrgent;
+    const isPast = isLarge && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
+    if (this.#handling.has(id) || id === NO_REQUEST || isPast) {
+      this.reject(new ProtocolError(`the request id ${id} is in use, or out of order`));
+      return;
+    }
+    this.#lastLargeId = isLarge ? id : this.#lastLargeId;
+    const { inbound, from, streams, caller } = this.#options;
+    const abort = new AbortController();
+    this.#handling.set(id, abort);
+    streams.pendingRequests += 1;
+    let response: PeerResponse;
+    try {
+      streams.limitRequests(from, this.#handling.size);
+      response = { type: 'ok', body: await inbound.request(from, request, { signal: abort.signal, caller }) };
+    } catch (error) {
+      if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+        streams.counters.onRejected(error, this.#options.request);
+      }
+      response = { type: 'failed', error: toRemoteFailure(error) };
+    } finally {
+      streams.pendingRequests -= 1;
+    }
+    if (this.#handling.delete(id)) {
+      this.#write('response', this.#encode(request, response), id);
+    }
+  }
+
+  /** Encodes the response. If it is too large, the node chooses the error, since the request may have taken effect. */
+  #encode(request: PeerRequest, response: PeerResponse): readonly Uint8Array[] {
+    const body = encodePeerResponse(response);
+    const bytes = frameBytes(body);
+    const isTooLarge = bytes > MAX_FRAME_BYTES;
+    if (!isTooLarge && (bytes <= LARGE_RESPONSE_BYTES || bytes <= this.#options.streams.responseBytesMax(this))) {
+      return body;
+    }
+    const rejection = isTooLarge
+      ? new PayloadTooLargeError(bytes, MAX_FRAME_BYTES, 'the frame limit', true)
+      : new BusyError(
+          'maxQueueBytes',
+          `cannot buffer a response of ${bytes} bytes: send fewer large requests at a time`,
+        );
+    const error = this.#options.inbound.undeliverable(request, response, rejection);
+    return encodePeerResponse({ type: 'failed', error: toRemoteFailure(error) });
+  }
+
+  /** Aborts a request that the caller has abandoned. Does nothing if the response was already sent. */
+  #abandon(id: number): void {
+    const abort = this.#handling.get(id);
+    this.#handling.delete(id);
+    abort?.abort();
+  }
+
+  /** Queues a frame. It is dropped if the queue is full, which happens only if the peer is not reading. */
+  #write(type: FrameType, body: readonly Uint8Array[], id: number = NO_REQUEST): void {
+    this.#writer.write(frameBytes(body) > LARGE_RESPONSE_BYTES ? 'large' : 'small', { type, id, body });
+    this.#enforceMemoryLimit();
+  }
+
+  #enforceMemoryLimit(): void {
+    if (this.#isOpen && this.bufferedBytes > LARGE_RESPONSE_BYTES) {
+      this.#options.streams.enforceMemoryLimit();
+    }
+  }
+
+  #release(): void {
+    if (!this.#isOpen) {
+      return;
+    }
+    this.#isOpen = false;
+    this.#receiver.close();
+    this.#writer.close();
+    for (const id of this.#handling.keys()) {
+      this.#abandon(id);
+    }
+    this.#options.streams.delete(this);
+  }
+}
+
+/** The part of a `ServerStream` that `PeerStreams` needs. */
+interface PeerStream {
+  readonly from: NodeId;
+  /** The bytes of an incomplete inbound frame, plus those of responses that the peer has not read. */
+  readonly bufferedBytes: number;
+  /** Checks the credential and the frame timeout. Called once per second. */
+  check(): void;
+  /** Sends the error to the peer and closes the stream. */
+  reject(error: Error): void;
+  close(): void;
+}
+
+const CHECK_INTERVAL_MS = 1000;
+
+/** The limit on all pending requests is this many times the limit per peer. */
+const BUSY_PEERS_MAX = 8;
+
+/** Clients may use this fraction of the stream and request limits, so that nodes can always get through. */
+const CLIENTS_SHARE = 0.875;
+
+const RESPONSES_SHARE = 0.75;
+
+/** All inbound streams of a service, and the limits that they share: read budget, memory and pending requests. */
+export class PeerStreams {
+  /** The number of requests from all streams that the node is handling. */
+  pendingRequests = 0;
+  readonly config: RaftServiceConfig;
+  readonly counters: ServiceCounters;
+  /** Oldest first. */
+  readonly #streams = new Set<PeerStream>();
+  #isCheckScheduled = false;
+
+  constructor(config: RaftServiceConfig) {
+    this.config = config;
+    this.counters = new ServiceCounters(config);
+  }
+
+  get size(): number {
+    return this.#streams.size;
+  }
+
+  /** The read budget of each stream for one tick. */
+  get budgetBytes(): number {
+    return TICK_BYTES / Math.max(1, this.#streams.size);
+  }
+
+  /**
+   * Closes the peer's oldest streams if it is at its limit. A peer that reconnects may have left a half-open stream.
+   * @throws BusyError if the service has too many streams
+   */
+  reserveSlot(from: NodeId): void {
+    const { maxStreams, maxStreamsPerPeer } = this.config;
+    const own = [...this.#streams].filter((stream) => stream.from === from);
+    for (const stream of own.slice(0, Math.max(0, own.length + 1 - maxStreamsPerPeer))) {
+      stream.reject(new ConsensusError('UNREACHABLE', `node ${from} has opened a newer stream`));
+    }
+    if (this.#streams.size >= maxStreams * shareOf(from)) {
+      throw new BusyError('maxStreams', `${this.#streams.size} streams are already open; retry later`);
+    }
+  }
+
+  add(stream: PeerStream): void {
+    this.#streams.add(stream);
+    this.config.observer.count('http.stream.opened', 1);
+    this.#scheduleCheck();
+  }
+
+  delete(stream: PeerStream): void {
+    this.#streams.delete(stream);
+    this.config.observer.count('http.stream.closed', 1);
+  }
+
+  /** If all streams together buffer more than `maxQueueBytes`, closes the stream that buffers the most. */
+  enforceMemoryLimit(): void {
+    const bufferedBytes = this.#bufferedBytes;
+    if (bufferedBytes > this.config.maxQueueBytes) {
+      const largest = [...this.#streams].reduce((most, each) =>
+        each.bufferedBytes > most.bufferedBytes ? each : most,
+      );
+      const what = `incomplete frames and unread responses use ${bufferedBytes} bytes`;
+      largest.reject(new BusyError('maxQueueBytes', `${what}, most of them for node ${largest.from}`));
+    }
+  }
+
+  /**
+   * The maximum size of the next response on a stream. A stream with empty buffers can always send one response,
+   * whatever the others use. Further responses must leave memory for inbound frames, which would otherwise push the
+   * total over the limit and close this stream.
+   */
+  responseBytesMax(stream: PeerStream): number {
+    const { maxQueueBytes } = this.config;
+    return stream.bufferedBytes === 0 ? maxQueueBytes : RESPONSES_SHARE * maxQueueBytes - this.#bufferedBytes;
+  }
+
+  /** @throws BusyError if this peer's `pendingCount`, or the total of all peers, exceeds its limit */
+  limitRequests(from: NodeId, pendingCount: number): void {
+    const { maxPendingRequests } = this.config;
+    const totalMax = BUSY_PEERS_MAX * maxPendingRequests * shareOf(from);
+    if (pendingCount > maxPendingRequests || this.pendingRequests > totalMax) {
+      throw new BusyError('maxPendingRequests', `${this.pendingRequests} requests are pending; retry later`);
+    }
+  }
+
+  close(): void {
+    for (const stream of this.#streams) {
+      stream.close();
+    }
+  }
+
+  get #bufferedBytes(): number {
+    let bufferedBytes = 0;
+    for (const stream of this.#streams) {
+      bufferedBytes += stream.bufferedBytes;
+    }
+    return bufferedBytes;
+  }
+
+  #scheduleCheck(): void {
+    if (this.#isCheckScheduled || this.#streams.size === 0) {
+      return;
+    }
+    this.#isCheckScheduled = true;
+    this.config.timers.setTimer(CHECK_INTERVAL_MS, () => {
+      this.#isCheckScheduled = false;
+      for (const stream of this.#streams) {
+        stream.check();
+      }
+      this.#scheduleCheck();
+    });
+  }
+}
+
+function shareOf(from: NodeId): number {
+  return isClientId(from) ? CLIENTS_SHARE : 1;
+}
+
+/** The counters of a `raftService`, since it was created. */
+export interface RaftServiceStats {
+  /** The number of Raft messages that were passed to the node. */
+  readonly messages: number;
+  /** The number of requests received from nodes and clients. */
+  readonly requests: number;
+  /** The number of streams that are currently open. */
+  readonly openStreams: number;
+  /** The number of rejections of each kind, including kinds with a count of 0. */
+  readonly rejected: Readonly<Record<RejectionKind, number>>;
+}
+
+/** Each kind is logged at most once in this interval. The next line reports how many were suppressed. */
+const LOG_INTERVAL_MS = 10_000;
+
+/** Counts a service's traffic and rejections, and logs the rejections at a limited rate. */
+export class ServiceCounters {
+  messages = 0;
+  requests = 0;
+  readonly #config: Pick<RaftServiceConfig, 'clock' | 'logger' | 'observer'>;
+  /** When each kind was last logged, and its count at that time. */
+  readonly #logged = new Map<RejectionKind, { readonly atMs: number; readonly count: number }>();
+  // Safe: the object has the keys of `STATUSES`.
+  readonly #rejected = Object.fromEntries(Object.keys(STATUSES).map((kind) => [kind, 0])) as Record<
+    RejectionKind,
+    number
+  >;
+
+  constructor(config: Pick<RaftServiceConfig, 'clock' | 'logger' | 'observer'>) {
+    this.#config = config;
+  }
+
+  stats(openStreams: number): RaftServiceStats {
+    const { messages, requests } = this;
+    return { messages, requests, openStreams, rejected: { ...this.#rejected } };
+  }
+
+  /** Classifies, counts and logs an error, and returns the rejection. */
+  onRejected(error: unknown, { socket }: IncomingMessage): HttpRejection {
+    const { clock, logger, observer } = this.#config;
+    const rejection = toRejection(error);
+    const { kind, message: reason } = rejection;
+    this.#rejected[kind] += 1;
+    observer.count(`http.rejected.${kind}`, 1);
+    const now = { atMs: clock.nowMs(), count: this.#rejected[kind] };
+    const last = this.#logged.get(kind) ?? { atMs: Number.NEGATIVE_INFINITY, count: 0 };
+    if (now.atMs >= last.atMs + LOG_INTERVAL_MS) {
+      this.#logged.set(kind, now);
+      const suppressed = now.count - last.count - 1;
+      logger.warn({ kind, remote: socket.remoteAddress ?? 'unknown', suppressed, reason }, 'rejected a request');
+    }
+    return rejection;
+  }
+}

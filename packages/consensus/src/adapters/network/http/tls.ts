@@ -1,0 +1,232 @@
+/** TLS certificates: where they come from, their validation, and their replacement while a server is running. */
+import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import type { Duplex } from 'node:stream';
+import type { DetailedPeerCertificate, PeerCertificate, SecureContextOptions, Server, TLSSocket } from 'node:tls';
+import { isDeepStrictEqual, types } from 'node:util';
+import { ConfigError } from '../../../base/errors.ts';
+import type { Clock, Timers } from '../../../base/ports/clock.ts';
+import type { Logger } from '../../../base/ports/telemetry.ts';
+import { isError } from '../../../base/realm.ts';
+import { backgroundTimers, systemClock } from '../../../base/system/system-ports.ts';
+
+/** The paths of PEM files. They are read again while the process runs, so replacing them rotates the certificates. */
+export interface TlsFiles {
+  /** The trusted authorities; several during a rotation. */
+  readonly caFile?: string | undefined;
+  /** The certificate, followed by any intermediate ones. */
+  readonly certFile?: string | undefined;
+  readonly keyFile?: string | undefined;
+}
+
+/** TLS options of Node.js, in which files may replace `ca`, `cert` and `key`; or a function that returns them. */
+export type TlsSource<Options = SecureContextOptions> = (Options & TlsFiles) | (() => Options & TlsFiles);
+
+/** How often sources are read again, and open connections are checked against them. */
+export const CREDENTIAL_CHECK_MS = 1000;
+
+const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+/** Returns the source's current options, with the content of its files. */
+export function readTls<Options extends SecureContextOptions>(source: TlsSource<Options>): Options {
+  const given: unknown = typeof source === 'function' ? source() : source;
+  if (typeof given !== 'object' || given === null || types.isPromise(given)) {
+    throw new TypeError('it is not an object');
+  }
+  const { caFile, certFile, keyFile, ...options }: TlsFiles = given;
+  const files = Object.entries({ ca: caFile, cert: certFile, key: keyFile });
+  const contents = files.flatMap(([name, path]) => (path === undefined ? [] : [[name, readFileSync(path, 'utf8')]]));
+  return { ...options, ...Object.fromEntries(contents) };
+}
+
+/**
+ * Reads and validates a source.
+ * @param required The options that must be present. `pfx` replaces them all.
+ * @throws ConfigError
+ */
+export function checkedTls(source: TlsSource, required: readonly ('ca' | 'cert' | 'key')[] = []): SecureContextOptions {
+  try {
+    const options = readTls(source);
+    const missing = required.filter((name) => options[name] === undefined && options.pfx === undefined);
+    if (missing.length > 0) {
+      throw new Error(`${missing.join(', ')} missing`);
+    }
+    for (const name of ['ca', 'cert'] as const) {
+      // Node.js ignores a `ca` that contains no certificate, such as a path, and an empty `cert`.
+      if (options[name] !== undefined && certificatesIn(options[name]).length === 0) {
+        throw new Error(`${name} contains no PEM certificate`);
+      }
+    }
+    if ((options.cert === undefined) !== (options.key === undefined) || options.key?.length === 0) {
+      throw new Error('cert and key must be given together');
+    }
+    // Loaded on first use, because loading TLS takes as long as starting Node.js.
+    process.getBuiltinModule('node:tls').createSecureContext(options);
+    return options;
+  } catch (error) {
+    const reason = isError(error) ? error.message : String(error);
+    const rule = `must have ca, cert and key in PEM, or caFile, certFile and keyFile, or return them (${reason})`;
+    throw new ConfigError([{ field: 'tls', rule }]);
+  }
+}
+
+function certificatesIn(pems: SecureContextOptions['ca']): readonly X509Certificate[] {
+  const text = [pems ?? []].flat().map((pem) => Buffer.from(pem).toString());
+  return (text.join().match(PEM_CERTIFICATE) ?? []).map((pem) => new X509Certificate(pem));
+}
+
+/** Parsing a certificate is slow, and open connections are checked every second. */
+const verified = new WeakMap<Duplex, DetailedPeerCertificate | null>();
+
+/**
+ * Returns the certificate of the other end, or `null` unless it was verified. A resumed session has the certificate of
+ * its first connection, which may have expired since: check it with `hasExpired`.
+ */
+export function verifiedCertificate(socket: Duplex): DetailedPeerCertificate | null {
+  // Safe: only a TLS socket is `authorized`.
+  const secure = socket as TLSSocket;
+  if (!verified.has(socket)) {
+    const certificate = secure.authorized ? secure.getPeerCertificate(true) : null;
+    verified.set(socket, certificate?.raw === undefined ? null : certificate);
+  }
+  return verified.get(socket) ?? null;
+}
+
+export function hasExpired(certificate: PeerCertificate, wallMs: number): boolean {
+  return wallMs > Date.parse(certificate.valid_to);
+}
+
+/** True if the chain leads to one of the authorities, with a valid signature at each step. */
+function isTrusted(chain: DetailedPeerCertificate, authorities: readonly X509Certificate[]): boolean {
+  const own = new X509Certificate(chain.raw);
+  const isSignedBy = (issuer: X509Certificate): boolean => own.checkIssued(issuer) && own.verify(issuer.publicKey);
+  if (authorities.some((authority) => authority.raw.equals(own.raw) || isSignedBy(authority))) {
+    return true;
+  }
+  const issuer: DetailedPeerCertificate | undefined = chain.issuerCertificate;
+  // A root is its own issuer.
+  const hasIssuer = issuer !== undefined && issuer !== chain;
+  return hasIssuer && isSignedBy(new X509Certificate(issuer.raw)) && isTrusted(issuer, authorities);
+}
+
+/** The period in which a certificate is valid, in ms since 1970. */
+export interface Validity {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+export interface TlsRotationOptions {
+  /** Must provide `cert` and `key`. */
+  readonly source: TlsSource;
+  /** If true, it must provide `ca` as well. */
+  readonly needsCa: boolean;
+  readonly logger: Pick<Logger, 'info' | 'warn'>;
+  readonly clock?: Pick<Clock, 'wallMs'>;
+  readonly timers?: Timers;
+}
+
+/**
+ * Keeps servers supplied with the current certificates of a source, and closes connections whose client certificate has
+ * expired or whose authority is no longer trusted. While the source is invalid, as between the writes of a certificate
+ * and its key, the last valid certificates remain in use.
+ */
+export class TlsRotation {
+  /** The last valid options. */
+  current: SecureContextOptions;
+  /** The validity of the certificate, or of the last authority to expire if that is earlier. `null` with `pfx`. */
+  validity: Validity | null;
+  readonly #options: TlsRotationOptions;
+  readonly #servers = new Set<Server>();
+  /** The open connections with a verified client certificate. */
+  readonly #clients = new Map<Duplex, DetailedPeerCertificate>();
+  /** `null` if the default authorities of Node.js apply. */
+  #authorities: readonly X509Certificate[] | null = null;
+  #lastProblem: string | null = null;
+
+  /** @throws ConfigError if the source is invalid */
+  constructor(options: TlsRotationOptions) {
+    this.#options = options;
+    this.current = this.#checked(options.source);
+    this.validity = validityOf(this.current);
+  }
+
+  /** Keeps a server up to date. Create it with `current`. */
+  serve(server: Server): void {
+    this.#servers.add(server);
+    server.on('secureConnection', (socket) => {
+      const chain = verifiedCertificate(socket);
+      // The handshake may have begun before the authorities changed.
+      if (chain !== null && this.#authorities !== null && !isTrusted(chain, this.#authorities)) {
+        socket.destroy();
+      } else if (chain !== null) {
+        this.#clients.set(socket, chain);
+        socket.once('close', () => this.#clients.delete(socket));
+      }
+    });
+  }
+
+  /** Checks once per second until the signal aborts. `onChecked` is called now and after each check. */
+  start(signal: AbortSignal, onChecked: () => void = () => undefined): void {
+    const { timers = backgroundTimers } = this.#options;
+    onChecked();
+    timers.setTimer(CREDENTIAL_CHECK_MS, () => {
+      if (!signal.aborted) {
+        this.#check();
+        this.start(signal, onChecked);
+      }
+    });
+  }
+
+  #check(): void {
+    const { source, logger, clock = systemClock } = this.#options;
+    try {
+      const options = readTls(source);
+      if (!isDeepStrictEqual(options, this.current)) {
+        this.#replace(this.#checked(options));
+      }
+      this.#lastProblem = null;
+    } catch (error) {
+      if (String(error) !== this.#lastProblem) {
+        this.#lastProblem = String(error);
+        logger.warn({}, `cannot load new TLS certificates, so the previous ones remain in use: ${this.#lastProblem}`);
+      }
+    }
+    this.#closeClients((chain) => hasExpired(chain, clock.wallMs()));
+  }
+
+  #replace(options: SecureContextOptions): void {
+    for (const server of this.#servers) {
+      server.setSecureContext(options);
+    }
+    if (options.ca !== undefined && !isDeepStrictEqual(options.ca, this.current.ca)) {
+      const authorities = certificatesIn(options.ca);
+      this.#authorities = authorities;
+      this.#closeClients((chain) => !isTrusted(chain, authorities));
+    }
+    this.current = options;
+    this.validity = validityOf(options);
+    this.#options.logger.info({}, 'loaded new TLS certificates');
+  }
+
+  #closeClients(shouldClose: (chain: DetailedPeerCertificate) => boolean): void {
+    for (const [socket, chain] of this.#clients) {
+      if (shouldClose(chain)) {
+        socket.destroy();
+      }
+    }
+  }
+
+  #checked(source: TlsSource): SecureContextOptions {
+    return checkedTls(source, this.#options.needsCa ? ['ca', 'cert', 'key'] : ['cert', 'key']);
+  }
+}
+
+function validityOf({ cert, ca }: SecureContextOptions): Validity | null {
+  const byEnd = (pems: SecureContextOptions['ca']): Validity[] =>
+    certificatesIn(pems)
+      .map(({ validFrom, validTo }) => ({ fromMs: Date.parse(validFrom), toMs: Date.parse(validTo) }))
+      .sort((a, b) => a.toMs - b.toMs);
+  const own = byEnd(cert).at(0) ?? null;
+  const authority = byEnd(ca).at(-1);
+  return own !== null && authority !== undefined && authority.toMs < own.toMs ? authority : own;
+}

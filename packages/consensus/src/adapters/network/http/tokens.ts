@@ -1,0 +1,96 @@
+/** Bearer tokens: their sources, validation and comparison. */
+import { createHash, timingSafeEqual } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import type { ConfigProblem } from '../../../base/errors.ts';
+
+/**
+ * A secret of at least 16 visible ASCII characters. With a list, the first token is sent and all are accepted, so that
+ * tokens can be rotated without downtime. A `file` has one token per line. A file is read, and a function is called, on
+ * every use, so that tokens can change while the node is running.
+ */
+export type AuthToken = string | readonly string[] | { readonly file: string } | (() => string | readonly string[]);
+
+const SCHEME = 'Bearer ';
+
+const TOKEN_LENGTH_MIN = 16;
+
+/** Header values must be visible ASCII. Checking this at startup is better than failing on the first request. */
+const TOKEN = /^[\x21-\x7e]+$/;
+
+/**
+ * Validates a token that is sent. `undefined` is an error, because it usually comes from an unset variable. A function
+ * is not called.
+ */
+export function tokenProblems(field: string, authToken: unknown): ConfigProblem[] {
+  // Safe: `currentProblems` reports a value of any other type.
+  return typeof authToken === 'function' ? [] : currentProblems(field, authToken as AuthToken, 1);
+}
+
+/** Validates a token that is accepted, which must also be too long to guess. A function is called once. */
+export function acceptedTokenProblems(field: string, authToken: unknown): ConfigProblem[] {
+  // Safe: `currentProblems` reports a value of any other type.
+  return currentProblems(field, authToken as AuthToken, TOKEN_LENGTH_MIN);
+}
+
+function currentProblems(field: string, authToken: AuthToken, lengthMin: number): ConfigProblem[] {
+  let tokens: unknown;
+  try {
+    tokens = read(authToken);
+  } catch (error) {
+    return [{ field, rule: `cannot be read: ${String(error)}` }];
+  }
+  if (!Array.isArray(tokens) || tokens.length === 0) {
+    // Print nothing else: it may be a secret in the wrong form.
+    const value = tokens === undefined ? undefined : 'no token';
+    const forms = 'a token, a list of tokens, { file }, or a function that returns tokens';
+    return [{ field, value, rule: `must be ${forms}; is the variable set that it comes from?` }];
+  }
+  if (!tokens.every((token) => typeof token === 'string' && TOKEN.test(token))) {
+    return [{ field, rule: 'must be one or more visible ASCII characters, without spaces' }];
+  }
+  const rule = `must have at least ${lengthMin} characters; create one with "openssl rand -hex 32"`;
+  return tokens.every((token) => token.length >= lengthMin) ? [] : [{ field, rule }];
+}
+
+/** Returns the `authorization` header to send, if there is a token. */
+export function bearerHeaders(authToken: AuthToken | undefined): { readonly authorization?: string } {
+  const [token] = authToken === undefined ? [] : tokensOf(authToken);
+  return token === undefined ? {} : { authorization: `${SCHEME}${token}` };
+}
+
+/**
+ * True if the `authorization` header has one of the tokens. A token that is too short is never accepted.
+ * @throws the error of a token file or function
+ */
+export function hasToken(header: string | undefined, authToken: AuthToken): boolean {
+  const given = digest(header?.startsWith(SCHEME) === true ? header.slice(SCHEME.length) : '');
+  let isAccepted = false;
+  for (const token of tokensOf(authToken).filter(({ length }) => length >= TOKEN_LENGTH_MIN)) {
+    // No early exit, so that the timing does not reveal which token matched.
+    isAccepted = timingSafeEqual(digest(token), given) || isAccepted;
+  }
+  return isAccepted;
+}
+
+function tokensOf(authToken: AuthToken): readonly string[] {
+  const tokens = read(authToken);
+  if (!Array.isArray(tokens)) {
+    throw new TypeError('it returned no token');
+  }
+  return tokens.filter((token) => token.length > 0);
+}
+
+/** Returns the current tokens as a list. Any other result means that the option is invalid. */
+function read(authToken: AuthToken): unknown {
+  const file: unknown = Object(authToken).file;
+  if (typeof file === 'string') {
+    return readFileSync(file, 'utf8').match(/\S(.*\S)?/g) ?? [];
+  }
+  const tokens = typeof authToken === 'function' ? authToken() : authToken;
+  return typeof tokens === 'string' ? [tokens] : tokens;
+}
+
+/** Hashes a token, because `timingSafeEqual` requires inputs of equal length. */
+function digest(token: string): Buffer {
+  return createHash('sha256').update(token).digest();
+}

@@ -1,0 +1,296 @@
+/**
+ * Preserves a state as it was at one moment, so that a snapshot can encode it while `apply` modifies it in place.
+ *
+ * The invariant is that `apply` never holds an object of that state which has no copy. It can reach objects only from
+ * the root, so everything that it can reach without reading from a large `Map` is copied at once, one level per object.
+ * A large `Map` is copied too, but the objects in it are not. Instead the `Map` gets guards: own, non-enumerable methods
+ * that shadow those of `Map.prototype` and copy in the same way whatever they are about to return. The encoder reads an
+ * object's copy if there is one, and otherwise the object itself, which `apply` has then not reached.
+ *
+ * Only some nodes may be building a snapshot when an entry is applied, so a guard must behave like the method that it
+ * shadows, and must never throw. That is also why the prototype is not replaced: `isDeepStrictEqual` compares it.
+ */
+
+import { types } from 'node:util';
+import { SnapshotError } from '../../../base/errors.ts';
+import { ObjectMap } from '../../../codec/value/value-writer.ts';
+import { copyContent, type Inspected, inspect, objectsIn } from './state-containers.ts';
+
+type AnyMap = Map<unknown, unknown>;
+type Method = (this: AnyMap, ...args: unknown[]) => unknown;
+
+/** The objects in a smaller `Map` are copied together with it. */
+const GUARDED_SIZE_MIN = 64;
+
+/**
+ * The number of objects that may be copied at the start of a snapshot, and during each request. Copying cannot be
+ * interrupted, and this many objects block the event loop for 50 to 100 ms.
+ */
+const COPIED_OBJECTS_MAX = 50_000;
+
+/** Binary data counts as one more object for each multiple of this size. */
+const BYTES_PER_OBJECT = 1024;
+
+/** After a request has exceeded the limit, this many snapshots pause applies before copy-on-write is tried again. */
+const PAUSED_SNAPSHOTS = 16;
+
+/** The open copies of the state on which `apply` is running. Empty otherwise, so queries copy nothing. */
+let active: readonly StateCopy[] = [];
+
+/** The copy-on-write snapshots of one state machine. */
+export class CopyOnWrite {
+  #copies: readonly StateCopy[] = [];
+  #pausing = { reason: '', snapshots: 0 };
+
+  /** Starts to preserve `state`. If that is not possible, returns the reason, and applies must pause instead. */
+  preserve(state: unknown): StateCopy | string {
+    if (this.#pausing.snapshots > 0) {
+      this.#pausing.snapshots -= 1;
+      return this.#pausing.reason;
+    }
+    const unknown = Reflect.ownKeys(Map.prototype).find((name) => !(GUARDS.has(name) || UNGUARDED.has(name)));
+    if (unknown !== undefined) {
+      return `Map.prototype has a member '${String(unknown)}' that this release does not know`;
+    }
+    let isStarted = false;
+    const copy = new StateCopy((failure) => {
+      this.#copies = this.#copies.filter((other) => other !== copy);
+      if (isStarted && failure !== null) {
+        this.#pausing = { reason: `a request has recently reached ${failure}`, snapshots: PAUSED_SNAPSHOTS };
+      }
+    });
+    this.#copies = [...this.#copies, copy];
+    copy.add(state);
+    isStarted = true;
+    return copy.failure === null ? copy : `outside of its large Maps, the state has ${copy.failure}`;
+  }
+
+  /** Wraps the application's `apply`. The state must be modified only through the result. */
+  guard<State, Request, Context, Response>(
+    apply: (state: State, request: Request, context: Context) => Response,
+  ): (state: State, request: Request, context: Context) => Response {
+    return (state, request, context) => {
+      if (this.#copies.length === 0) {
+        return apply(state, request, context);
+      }
+      const outer = active;
+      active = this.#copies;
+      for (const copy of active) {
+        copy.resetLimit();
+      }
+      try {
+        return apply(state, request, context);
+      } finally {
+        active = outer;
+      }
+    };
+  }
+}
+
+/** A state as it was when a snapshot started. */
+export class StateCopy {
+  readonly #onReleased: (failure: string | null) => void;
+  /** Keyed by the original objects. `null` once released. */
+  #copies: ObjectMap<Inspected> | null = new ObjectMap();
+  readonly #guarded: AnyMap[] = [];
+  #objectsLeft = COPIED_OBJECTS_MAX;
+  #failure: string | null = null;
+
+  constructor(onReleased: (failure: string | null) => void) {
+    this.#onReleased = onReleased;
+  }
+
+  /** Describes what could not be copied. The copy is then released. */
+  get failure(): string | null {
+    return this.#failure;
+  }
+
+  /**
+   * Returns the copy of an object, or `undefined` if the object is unchanged.
+   * @throws SnapshotError once released, because changes are no longer tracked
+   */
+  get(value: object): Inspected | undefined {
+    if (this.#copies === null) {
+      throw new SnapshotError(
+        this.#failure === null
+          ? 'the state snapshot is closed'
+          : `the snapshot was abandoned because a request reached ${this.#failure}; the next one pauses writes instead`,
+      );
+    }
+    return this.#copies.get(value);
+  }
+
+  /** Copies `value`, and everything that can be reached from it without reading from a guarded `Map`. Never throws. */
+  add(value: unknown): void {
+    const copies = this.#copies;
+    if (typeof value !== 'object' || value === null || copies === null || copies.get(value) !== undefined) {
+      return;
+    }
+    try {
+      if (!this.#tryAdd(value, copies)) {
+        this.#fail(`more than ${COPIED_OBJECTS_MAX} objects or the equivalent in binary data`);
+      }
+    } catch (error) {
+      this.#fail(`an object that cannot be copied (${String(error)})`);
+    }
+  }
+
+  resetLimit(): void {
+    this.#objectsLeft = COPIED_OBJECTS_MAX;
+  }
+
+  /** Drops the copies and removes the guards. Idempotent. */
+  release(): void {
+    if (this.#copies !== null) {
+      this.#copies = null;
+      this.#guarded.splice(0).forEach(removeGuards);
+      this.#onReleased(this.#failure);
+    }
+  }
+
+  #tryAdd(root: object, copies: ObjectMap<Inspected>): boolean {
+    // A Set's iterator also visits what is added meanwhile.
+    const reached = new Set([root]);
+    for (const value of reached) {
+      const original = inspect(value);
+      // The encoder rejects an object with a fault, so it needs neither its content nor its members.
+      if (original.fault !== null) {
+        copies.add(value, original);
+        continue;
+      }
+      const isGuarded = original.type === 'map' && isGuardable(value as AnyMap);
+      for (const member of isGuarded ? [] : objectsIn(original)) {
+        if (copies.get(member) === undefined && reached.add(member).size > this.#objectsLeft) {
+          return false;
+        }
+      }
+      if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
+        this.#objectsLeft -= Math.floor(value.byteLength / BYTES_PER_OBJECT);
+      }
+      if (reached.size > this.#objectsLeft) {
+        return false;
+      }
+      copies.add(value, { ...original, content: copyContent(original) });
+      if (isGuarded) {
+        // Safe: `isGuarded` implies that the type is 'map'.
+        addGuards(value as AnyMap);
+        this.#guarded.push(value as AnyMap);
+      }
+    }
+    this.#objectsLeft -= reached.size;
+    return true;
+  }
+
+  #fail(failure: string): void {
+    this.#failure = failure;
+    this.release();
+  }
+}
+
+/** Copies a value before `apply` receives it. */
+function reach<T>(value: T): T {
+  for (const copy of active) {
+    copy.add(value);
+  }
+  return value;
+}
+
+/** Not a generator, which would end when a loop over it is left early. A `Map`'s iterator can be resumed. */
+class GuardedIterator implements Iterator<unknown> {
+  readonly #inner: Iterator<unknown>;
+  readonly #isOfPairs: boolean;
+
+  constructor(inner: Iterator<unknown>, isOfPairs: boolean) {
+    this.#inner = inner;
+    this.#isOfPairs = isOfPairs;
+  }
+
+  next(): IteratorResult<unknown> {
+    const result = this.#inner.next();
+    if (this.#isOfPairs && result.done !== true) {
+      // Safe: the iterator yields pairs.
+      (result.value as unknown[]).forEach(reach);
+    } else {
+      reach(result.value);
+    }
+    return result;
+  }
+}
+// Inherit everything but `next` from the native iterators, such as `map` and `take`.
+Object.setPrototypeOf(GuardedIterator.prototype, Object.getPrototypeOf(new Map().keys()));
+
+function lookupGuard(name: string): Method {
+  return function (...args) {
+    return reach(Reflect.get(Map.prototype, name).apply(this, args));
+  };
+}
+
+function iteratorGuard(name: 'keys' | 'values' | 'entries'): Method {
+  return function () {
+    return new GuardedIterator(Map.prototype[name].call(this), name === 'entries');
+  };
+}
+
+function forEachGuard(this: AnyMap, visit: unknown, self: unknown): void {
+  const guarded = (value: unknown, key: unknown): unknown =>
+    // Safe: this function is used only if `visit` is a function.
+    Reflect.apply(visit as Method, self, [reach(value), reach(key), this]);
+  Reflect.apply(Map.prototype.forEach, this, [typeof visit === 'function' ? guarded : visit]);
+}
+
+/** The methods that return keys or values. Not every version of Node.js has all of them. */
+const GUARDS: ReadonlyMap<PropertyKey, Method> = new Map<PropertyKey, Method>([
+  ['get', lookupGuard('get')],
+  ['getOrInsert', lookupGuard('getOrInsert')],
+  ['getOrInsertComputed', lookupGuard('getOrInsertComputed')],
+  ['keys', iteratorGuard('keys')],
+  ['values', iteratorGuard('values')],
+  ['entries', iteratorGuard('entries')],
+  [Symbol.iterator, iteratorGuard('entries')],
+  ['forEach', forEachGuard],
+]);
+
+/** The members of `Map.prototype` that return no key or value. */
+const UNGUARDED: ReadonlySet<PropertyKey> = new Set<PropertyKey>([
+  'constructor',
+  'size',
+  'has',
+  'set',
+  'delete',
+  'clear',
+  Symbol.toStringTag,
+]);
+
+/** The number of open copies that rely on each `Map`'s guards. */
+const guardUsers = new WeakMap<AnyMap, number>();
+
+/** True if `object[name]` is a guard, which stands for the method of that name in `Map.prototype`. */
+export function isGuard(object: object, name: PropertyKey): boolean {
+  return GUARDS.has(name) && Object.getOwnPropertyDescriptor(object, name)?.value === GUARDS.get(name);
+}
+
+function isGuardable(map: AnyMap): boolean {
+  return (
+    map.size >= GUARDED_SIZE_MIN && Object.isExtensible(map) && Reflect.ownKeys(map).every((name) => isGuard(map, name))
+  );
+}
+
+function addGuards(map: AnyMap): void {
+  guardUsers.set(map, (guardUsers.get(map) ?? 0) + 1);
+  for (const [name, value] of GUARDS) {
+    if (name in Map.prototype) {
+      Object.defineProperty(map, name, { value, configurable: true });
+    }
+  }
+}
+
+function removeGuards(map: AnyMap): void {
+  const users = (guardUsers.get(map) ?? 1) - 1;
+  guardUsers.set(map, users);
+  if (users === 0) {
+    for (const name of GUARDS.keys()) {
+      // Fails if `apply` has frozen the Map. The guards then stay, which is harmless.
+      Reflect.deleteProperty(map, name);
+    }
+  }
+}

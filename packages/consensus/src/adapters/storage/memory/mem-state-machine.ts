@@ -1,0 +1,409 @@
+/** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
+
+import { ConsensusError, SnapshotError, StorageError } from '../../../base/errors.ts';
+import {
+  type ApplyContext,
+  assertSynchronous,
+  entryFailure,
+  FailedRequest,
+  type Synchronous,
+} from '../../../base/ports/apply-function.ts';
+import type { Clock, Timers } from '../../../base/ports/clock.ts';
+import {
+  type AppliedState,
+  type Command,
+  type Commands,
+  FIRST_VERSION,
+  type RequestVersions,
+  type SnapshotFormat,
+  type StateMachine,
+  type StateSnapshot,
+} from '../../../base/ports/state-machine.ts';
+import { Slices } from '../../../base/slices.ts';
+import { systemClock, systemTimers } from '../../../base/system/system-ports.ts';
+import {
+  BOOLEAN,
+  checkOptions,
+  FUNCTION,
+  type OptionRules,
+  required,
+  SYNC_FUNCTION,
+} from '../../../base/validation.ts';
+import type { SnapshotMeta } from '../../../core/message.ts';
+import { CopyOnWrite } from './copy-on-write.ts';
+import { runGuarded } from './query-guard.ts';
+import { crcOfFrames, decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
+import {
+  contentChecksum,
+  customStateViews,
+  MemStateSnapshot,
+  plainStateViews,
+  restoreState,
+  type StateBuilder,
+  type StateViews,
+  verifyState,
+} from './state-snapshot.ts';
+
+/** Options for `MemStateMachine`. Only `initialState` and `apply` are required. */
+export interface MemStateMachineOptions<State, Request, Response> {
+  /** Creates the state before the first entry. It must return a new object on every call. */
+  readonly initialState: () => State;
+  /**
+   * Applies a request by modifying the state in place. It must be synchronous and deterministic: if it uses anything
+   * but its arguments, the replicas diverge. docs/guide/determinism.md lists what differs between versions of Node.js.
+   *
+   * It must reach objects of the state only through `state`, and read a `Map` only through the `Map`'s own methods. A
+   * snapshot that is being built would include changes that are made through a reference kept elsewhere.
+   *
+   * It may return a part of the state, because callers receive a copy. If it throws, the caller gets an
+   * `ApplyFailedError`, but earlier modifications are not rolled back, so check the request before changing the state.
+   */
+  apply(state: State, request: Request, context: ApplyContext): Synchronous<Response>;
+  /**
+   * Rejects a request that is invalid in any state, by throwing or by returning `false` (see
+   * `StateMachine.validate`). It runs synchronously on the leader before the request is appended, and the caller gets
+   * an `InvalidRequestError`. `apply` must still handle such requests, because an older release may have accepted them.
+   */
+  readonly validate?: (request: Request) => unknown;
+  /**
+   * The range of request versions that `apply` supports, `{ min, max }`. The active version is `context.version`. The
+   * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
+   */
+  readonly versions?: RequestVersions | undefined;
+  /**
+   * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
+   * request, so this stops the entire cluster. Use it if that is preferable to a partially modified state. It must be
+   * the same on all nodes. Default `false`.
+   */
+  readonly fatalApplyErrors?: boolean;
+  /**
+   * If true, a query that modifies the state fails with a `TypeError` that names the path. The check slows down every
+   * access of a query to the state; docs/guide/determinism.md describes what it covers. Default: `true` unless
+   * `NODE_ENV` is `production`.
+   */
+  readonly guardsQueries?: boolean | undefined;
+  /**
+   * Yields the parts of a snapshot, from which `restore` rebuilds an equal state. Required for states other than a
+   * `Map`, `Set`, plain object, array or primitive. Applies wait until the last part is encoded, unless
+   * `isSnapshotDetached` is set.
+   */
+  readonly snapshot?: (state: State) => Iterable<unknown> | AsyncIterable<unknown>;
+  /**
+   * Set this if the result of `snapshot` does not depend on later changes to the state, because `snapshot` makes a copy
+   * or the state is a persistent data structure. Applies then do not wait for the encoding. `snapshot` must not be a
+   * generator function, which would run only as its parts are read, but it may return a generator. Default `false`.
+   */
+  readonly isSnapshotDetached?: boolean;
+  /** Rebuilds a state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
+  readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
+  /**
+   * With `timers`, used to yield to the event loop while a snapshot is built or restored. Default: the system clock.
+   */
+  readonly clock?: Clock;
+  /** Default: the system timers. Simulators pass virtual timers and a virtual clock. */
+  readonly timers?: Timers;
+}
+
+/**
+ * A state machine that applies requests to a value in memory. `open` starts from `initialState`, as a new process
+ * would.
+ *
+ * A snapshot preserves plain data (see `msgpackCodec`) of any depth, including frozen objects and shared references. It
+ * fails, with the path of the value, if the state contains something that would not be restored unchanged: functions,
+ * class instances, getters, non-enumerable properties, or binary data that shares memory with other data. Each part
+ * that the `snapshot` option yields is encoded separately, before the next is requested, so an object that is shared
+ * between two parts is restored as two objects.
+ *
+ * Building or restoring a snapshot yields to the event loop every few milliseconds, whatever the size of the state.
+ * Applies continue while a snapshot is built, because each object is copied before `apply` first reaches it. That
+ * requires the bulk of the state to be in `Map`s. Applies are paused until the state is encoded, which takes 1 to 4 s for
+ * 10^6 small objects, in these cases (see docs/operations/running.md):
+ *
+ * - More than 50,000 objects can be reached without reading from a `Map` of at least 64 entries.
+ * - One request has recently reached more than 50,000 objects during a snapshot.
+ * - The `snapshot` option is used without `isSnapshotDetached`.
+ *
+ * Some work cannot be split and blocks the event loop. A snapshot copies the references in a container in one step (10
+ * to 20 ms for 10^6 entries), and encodes a single string or binary value in one step. A `Map` or `Set` rehashes all
+ * entries when it grows, including during an apply (50 ms at 2 ** 19 entries, doubling with the size). Every operation
+ * on a plain object with 10^5 or more properties is slow, so use a `Map` instead.
+ */
+export class MemStateMachine<State, Request, Response> implements StateMachine<Request, Response, State> {
+  /** After a restart the state is rebuilt from snapshot and log. */
+  readonly isDurable = false;
+  readonly validate?: (request: Request) => unknown;
+  readonly versions: RequestVersions;
+  /** `verify` checks that a snapshot can be decoded, without retaining its values or calling the `restore` option. */
+  readonly snapshotFormat: Required<SnapshotFormat> = {
+    ids: [MEM_STATE_CODEC_ID],
+    verify: async (meta, codecId, chunks) => {
+      checkFormat(codecId);
+      await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
+    },
+    checksumOf: async (_codecId, chunks) => {
+      const crc = await crcOfFrames(chunks);
+      return this.#builder.kind === 'custom' ? null : contentChecksum(crc);
+    },
+  };
+  readonly #options: MemStateMachineOptions<State, Request, Response>;
+  readonly #apply: MemStateMachineOptions<State, Request, Response>['apply'];
+  readonly #guardsQueries: boolean;
+  readonly #clock: Clock;
+  readonly #timers: Timers;
+  readonly #views: StateViews<State>;
+  readonly #builder: StateBuilder;
+  #isOpen = false;
+  #state: State;
+  /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
+  #failure: ConsensusError | null = null;
+  /** Pauses applies while a snapshot is reading the live state. */
+  readonly #applies = new ApplyGate();
+
+  /** @throws TypeError if options are missing, invalid or contradictory */
+  constructor(options: MemStateMachineOptions<State, Request, Response>) {
+    checkStateMachineOptions(options);
+    const { initialState, validate, snapshot, restore, isSnapshotDetached = false } = options;
+    const { clock = systemClock, timers = systemTimers } = options;
+    const copyOnWrite = new CopyOnWrite();
+    this.#options = options;
+    this.#apply = copyOnWrite.guard(options.apply.bind(options));
+    this.#guardsQueries = options.guardsQueries ?? process.env['NODE_ENV'] !== 'production';
+    this.versions = options.versions ?? FIRST_VERSION;
+    if (validate !== undefined) {
+      this.validate = validate;
+    }
+    this.#clock = clock;
+    this.#timers = timers;
+    this.#state = initialState();
+    if (snapshot !== undefined && restore !== undefined) {
+      this.#views = customStateViews(snapshot, isSnapshotDetached);
+      this.#builder = { kind: 'custom', restore };
+    } else {
+      const kind = kindOfState(this.#state);
+      this.#views = plainStateViews(kind, copyOnWrite);
+      this.#builder = { kind };
+    }
+  }
+
+  /** The current state. Do not modify it, and do not keep the reference: restoring a snapshot replaces the object. */
+  get state(): State {
+    return this.#state;
+  }
+
+  /**
+   * Runs a synchronous query on the local state, without any consistency check.
+   * @returns The result of `query`.
+   * @throws TypeError if the query tries to modify the state (see `guardsQueries`)
+   */
+  read<T>(query: (state: State) => T): T {
+    return this.#guardsQueries ? runGuarded(this.#state, query) : query(this.#state);
+  }
+
+  async open(): Promise<void> {
+    if (this.#isOpen) {
+      throw new StorageError('this MemStateMachine is already open: each node needs its own');
+    }
+    this.#isOpen = true;
+    this.#replaceState(this.#options.initialState());
+  }
+
+  /**
+   * Executes committed requests in order. It is synchronous unless a snapshot has paused applies. After an exception,
+   * the earlier requests stay applied and all later calls fail.
+   * @throws StorageError (`STORAGE`) that names the entry, with the reason as its `cause`: the application threw an
+   * error that may be specific to this node (any error, with `fatalApplyErrors`)
+   */
+  apply(commands: Commands<Request, Response>): void | Promise<void> {
+    return this.#applies.isHeld ? this.#applies.wait(() => this.#applyAll(commands)) : this.#applyAll(commands);
+  }
+
+  /** Captures the current state. If it cannot be preserved by copy-on-write, applies are paused until it is encoded. */
+  async snapshot({ lastApplied }: AppliedState): Promise<StateSnapshot> {
+    this.#checkUsable('snapshot');
+    const release = this.#applies.hold();
+    try {
+      return new MemStateSnapshot(lastApplied, this.#views(this.#state, release), this.#slices());
+    } catch (error) {
+      release();
+      throw ConsensusError.is(error) ? error : new SnapshotError('the state could not be copied', error);
+    }
+  }
+
+  /**
+   * Replaces the state with that of a snapshot.
+   * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
+   * unchanged.
+   */
+  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    this.#checkOpen('restore');
+    checkFormat(codecId);
+    const state = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
+    this.#checkOpen('restore');
+    // Unchecked cast: only the kind of the state can be verified at run time, not its type.
+    this.#replaceState(state as State);
+  }
+
+  async close(): Promise<void> {
+    this.#isOpen = false;
+    this.#applies.drop('the state machine was closed');
+  }
+
+  #applyAll(commands: Commands<Request, Response>): void {
+    this.#checkUsable('apply');
+    try {
+      for (let command = commands.next(); command !== null; command = commands.next()) {
+        commands.respond(this.#execute(command));
+      }
+    } catch (error) {
+      this.#failure = entryFailure(commands.applied.lastApplied, error);
+      throw this.#failure;
+    }
+  }
+
+  #execute({ request, context }: Command<Request>): Response | FailedRequest {
+    let response: Synchronous<Response>;
+    try {
+      response = this.#apply(this.#state, request, context);
+    } catch (error) {
+      if (this.#options.fatalApplyErrors === true) {
+        throw error;
+      }
+      return new FailedRequest(error, { isUndone: false });
+    }
+    // An async apply could keep modifying the state after it returns, so no node may apply later entries.
+    assertSynchronous(
+      response,
+      'the node stops, because the state could still be modified; fix apply and restart all nodes',
+    );
+    // Safe: promises were excluded above.
+    return response as Response;
+  }
+
+  #replaceState(state: State): void {
+    this.#state = state;
+    this.#failure = null;
+    // Open snapshots keep reading the old state, which is no longer modified.
+    this.#applies.end('the state was replaced by a snapshot');
+  }
+
+  #slices(): Slices {
+    return new Slices(this.#clock, this.#timers);
+  }
+
+  #checkOpen(action: string): void {
+    if (!this.#isOpen) {
+      throw new StorageError(`${action}: the state machine is not open`);
+    }
+  }
+
+  #checkUsable(action: string): void {
+    if (this.#failure !== null) {
+      throw new StorageError(`${action}: ${this.#failure.message}`, this.#failure.cause);
+    }
+    this.#checkOpen(action);
+  }
+}
+
+const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown>> = {
+  initialState: required(SYNC_FUNCTION),
+  apply: required(SYNC_FUNCTION),
+  validate: SYNC_FUNCTION,
+  versions: true,
+  fatalApplyErrors: BOOLEAN,
+  guardsQueries: BOOLEAN,
+  snapshot: FUNCTION,
+  isSnapshotDetached: BOOLEAN,
+  restore: FUNCTION,
+  clock: true,
+  timers: true,
+};
+
+function checkStateMachineOptions<State, Request, Response>(
+  options: MemStateMachineOptions<State, Request, Response>,
+): void {
+  checkOptions('MemStateMachine', options, OPTION_NAMES);
+  const { snapshot, restore, isSnapshotDetached } = options;
+  if ((snapshot === undefined) !== (restore === undefined)) {
+    throw new TypeError("pass both 'snapshot' and 'restore', or neither");
+  }
+  if (isSnapshotDetached === true && (snapshot === undefined || isGenerator(snapshot))) {
+    throw new TypeError("'isSnapshotDetached' requires a 'snapshot' function that is not a generator");
+  }
+}
+
+/** True for generator functions, whose body does not run until the first value is requested. */
+function isGenerator(candidate: (...args: never) => unknown): boolean {
+  return /Generator/.test(Object.prototype.toString.call(candidate));
+}
+
+function checkFormat(codecId: string): void {
+  if (codecId !== MEM_STATE_CODEC_ID) {
+    throw new SnapshotError(`the snapshot is in format '${codecId}', this node reads '${MEM_STATE_CODEC_ID}'`);
+  }
+}
+
+interface Waiting {
+  readonly run: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Queues applies while a snapshot needs the state to stay unchanged. */
+class ApplyGate {
+  readonly #holds = new Set<() => void>();
+  #waiting: Waiting[] = [];
+
+  get isHeld(): boolean {
+    return this.#holds.size > 0;
+  }
+
+  /** Pauses applies until the returned function is called. That function is idempotent. */
+  hold(): () => void {
+    const release = (): void => {
+      if (this.#holds.delete(release) && this.#holds.size === 0) {
+        this.#runAll();
+      }
+    };
+    this.#holds.add(release);
+    return release;
+  }
+
+  /** Queues an apply. Queued applies run in call order once all holds are released. */
+  wait<Result>(apply: () => Result): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const run = (): void => {
+        try {
+          resolve(apply());
+        } catch (error) {
+          reject(error);
+        }
+      };
+      this.#waiting.push({ run, reject });
+    });
+  }
+
+  /** Rejects the queued applies. */
+  drop(reason: string): void {
+    for (const { reject } of this.#takeAll()) {
+      reject(new StorageError(`nothing was applied: ${reason}`));
+    }
+  }
+
+  /** Rejects the queued applies and releases all holds. */
+  end(reason: string): void {
+    this.#holds.clear();
+    this.drop(reason);
+  }
+
+  /** Runs the queue synchronously, so that no later apply can overtake it. */
+  #runAll(): void {
+    for (const { run } of this.#takeAll()) {
+      run();
+    }
+  }
+
+  #takeAll(): readonly Waiting[] {
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    return waiting;
+  }
+}

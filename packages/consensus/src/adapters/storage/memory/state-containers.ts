@@ -1,0 +1,245 @@
+/** Inspects and copies the objects that make up plain data: their members, integrity level, and shared memory. */
+
+import { types } from 'node:util';
+import { prototypeOf } from '../../../base/realm.ts';
+import {
+  bytesOf,
+  type ContainerType,
+  containerTypeOf,
+  extraFieldOf,
+  hasHoles,
+  type Integrity,
+  itemsAndHoles,
+  MEMORY_TYPES,
+  nameOfClass,
+} from '../../../codec/value/value-format.ts';
+
+/** Everything that a snapshot records about one object. */
+export interface Inspected {
+  /** `null` for dates, binary data and instances of other classes. */
+  readonly type: ContainerType | null;
+  readonly integrity: Integrity;
+  /** Describes a property that a snapshot would not restore unchanged; `null` if there is none. */
+  readonly fault: string | null;
+  /** The object itself, or the result of `copyContent`. */
+  readonly content: object;
+}
+
+/** Calls no getters. */
+export function inspect(value: object): Inspected {
+  const type = containerTypeOf(value);
+  const integrity = integrityOf(value);
+  const extra = type !== null || types.isDate(value) ? extraFieldOf(value, type) : null;
+  const fault =
+    extra === null ? fieldFaultOf(value, type, integrity) : `${nameOfClass(value)} with an extra property '${extra}'`;
+  return { type, integrity, fault, content: value };
+}
+
+/** The members of a `Map` or `Set` in arrays, which are filled ten times as fast as a new `Map` or `Set`. */
+class ListedMembers {
+  /** `null` for a `Set`. */
+  readonly #keys: readonly unknown[] | null;
+  readonly #values: readonly unknown[];
+
+  constructor(keys: readonly unknown[] | null, values: readonly unknown[]) {
+    this.#keys = keys;
+    this.#values = values;
+  }
+
+  get size(): number {
+    return this.#values.length;
+  }
+
+  *[Symbol.iterator](): Generator<unknown, void> {
+    for (let at = 0; at < this.#values.length; at += 1) {
+      yield this.#keys === null ? this.#values[at] : [this.#keys[at], this.#values[at]];
+    }
+  }
+}
+
+/** Copies one level of an object. The copy of a `Map` or `Set` supports only `size` and iteration. */
+export function copyContent({ type, content }: Inspected): object {
+  // The casts here and below are safe: `type` identifies the container.
+  switch (type) {
+    case 'object':
+      return { ...content };
+    case 'dictionary':
+      return Object.assign(Object.create(null), content);
+    case 'array': {
+      const items = content as readonly unknown[];
+      // `slice` may take time proportional to the length of a sparse array.
+      return hasHoles(items) ? Object.assign([], items, { length: items.length }) : items.slice();
+    }
+    case 'map':
+      // The methods of the prototype bypass the guards of copy-on-write.ts.
+      return new ListedMembers([...Map.prototype.keys.call(content)], [...Map.prototype.values.call(content)]);
+    case 'set':
+      return new ListedMembers(null, [...(content as ReadonlySet<unknown>)]);
+    case null:
+      return copyLeaf(content);
+  }
+}
+
+/** Copies a date or binary data. Any other object is returned as it is, because the encoder rejects it. */
+function copyLeaf(value: object): object {
+  const prototype = prototypeOf(value);
+  // The casts are safe: the prototype identifies the class.
+  if (prototype === Date.prototype) {
+    return new Date(value as Date);
+  }
+  if (prototype === Uint8Array.prototype) {
+    return new Uint8Array(value as Uint8Array);
+  }
+  const Type = MEMORY_TYPES.find((type) => type.prototype === prototype);
+  if (Type === undefined) {
+    return value;
+  }
+  const { buffer } = new Uint8Array(bytesOf(value as ArrayBuffer | ArrayBufferView));
+  if (Type === Buffer) {
+    return Buffer.from(buffer);
+  }
+  return Type === ArrayBuffer ? buffer : new Type(buffer);
+}
+
+/** The keys and values of a container that are objects. */
+export function objectsIn({ type, content }: Inspected): object[] {
+  const isObject = (member: unknown): member is object => typeof member === 'object' && member !== null;
+  switch (type) {
+    case 'map':
+      return [...Map.prototype.keys.call(content), ...Map.prototype.values.call(content)].filter(isObject);
+    case 'set':
+      return [...(content as ReadonlySet<unknown>)].filter(isObject);
+    case 'array': {
+      const items = content as readonly unknown[];
+      return (hasHoles(items) ? Object.values(items) : items).filter(isObject);
+    }
+    case 'object':
+    case 'dictionary':
+      return Object.values(content).filter(isObject);
+    case null:
+      return [];
+  }
+}
+
+/** True if the members are `[key, value]` pairs. */
+export function isKeyed(type: ContainerType): boolean {
+  return type === 'map' || type === 'object' || type === 'dictionary';
+}
+
+export function sizeOf(container: object, type: ContainerType): number {
+  switch (type) {
+    case 'array':
+      return (container as readonly unknown[]).length;
+    case 'map':
+    case 'set':
+      return (container as ReadonlyMap<unknown, unknown> | ReadonlySet<unknown>).size;
+    case 'object':
+    case 'dictionary':
+      return Object.keys(container).length;
+  }
+}
+
+/** Pairs for a keyed container, otherwise the values and an array's `Holes`. The container must not change meanwhile. */
+export function membersOf(container: object, type: ContainerType): Iterable<unknown> {
+  if (type === 'object' || type === 'dictionary') {
+    return fieldsOf(container as Readonly<Record<string, unknown>>);
+  }
+  const isSparse = type === 'array' && hasHoles(container as readonly unknown[]);
+  return isSparse ? itemsAndHoles(container as readonly unknown[]) : (container as Iterable<unknown>);
+}
+
+function* fieldsOf(container: Readonly<Record<string, unknown>>): Generator<readonly [string, unknown], void> {
+  for (const name of Object.keys(container)) {
+    yield [name, container[name]];
+  }
+}
+
+/** Returns 0 for an extensible object, 1 for a non-extensible, 2 for a sealed and 3 for a frozen one. */
+function integrityOf(value: object): Integrity {
+  if (Object.isExtensible(value)) {
+    return 0;
+  }
+  if (Object.isFrozen(value)) {
+    return 3;
+  }
+  return Object.isSealed(value) ? 2 : 1;
+}
+
+export function setIntegrity(value: object, integrity: Integrity): void {
+  if (integrity === 3) {
+    Object.freeze(value);
+  } else if (integrity === 2) {
+    Object.seal(value);
+  } else if (integrity === 1) {
+    Object.preventExtensions(value);
+  }
+}
+
+/** Describes a property that a snapshot would not restore unchanged, or returns `null` if there is none. */
+function fieldFaultOf(value: object, type: ContainerType | null, integrity: Integrity): string | null {
+  if (type !== 'object' && type !== 'dictionary') {
+    return null;
+  }
+  for (const name of Object.getOwnPropertyNames(value)) {
+    const field = Object.getOwnPropertyDescriptor(value, name);
+    if (field === undefined) {
+      continue;
+    }
+    if (!('value' in field)) {
+      return `a getter or setter '${name}'`;
+    }
+    if (!field.enumerable) {
+      return `a non-enumerable property '${name}'`;
+    }
+    if (field.writable !== integrity < 3 || field.configurable !== integrity < 2) {
+      return `a read-only or non-configurable property '${name}'`;
+    }
+  }
+  return null;
+}
+
+/** Detects binary values that overlap in memory. A snapshot would restore them as independent copies. */
+export class MemoryRanges {
+  /** The byte ranges seen so far in each buffer, in ascending order. */
+  readonly #ranges = new Map<ArrayBufferLike, [startByte: number, endByte: number][]>();
+
+  /** Records the value's byte range. Returns false if it overlaps a range that was added earlier. */
+  tryAdd(memory: ArrayBuffer | ArrayBufferView): boolean {
+    const isView = ArrayBuffer.isView(memory);
+    const buffer = isView ? memory.buffer : memory;
+    const start = isView ? memory.byteOffset : 0;
+    const end = start + memory.byteLength;
+    if (start === end) {
+      return true;
+    }
+    const ranges = this.#ranges.get(buffer);
+    if (ranges === undefined) {
+      this.#ranges.set(buffer, [[start, end]]);
+      return true;
+    }
+    const next = firstEndingAfter(ranges, start);
+    if ((ranges[next]?.[0] ?? end) < end) {
+      return false;
+    }
+    ranges.splice(next, 0, [start, end]);
+    return true;
+  }
+
+  clear(): void {
+    this.#ranges.clear();
+  }
+}
+
+/** The position of the first range that ends after `start`. */
+function firstEndingAfter(ranges: readonly (readonly [number, number])[], start: number): number {
+  let [low, high] = [0, ranges.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((ranges[middle]?.[1] ?? 0) > start) {
+      high = middle;
+    } else {
+      low = middle + 1;
+    }
+  }
+  return low;
+}

@@ -1,0 +1,493 @@
+/**
+ * The snapshot format of `MemStateMachine`, with its encoder and decoder. A snapshot is a sequence of frames, each
+ * prefixed with its length (4 bytes, little-endian). A length of 0 ends the sequence, so truncation is detected at any
+ * offset.
+ *
+ * ```text
+ *   [length][frame] [length][frame] ... [0]
+ * ```
+ *
+ * A frame is a list of the items below, with values encoded as in `value-format.ts`. The first value is the header and
+ * the second is the state. With a custom `snapshot` function, all values after the header are its parts. Object numbers
+ * restart with each value.
+ *
+ * ```text
+ *   value   | a value
+ *   members | container number : u32 | count : u32 | members ... | more, or end + integrity
+ * ```
+ */
+
+import { types } from 'node:util';
+import { SnapshotError } from '../../../base/errors.ts';
+import type { Slices } from '../../../base/slices.ts';
+import { crcOf } from '../../../codec/crc.ts';
+import { ByteQueue, FRAME_LENGTH_BYTES, splitFrames } from '../../../codec/peer/frame-stream.ts';
+import {
+  CONTAINER_TYPES,
+  type ContainerType,
+  containerTypeOf,
+  EXT,
+  type Integrity,
+  VALUE_RULES,
+} from '../../../codec/value/value-format.ts';
+import { ValueReader } from '../../../codec/value/value-reader.ts';
+import { describePath, ValueFault, ValueWriter } from '../../../codec/value/value-writer.ts';
+import type { StateCopy } from './copy-on-write.ts';
+import { copyContent, inspect, isKeyed, MemoryRanges, membersOf, setIntegrity, sizeOf } from './state-containers.ts';
+
+/** Identifies the format and version of the snapshots that a `MemStateMachine` writes. */
+export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';
+
+const TAG = { value: 1, members: 2, more: 3, end: 4 } as const;
+
+export type PlainStateKind = 'map' | 'set' | 'value';
+
+/** `custom` means that the application serializes the state with its own `snapshot` function. */
+export type StateKind = PlainStateKind | 'custom';
+
+/** The first value of a snapshot. */
+export interface StateHeader {
+  readonly kind: StateKind;
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+}
+
+/** @throws TypeError if the state is a class instance, which a snapshot cannot restore */
+export function kindOfState(state: unknown): PlainStateKind {
+  if (typeof state !== 'object' || state === null) {
+    return 'value';
+  }
+  const type = containerTypeOf(state);
+  if (type === null) {
+    throw new TypeError(
+      `a snapshot cannot restore a state of class ${state.constructor.name}: pass 'snapshot' and 'restore'`,
+    );
+  }
+  return type === 'map' || type === 'set' ? type : 'value';
+}
+
+/** A frame ends after the value that brings it to this size. Encoding a frame takes about 0.1 ms. */
+const FRAME_BYTES = 16 * 1024;
+
+/** A container with more members, or nested deeper within a frame, is deferred to later frames. */
+const INLINE_MEMBERS_MAX = 64;
+const INLINE_DEPTH_MAX = 64;
+
+/** A deferred container whose members have not all been written yet. */
+interface OpenContainer {
+  readonly id: number;
+  readonly value: object;
+  readonly type: ContainerType;
+  readonly integrity: Integrity;
+  /** `null` until the first member is written. */
+  members: Iterator<unknown> | null;
+  /** The number of members written so far. */
+  count: number;
+  isDone: boolean;
+  /** The deferred container in which this one was found, and the path from there. Used for error messages. */
+  readonly parent: OpenContainer | null;
+  readonly path: readonly (string | number)[];
+}
+
+/**
+ * Encodes values into frames. A large or deeply nested container is written as an empty placeholder, and its members
+ * follow in later frames. Size and depth are therefore unlimited, and shared references are preserved.
+ */
+export class StateWriter extends ValueWriter {
+  readonly #copy: StateCopy | null;
+  readonly #memory = new MemoryRanges();
+  readonly #open: OpenContainer[] = [];
+  /** The deferred container whose members are being written, or `null` at the start of a value. */
+  #current: OpenContainer | null = null;
+
+  /** @param copy Preserves the values while they are modified; `null` if they do not change during the encoding. */
+  constructor(copy: StateCopy | null) {
+    super(VALUE_RULES);
+    this.#copy = copy;
+  }
+
+  /**
+   * Encodes one value, independently of earlier values; the value may be modified afterwards. Yields each frame that
+   * becomes full. The remaining bytes stay buffered for the next frame.
+   * @throws ValueFault if the value would not be restored unchanged
+   */
+  *add(value: unknown): Generator<Uint8Array, void> {
+    this.ids.clear();
+    this.#memory.clear();
+    this.#current = null;
+    this.byte(TAG.value);
+    this.write(value, 0);
+    for (let next = this.#open.at(-1); next !== undefined; next = this.#open.at(-1)) {
+      if (next.isDone) {
+        this.#open.pop();
+        continue;
+      }
+      if (this.at >= FRAME_BYTES) {
+        yield this.takeFrame();
+      }
+      this.#continue(next);
+    }
+    if (this.at >= FRAME_BYTES) {
+      yield this.takeFrame();
+    }
+  }
+
+  /** Returns the bytes written since the previous frame. */
+  takeFrame(): Uint8Array {
+    const frame = new Uint8Array(this.bytes.subarray(0, this.at));
+    this.at = 0;
+    return frame;
+  }
+
+  protected override fault(reason: string, depth: number): ValueFault {
+    const path = this.path.slice(0, depth);
+    // Prepend the paths of the enclosing deferred containers. `describePath` shortens a path that is too long.
+    for (let open = this.#current; open !== null; open = open.parent) {
+      path.unshift(...open.path);
+    }
+    return new ValueFault(reason, describePath(path));
+  }
+
+  protected override writeObject(value: object, depth: number): void {
+    const { type, integrity, fault, content } = this.#copy?.get(value) ?? inspect(value);
+    if (fault !== null) {
+      throw this.fault(fault, depth);
+    }
+    if (type === null) {
+      if ((ArrayBuffer.isView(value) || types.isArrayBuffer(value)) && !this.#memory.tryAdd(value)) {
+        throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
+      }
+      this.#writeWith(integrity, () => this.writeLeaf(content, depth));
+    } else if (this.at >= FRAME_BYTES || depth >= INLINE_DEPTH_MAX || sizeOf(content, type) > INLINE_MEMBERS_MAX) {
+      this.#writeDeferred(value, type, integrity, depth);
+    } else {
+      this.#writeWith(integrity, () => this.writeMembers(content, type, depth));
+    }
+  }
+
+  #writeWith(integrity: Integrity, write: () => void): void {
+    if (integrity === 0) {
+      write();
+      return;
+    }
+    const start = this.beginExt(EXT.integrity);
+    this.byte(integrity);
+    write();
+    this.endExt(start);
+  }
+
+  #writeDeferred(value: object, type: ContainerType, integrity: Integrity, depth: number): void {
+    this.smallExt(EXT.later, CONTAINER_TYPES.indexOf(type));
+    const [id, parent, path] = [this.ids.count - 1, this.#current, this.path.slice(0, depth)];
+    this.#open.push({ id, value, type, integrity, members: null, count: 0, isDone: false, parent, path });
+  }
+
+  /** `apply` may reach and modify a container between two of its frames, so the members are read from a copy. */
+  #membersOf({ value, type, integrity }: OpenContainer): Iterator<unknown> {
+    const content =
+      this.#copy === null
+        ? value
+        : (this.#copy.get(value)?.content ?? copyContent({ type, integrity, fault: null, content: value }));
+    return membersOf(content, type)[Symbol.iterator]();
+  }
+
+  /** Writes members until the frame is full. */
+  #continue(container: OpenContainer): void {
+    container.members ??= this.#membersOf(container);
+    const { id, type, members, integrity } = container;
+    this.#current = container;
+    this.reserve(9);
+    this.byte(TAG.members);
+    this.u32(id);
+    const countAt = this.at;
+    this.u32(0);
+    const before = container.count;
+    while (this.at < FRAME_BYTES) {
+      const next = members.next();
+      if (next.done === true) {
+        container.isDone = true;
+        break;
+      }
+      this.#writeMember(next.value, type, container.count);
+      container.count += 1;
+    }
+    this.bytes.writeUInt32BE(container.count - before, countAt);
+    this.byte(container.isDone ? TAG.end + integrity : TAG.more);
+  }
+
+  #writeMember(member: unknown, type: ContainerType, position: number): void {
+    if (isKeyed(type)) {
+      // Safe: the members of a keyed container are pairs.
+      const [key, value] = member as readonly [unknown, unknown];
+      this.path[0] = type === 'map' ? -2 * position - 1 : String(key);
+      this.write(key, 1);
+      if (type === 'map') {
+        this.path[0] = -2 * position - 2;
+      }
+      this.write(value, 1);
+    } else {
+      this.path[0] = type === 'array' ? position : -2 * position - 2;
+      this.writeItem(member, 1);
+    }
+  }
+}
+
+interface PartialContainer {
+  readonly container: object;
+  readonly type: ContainerType;
+}
+
+interface StateReaderOptions {
+  /** If true, decodes everything but retains at most one frame's worth of values. Default `false`. */
+  readonly discardValues?: boolean;
+}
+
+/** With `discardValues`, the placeholder for every object that has been read. */
+const DISCARDED = Object.freeze({});
+
+/** Decodes the frames that `StateWriter` produces. */
+class StateReader extends ValueReader {
+  readonly #discardValues: boolean;
+  /** The deferred containers whose members are still to come, by object number. */
+  readonly #open = new Map<number, PartialContainer>();
+  #value: unknown = null;
+
+  constructor({ discardValues = false }: StateReaderOptions = {}) {
+    super(VALUE_RULES);
+    this.#discardValues = discardValues;
+  }
+
+  /** True if a deferred container is still incomplete. */
+  get hasOpen(): boolean {
+    return this.#open.size > 0;
+  }
+
+  /**
+   * Decodes a frame, and yields the values that it completes.
+   * @throws SerializationError, RangeError
+   */
+  *readFrame(frame: Uint8Array): Generator<unknown, void> {
+    this.open(frame, 0);
+    while (this.at < frame.byteLength) {
+      const kind = this.byte();
+      if (kind === TAG.value && !this.hasOpen) {
+        this.objects.length = 0;
+        this.#value = this.read(0);
+      } else if (kind === TAG.members) {
+        this.#readMembers(this.u32(), this.u32());
+      } else {
+        throw this.corrupt(`unexpected tag ${kind}`);
+      }
+      if (!this.hasOpen) {
+        yield this.#value;
+      }
+    }
+  }
+
+  protected override readExt(type: number, end: number, depth: number): unknown {
+    if (type === EXT.later) {
+      const container = CONTAINER_TYPES[this.byte()];
+      if (container === undefined) {
+        throw this.corrupt('unknown container type');
+      }
+      return this.#readDeferred(container);
+    }
+    if (type !== EXT.integrity) {
+      return super.readExt(type, end, depth);
+    }
+    const integrity = this.byte();
+    const value = this.read(depth);
+    if (typeof value !== 'object' || value === null || !isIntegrity(integrity)) {
+      throw this.corrupt('invalid frozen or sealed object');
+    }
+    if (this.at !== end) {
+      throw this.corrupt(`frozen or sealed object does not end at byte ${end}`);
+    }
+    setIntegrity(value, integrity);
+    return value;
+  }
+
+  protected override register<T extends object>(object: T): T {
+    this.objects.push(this.#discardValues ? DISCARDED : object);
+    return object;
+  }
+
+  #readDeferred(type: ContainerType): object {
+    const container = this.register(emptyOf(type));
+    this.#open.set(this.objects.length - 1, { container, type });
+    return container;
+  }
+
+  #readMembers(id: number, count: number): void {
+    const open = this.#open.get(id);
+    if (open === undefined) {
+      throw this.corrupt(`members for container ${id}, which is not open`);
+    }
+    const target = this.#discardValues ? { ...open, container: emptyOf(open.type) } : open;
+    for (let i = 0; i < count; i += 1) {
+      this.#readMember(target);
+    }
+    const end = this.byte();
+    if (end === TAG.more) {
+      return;
+    }
+    const integrity = end - TAG.end;
+    if (!isIntegrity(integrity)) {
+      throw this.corrupt(`invalid end tag ${end} after members`);
+    }
+    setIntegrity(open.container, integrity);
+    this.#open.delete(id);
+  }
+
+  #readMember({ container, type }: PartialContainer): void {
+    // The casts are safe: the container was created for this type.
+    if (type === 'array') {
+      this.readItem(container as unknown[], 1);
+    } else if (type === 'set') {
+      (container as Set<unknown>).add(this.read(1));
+    } else if (type === 'map') {
+      const key = this.read(1);
+      (container as Map<unknown, unknown>).set(key, this.read(1));
+    } else {
+      const name = this.name();
+      this.setField(container as Record<string, unknown>, name, this.read(1));
+    }
+  }
+}
+
+function isIntegrity(value: number): value is 0 | 1 | 2 | 3 {
+  return value >= 0 && value <= 3;
+}
+
+function emptyOf(type: ContainerType): object {
+  switch (type) {
+    case 'object':
+      return {};
+    case 'array':
+      return [];
+    case 'map':
+      return new Map();
+    case 'set':
+      return new Set();
+    case 'dictionary':
+      return Object.create(null);
+  }
+}
+
+/** The size of every output chunk except the last. */
+const CHUNK_BYTES = 64 * 1024;
+
+/** Decoding yields to the event loop after this many bytes, or earlier if the time slice has run out. */
+const YIELD_EVERY_BYTES = 64 * 1024;
+
+const FRAME_BYTES_MAX = 2 ** 32 - 1;
+
+/** Adds a length prefix to each frame, and splits the result into chunks regardless of frame boundaries. */
+export class FrameEncoder {
+  readonly #bytes = new ByteQueue();
+  #crc = 0;
+
+  /** The CRC-32 of the concatenated frames, without their length prefixes. */
+  get crc(): number {
+    return this.#crc;
+  }
+
+  get hasFullChunk(): boolean {
+    return this.#bytes.lengthBytes >= CHUNK_BYTES;
+  }
+
+  /** Appends a frame. An empty frame ends the snapshot. */
+  push(frame: Uint8Array): void {
+    if (frame.byteLength > FRAME_BYTES_MAX) {
+      throw new RangeError(`a part of the state takes ${frame.byteLength} bytes, more than ${FRAME_BYTES_MAX}`);
+    }
+    const length = new Uint8Array(FRAME_LENGTH_BYTES);
+    new DataView(length.buffer).setUint32(0, frame.byteLength, true);
+    this.#crc = crcOf([frame], this.#crc);
+    this.#bytes.push(length);
+    this.#bytes.push(frame);
+  }
+
+  *takeFullChunks(): Generator<Uint8Array, void> {
+    while (this.hasFullChunk) {
+      yield this.#bytes.take(CHUNK_BYTES);
+    }
+  }
+
+  takeRest(): Uint8Array {
+    return this.#bytes.take(this.#bytes.lengthBytes);
+  }
+}
+
+/**
+ * Yields the values of a snapshot, starting with the header. It lets the event loop run at regular intervals.
+ * @throws SnapshotError if the data is corrupt, truncated, or has trailing bytes
+ */
+export async function* decodeSnapshot(
+  chunks: AsyncIterable<Uint8Array>,
+  slices: Slices,
+  options?: StateReaderOptions,
+): AsyncGenerator<unknown, void> {
+  const reader = new StateReader(options);
+  let bytesSinceYield = 0;
+  for await (const frame of framesOf(chunks)) {
+    for (const value of decodeFrame(reader, frame)) {
+      yield value;
+      if (slices.isOver) {
+        await slices.yield();
+      }
+    }
+    bytesSinceYield += frame.byteLength;
+    if (bytesSinceYield >= YIELD_EVERY_BYTES) {
+      bytesSinceYield = 0;
+      await slices.yield();
+    }
+  }
+  if (reader.hasOpen) {
+    throw new SnapshotError('the snapshot is corrupt: a container is incomplete');
+  }
+}
+
+/** Recomputes `FrameEncoder.crc` from the chunks of a snapshot. */
+export async function crcOfFrames(chunks: AsyncIterable<Uint8Array>): Promise<number> {
+  let crc = 0;
+  for await (const frame of framesOf(chunks)) {
+    crc = crcOf([frame], crc);
+  }
+  return crc;
+}
+
+function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown, void> {
+  const values = reader.readFrame(frame);
+  for (;;) {
+    let next: IteratorResult<unknown, void>;
+    try {
+      next = values.next();
+    } catch (error) {
+      throw new SnapshotError('the snapshot is corrupt: a frame cannot be decoded', error);
+    }
+    if (next.done === true) {
+      return;
+    }
+    yield next.value;
+  }
+}
+
+/** Yields the frames before the empty one that ends the snapshot. */
+async function* framesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+  let isEnded = false;
+  const makeError = (): SnapshotError =>
+    new SnapshotError(isEnded ? 'the snapshot has bytes after its end' : 'the snapshot is truncated');
+  for await (const frame of splitFrames(chunks, { uncountedBytes: 0, lengthMax: FRAME_BYTES_MAX, makeError })) {
+    if (isEnded) {
+      throw makeError();
+    }
+    isEnded = frame.byteLength === 0;
+    if (!isEnded) {
+      yield frame;
+    }
+  }
+  if (!isEnded) {
+    throw makeError();
+  }
+}

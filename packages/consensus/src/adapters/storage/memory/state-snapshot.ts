@@ -1,0 +1,284 @@
+/**
+ * Takes and restores snapshots of a `MemStateMachine`. A snapshot reads the live state, which is either preserved by
+ * copy-on-write or unchanged because applies are paused.
+ */
+
+import { ConsensusError, SnapshotError } from '../../../base/errors.ts';
+import type { ContentChecksum, StateSnapshot } from '../../../base/ports/state-machine.ts';
+import type { Slices } from '../../../base/slices.ts';
+import { hex } from '../../../codec/checksummed-bytes.ts';
+import { ValueFault } from '../../../codec/value/value-writer.ts';
+import { isSameLogId, type LogId, logId } from '../../../core/ids.ts';
+import type { SnapshotMeta } from '../../../core/message.ts';
+import type { CopyOnWrite, StateCopy } from './copy-on-write.ts';
+import {
+  FrameEncoder,
+  kindOfState,
+  MEM_STATE_CODEC_ID,
+  type PlainStateKind,
+  type StateHeader,
+  type StateKind,
+  StateWriter,
+} from './state-format.ts';
+
+/** The data that a snapshot encodes. */
+interface MemStateView {
+  readonly kind: StateKind;
+  /** `null` if the parts do not change until the view is released. */
+  readonly copy: StateCopy | null;
+  /** See `StateSnapshot.pauseReason`. */
+  readonly pauseReason?: string;
+  /** Returns the state, or the parts from the application's `snapshot`. Called once, when encoding starts. */
+  parts(): Iterable<unknown> | AsyncIterable<unknown>;
+  /** Signals that the view is no longer read, so applies may resume. Idempotent. */
+  release(): void;
+}
+
+export function contentChecksum(crc: number): ContentChecksum {
+  return { method: MEM_STATE_CODEC_ID, value: hex(crc) };
+}
+
+/** Encodes a view lazily, as its chunks are read. */
+export class MemStateSnapshot implements StateSnapshot {
+  readonly codecId: string = MEM_STATE_CODEC_ID;
+  readonly pauseReason: string | undefined;
+  /** `null` once the view is released, so that its data can be garbage-collected. */
+  #view: MemStateView | null;
+  readonly #lastApplied: LogId;
+  readonly #slices: Slices;
+  #isStarted = false;
+  #contentCrc: number | null = null;
+  #isClosed = false;
+
+  constructor(lastApplied: LogId, view: MemStateView, slices: Slices) {
+    this.#lastApplied = lastApplied;
+    this.pauseReason = view.pauseReason;
+    this.#slices = slices;
+    this.#view = view;
+  }
+
+  /** @throws SnapshotError if the state contains a value that is not plain data, or the snapshot was closed */
+  async *chunks(): AsyncGenerator<Uint8Array, void> {
+    this.#checkOpen();
+    if (this.#isStarted || this.#view === null) {
+      throw new SnapshotError('the bytes of a state snapshot can be read only once');
+    }
+    this.#isStarted = true;
+    try {
+      for await (const chunk of this.#encode(this.#view)) {
+        this.#checkOpen();
+        yield chunk;
+        this.#checkOpen();
+      }
+    } catch (error) {
+      if (ConsensusError.is(error)) {
+        throw error;
+      }
+      const fault = error instanceof ValueFault ? `, at 'state${error.path}': ${error.message}` : '';
+      throw new SnapshotError(`the state cannot be encoded${fault}`, error);
+    } finally {
+      this.#release();
+    }
+  }
+
+  /** `null` with a custom `snapshot` function, which may encode equal states differently. */
+  checksum(): ContentChecksum | null {
+    return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#release();
+  }
+
+  async *#encode(view: MemStateView): AsyncGenerator<Uint8Array, void> {
+    const { term: lastTerm, index: lastIndex } = this.#lastApplied;
+    const header: StateHeader = { kind: view.kind, lastTerm, lastIndex };
+    this.#slices.begin();
+    const writer = new StateWriter(view.copy);
+    const frames = new FrameEncoder();
+    yield* this.#write(writer, [header], frames);
+    const parts = view.parts();
+    // Two loops, because `for await` over a synchronous iterable costs several microtasks per part.
+    if (Symbol.asyncIterator in parts) {
+      for await (const part of parts) {
+        yield* this.#write(writer, [part], frames);
+      }
+    } else {
+      yield* this.#write(writer, parts, frames);
+    }
+    const last = writer.takeFrame();
+    if (last.byteLength > 0) {
+      frames.push(last);
+    }
+    frames.push(new Uint8Array(0));
+    this.#contentCrc = view.kind === 'custom' ? null : frames.crc;
+    // Everything is encoded, so applies may resume while the last chunks are read.
+    this.#release();
+    yield* frames.takeFullChunks();
+    yield frames.takeRest();
+  }
+
+  /** Encodes each part before requesting the next, because the producer may reuse its objects. */
+  async *#write(writer: StateWriter, parts: Iterable<unknown>, frames: FrameEncoder): AsyncGenerator<Uint8Array, void> {
+    for (const part of parts) {
+      for (const frame of writer.add(part)) {
+        frames.push(frame);
+        if (frames.hasFullChunk) {
+          yield* frames.takeFullChunks();
+          await this.#slices.yield();
+        }
+      }
+      if (this.#slices.isOver) {
+        await this.#slices.yield();
+      }
+    }
+  }
+
+  /** After `close` the state may have changed, so no further chunk may be returned. */
+  #checkOpen(): void {
+    if (this.#isClosed) {
+      throw new SnapshotError('the state snapshot is closed');
+    }
+  }
+
+  #release(): void {
+    this.#view?.release();
+    this.#view = null;
+  }
+}
+
+/** Creates the view for a snapshot, and calls `release` as soon as applies may resume. */
+export type StateViews<State> = (state: State, release: () => void) => MemStateView;
+
+/** Views of a state that consists of plain data. */
+export function plainStateViews(kind: PlainStateKind, copyOnWrite: CopyOnWrite): StateViews<unknown> {
+  return (state, release) => {
+    const parts = (): unknown[] => [state];
+    const copy = copyOnWrite.preserve(state);
+    if (typeof copy === 'string') {
+      return { kind, copy: null, pauseReason: copy, parts, release };
+    }
+    release();
+    return { kind, copy, parts, release: () => copy.release() };
+  };
+}
+
+/** Views from a custom `snapshot` function. With `isDetached`, its parts are independent of later applies. */
+export function customStateViews<State>(
+  partsOf: (state: State) => Iterable<unknown> | AsyncIterable<unknown>,
+  isDetached: boolean,
+): StateViews<State> {
+  return (state, release) => {
+    if (!isDetached) {
+      return { kind: 'custom', copy: null, parts: () => partsOf(state), release };
+    }
+    const parts = partsOf(state);
+    release();
+    return { kind: 'custom', copy: null, parts: () => parts, release: noop };
+  };
+}
+
+function noop(): void {
+  // Applies were already released.
+}
+
+/** Describes how to rebuild a state: the snapshot's only value is the state, or `restore` builds it from the parts. */
+export type StateBuilder =
+  | { readonly kind: PlainStateKind }
+  | { readonly kind: 'custom'; readonly restore: (parts: AsyncIterable<unknown>) => unknown };
+
+/**
+ * Builds a new state from the values of a snapshot. The current state is not modified.
+ * @throws SnapshotError if the values are corrupt or incomplete, or belong to another kind of state or another snapshot
+ */
+export async function restoreState(
+  builder: StateBuilder,
+  meta: SnapshotMeta,
+  values: AsyncIterable<unknown>,
+): Promise<unknown> {
+  const reader = new PartReader(values, builder.kind, meta);
+  try {
+    const state = await (builder.kind === 'custom' ? builder.restore(reader.parts()) : onlyOne(reader.parts()));
+    reader.checkComplete();
+    if (builder.kind !== 'custom' && kindOfState(state) !== builder.kind) {
+      throw new SnapshotError(`the snapshot is corrupt: its state is not of kind '${builder.kind}'`);
+    }
+    return state;
+  } catch (error) {
+    throw ConsensusError.is(error) ? error : new SnapshotError('the snapshot could not be restored', error);
+  }
+}
+
+/** Reads all values and checks the header, without building a state. */
+export async function verifyState(kind: StateKind, meta: SnapshotMeta, values: AsyncIterable<unknown>): Promise<void> {
+  const reader = new PartReader(values, kind, meta);
+  for await (const _part of reader.parts()) {
+  }
+}
+
+/** Checks the header, and tracks whether all parts were read, since a custom `restore` might stop early. */
+class PartReader {
+  readonly #values: AsyncIterable<unknown>;
+  readonly #kind: StateKind;
+  readonly #meta: SnapshotMeta;
+  #isComplete = false;
+
+  constructor(values: AsyncIterable<unknown>, kind: StateKind, meta: SnapshotMeta) {
+    this.#values = values;
+    this.#kind = kind;
+    this.#meta = meta;
+  }
+
+  async *parts(): AsyncGenerator<unknown, void> {
+    let isHeader = true;
+    for await (const value of this.#values) {
+      if (isHeader) {
+        checkedHeader(value, this.#kind, this.#meta);
+        isHeader = false;
+      } else {
+        yield value;
+      }
+    }
+    if (isHeader) {
+      throw new SnapshotError('the snapshot is corrupt: it is empty');
+    }
+    this.#isComplete = true;
+  }
+
+  checkComplete(): void {
+    if (!this.#isComplete) {
+      throw new SnapshotError('the snapshot was not read to its end');
+    }
+  }
+}
+
+async function onlyOne(parts: AsyncIterable<unknown>): Promise<unknown> {
+  const values: unknown[] = [];
+  for await (const part of parts) {
+    values.push(part);
+  }
+  if (values.length !== 1) {
+    throw new SnapshotError('the snapshot is corrupt: it does not contain exactly one state');
+  }
+  return values[0];
+}
+
+function checkedHeader(header: unknown, kind: string, { lastLogId }: SnapshotMeta): StateHeader {
+  if (!isHeader(header)) {
+    throw new SnapshotError('the snapshot is corrupt: it does not start with a header');
+  }
+  if (header.kind !== kind) {
+    throw new SnapshotError(`the snapshot holds a state of kind '${header.kind}', this node has one of kind '${kind}'`);
+  }
+  const { lastTerm, lastIndex } = header;
+  if (!isSameLogId(logId(lastTerm, lastIndex), lastLogId)) {
+    const { term, index } = lastLogId;
+    throw new SnapshotError(`the data belongs to a snapshot at ${lastTerm}:${lastIndex}, not at ${term}:${index}`);
+  }
+  return header;
+}
+
+function isHeader(value: unknown): value is StateHeader {
+  return typeof value === 'object' && value !== null && 'kind' in value && 'lastTerm' in value && 'lastIndex' in value;
+}

@@ -1,0 +1,257 @@
+/** The `SnapshotStore` that stores each snapshot in a file. */
+
+import { join } from 'node:path';
+import { CorruptionError, describeValue, StorageError } from '../../../base/errors.ts';
+import type { FileSystem } from '../../../base/ports/file-system.ts';
+import type { StoreIdentity, StoreOptions } from '../../../base/ports/log-store.ts';
+import type {
+  CorruptSnapshot,
+  SnapshotReader,
+  SnapshotStore,
+  SnapshotWriter,
+  StoredSnapshot,
+} from '../../../base/ports/snapshot-store.ts';
+import { checkStoreOwner, storeName } from '../../../base/storage/store-identity.ts';
+import { checkOptions, required, STRING } from '../../../base/validation.ts';
+import type { SnapshotMeta } from '../../../core/message.ts';
+import { checkedFileSystem, directoryBytes, isMissing } from '../../system/file-io.ts';
+import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
+import { FileSnapshotWriter, UnfinishedSnapshot } from './file-snapshot-writer.ts';
+import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
+import { fileName, readDirectory } from './snapshot-directory.ts';
+import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
+
+/** Options for `FileSnapshotStore`. */
+export interface FileSnapshotStoreOptions {
+  /** Created if it does not exist. The store takes no lock, so the caller must ensure exclusive access. */
+  readonly directory: string;
+  /**
+   * The size of a checksummed block, 512 B to 16 MiB. Snapshots are buffered and read a block at a time. Default 256
+   * KiB.
+   */
+  readonly blockBytes?: number;
+  /** Default: the real file system. */
+  readonly fileSystem?: FileSystem;
+}
+
+/** The defaults of `FileSnapshotStoreOptions`. */
+export const FILE_SNAPSHOT_STORE_DEFAULTS: Readonly<{ blockBytes: number }> = Object.freeze({
+  blockBytes: 256 * 1024,
+});
+
+/**
+ * Stores each snapshot as a file of checksummed blocks. A file gets its final name only once it is durable, so a crash
+ * leaves it either complete or marked as unfinished. Older snapshots are removed only after the new one is durable.
+ *
+ * `open` checks each file's header, trailer and size. Blocks are checked when they are read, because a snapshot may be
+ * much larger than memory. A corrupt file is quarantined: it is renamed to `*.damaged` and left for the operator.
+ */
+export class FileSnapshotStore implements SnapshotStore {
+  readonly isDurable = true;
+  readonly #directory: string;
+  readonly #blockBytes: number;
+  readonly #fileSystem: FileSystem;
+  readonly #retained: RetainedSnapshots;
+  #isOpen = false;
+  #options: StoreOptions = {};
+  /** Serializes the calls that modify the store. */
+  #queue: Promise<unknown> = Promise.resolve();
+  #lastSequence = 0;
+  /** The name of the log store that new snapshots belong to. */
+  #owner = '';
+  /** The snapshot that can be resumed until the store is closed. */
+  #unfinished: UnfinishedSnapshot | null = null;
+  /** The only writer that may still write. */
+  #writer: SnapshotWriter | null = null;
+
+  /** @throws TypeError, RangeError if an option is unknown or out of range */
+  constructor(options: FileSnapshotStoreOptions) {
+    checkOptions('FileSnapshotStore', options, {
+      blockBytes: true,
+      directory: required(STRING),
+      fileSystem: true,
+    });
+    const { directory, blockBytes } = { ...FILE_SNAPSHOT_STORE_DEFAULTS, ...options };
+    requireWithin('blockBytes', blockBytes, [BLOCK_BYTES_MIN, BLOCK_BYTES_MAX]);
+    this.#directory = directory;
+    this.#blockBytes = blockBytes;
+    const system = systemFileSystemWith((call) => retryTransient(call, this.#options.storageTimeoutMs));
+    const fileSystem = checkedFileSystem(options.fileSystem ?? system);
+    // Most callers continue after a failed removal, so it is reported here.
+    const remove = (path: string): Promise<void> =>
+      fileSystem.remove(path).catch((error: unknown) => {
+        this.#options.onCleanupFailure?.(error);
+        throw error;
+      });
+    this.#fileSystem = { ...fileSystem, remove };
+    this.#retained = new RetainedSnapshots({
+      fileSystem: this.#fileSystem,
+      directory,
+      onCorruption: (retained) => this.#exclusive(() => this.#retained.quarantine(retained)),
+    });
+  }
+
+  /**
+   * Scans the directory, quarantines corrupt files and removes obsolete ones.
+   * @param identity The identity of the node's log store. Tools may omit it to skip the ownership check.
+   * @returns The newest snapshot, or `null` if there is none.
+   * @throws IdentityError (`IDENTITY`) if a snapshot belongs to another log
+   * @throws StorageError (`STORAGE`) if the store is already open, the directory cannot be used, or a file has an
+   * unsupported format version
+   */
+  open(identity?: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null> {
+    return this.#exclusive(async () => {
+      if (this.#isOpen) {
+        throw new StorageError('this FileSnapshotStore is already open: each node needs its own');
+      }
+      this.#options = options ?? {};
+      await this.#fileSystem.makeDirectory(this.#directory);
+      const state = await readDirectory(this.#fileSystem, this.#directory);
+      if (identity !== undefined) {
+        for (const { file } of state.snapshots) {
+          checkStoreOwner(file.header.owner, identity, this.#directory);
+        }
+      }
+      // A visible name may not be durable, if the previous process exited before syncing the directory.
+      await this.#fileSystem.syncDirectory(this.#directory);
+      await this.#retained.load(state);
+      for (const path of state.unfinished) {
+        await this.#fileSystem.remove(path);
+      }
+      this.#lastSequence = state.lastSequence;
+      this.#owner = identity === undefined ? '' : storeName(identity);
+      this.#isOpen = true;
+      return this.#retained.newest()?.snapshot ?? null;
+    });
+  }
+
+  create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('create');
+      this.#writer = null;
+      const header = encodeHeader({ meta, codecId, owner: this.#owner, blockBytes: this.#blockBytes });
+      const unfinished =
+        (isSame(this.#unfinished?.info.header, header) ? this.#unfinished : null) ?? (await this.#begin(header));
+      const writer: SnapshotWriter = new FileSnapshotWriter(unfinished, {
+        exclusive: (run) => this.#exclusive(run),
+        isCurrent: () => this.#isOpen && this.#writer === writer,
+        discard: () => this.#discardUnfinished(),
+        publish: () => this.#publish(unfinished),
+      });
+      this.#unfinished = unfinished;
+      this.#writer = writer;
+      return writer;
+    });
+  }
+
+  /** Opens the newest snapshot. Returns `null` if there is none, or it is corrupt or deleted. */
+  latest(): Promise<SnapshotReader | null> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('latest');
+      const newest = this.#retained.newest();
+      return newest !== null && (await tryPin(newest)) ? this.#retained.read(newest) : null;
+    });
+  }
+
+  listCorrupt(): readonly CorruptSnapshot[] {
+    return this.#retained.corrupt;
+  }
+
+  /** @throws StorageError if the newest snapshot or the directory was removed */
+  async checkFiles(): Promise<void> {
+    const newest = this.#retained.newest();
+    const path = newest?.path ?? this.#directory;
+    // The store itself removes or renames a snapshot only after it has ceased to be the newest.
+    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#retained.newest() === newest) {
+      throw new StorageError(`${path} was removed or replaced while in use`);
+    }
+  }
+
+  freeBytes(): Promise<number> {
+    return this.#fileSystem.freeBytes(this.#directory);
+  }
+
+  usedBytes(): Promise<number> {
+    return directoryBytes(this.#fileSystem, this.#directory);
+  }
+
+  /** Waits for the write in progress, then closes all files. Open readers fail on their next read. */
+  close(): Promise<void> {
+    return this.#exclusive(async () => {
+      this.#isOpen = false;
+      this.#writer = null;
+      await this.#unfinished?.file.close().catch(() => {});
+      this.#unfinished = null;
+      await this.#retained.close();
+    });
+  }
+
+  async #begin(header: FileHeader): Promise<UnfinishedSnapshot> {
+    await this.#discardUnfinished();
+    this.#lastSequence += 1;
+    const path = join(this.#directory, fileName('unfinished', this.#lastSequence));
+    return await UnfinishedSnapshot.create(this.#fileSystem, { path, sequence: this.#lastSequence, header });
+  }
+
+  async #discardUnfinished(): Promise<void> {
+    await this.#unfinished?.discard();
+    this.#unfinished = null;
+  }
+
+  /** Syncs the content before renaming the file, so that a file with a final name is always complete. */
+  async #publish(unfinished: UnfinishedSnapshot): Promise<SnapshotReader> {
+    const { sequence, header } = unfinished.info;
+    const snapshot = await unfinished.finish();
+    const path = join(this.#directory, fileName('snapshot', sequence));
+    await this.#fileSystem.rename(unfinished.info.path, path);
+    try {
+      await this.#fileSystem.syncDirectory(this.#directory);
+    } catch (error) {
+      // The file may or may not survive a crash. Either is safe: it was never reported, and older ones remain.
+      await this.#fileSystem.remove(path).catch(() => {});
+      throw error;
+    }
+    const retained = new RetainedSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
+    await retained.pin(unfinished.file);
+    this.#unfinished = null;
+    await this.#retained.add(retained);
+    return this.#retained.read(retained);
+  }
+
+  #checkOpen(action: string): void {
+    if (!this.#isOpen) {
+      throw new StorageError(`${action}: the snapshot store is closed`);
+    }
+  }
+
+  #exclusive<T>(run: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(run);
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+}
+
+/** Returns false if the file was deleted, for example to free up disk space. A new snapshot must then be built. */
+async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
+  try {
+    await retained.pin();
+    return true;
+  } catch (error) {
+    if (!isMissing(error)) {
+      throw error;
+    }
+    retained.corruption = new CorruptionError(`snapshot file '${retained.path}' is missing`, error);
+    return false;
+  }
+}
+
+/** True if both headers describe the same snapshot in the same format. */
+function isSame(header: FileHeader | undefined, other: FileHeader): boolean {
+  return header !== undefined && Buffer.compare(header.bytes, other.bytes) === 0;
+}
+
+function requireWithin(name: string, value: number, [min, max]: readonly [number, number]): void {
+  if (!Number.isInteger(value) || value < min || value > max) {
+    throw new RangeError(`${name} must be an integer between ${min} and ${max}, not ${describeValue(value)}`);
+  }
+}

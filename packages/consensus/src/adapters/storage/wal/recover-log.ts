@@ -1,0 +1,282 @@
+/** Log recovery: reads the segment files, rebuilds the log's metadata, and finds the end of the log. */
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { CorruptionError } from '../../../base/errors.ts';
+import type { FileSystem } from '../../../base/ports/file-system.ts';
+import type { StoreIdentity } from '../../../base/ports/log-store.ts';
+import { storeName } from '../../../base/storage/store-identity.ts';
+import { withLossMark } from '../../../core/hard-state.ts';
+import { compareLogIds } from '../../../core/ids.ts';
+import { CORRUPTION_HINT, isMissing } from '../../system/file-io.ts';
+import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
+import {
+  BATCH_HEADER_BYTES,
+  batchAt,
+  batchesFrom,
+  decodeChange,
+  endMarkerAt,
+  FrameCursor,
+  findBatch,
+  type ParsedBatch,
+  type ParsedSegmentHeader,
+  PREALLOCATED_NAME,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+  segmentName,
+  segmentNumbers,
+  storeCrcOf,
+} from './log-format.ts';
+import type { LogPositions } from './log-image.ts';
+import { LogImage } from './log-image.ts';
+import type { LogEnd } from './segment-writer.ts';
+
+export interface RecoveredLog {
+  /** The hard state includes a loss mark if entries may have been lost. */
+  readonly image: LogImage;
+  /** The node and cluster that own the log. */
+  readonly identity: StoreIdentity;
+  /** The segment in which the log ends. */
+  readonly segment: { readonly number: number; readonly sizeBytes: number; readonly crc: number };
+  readonly end: LogEnd;
+  /** The last intact batch, or `null` if that is the first batch of the segment. */
+  readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
+  /** Why writes after the end may have been lost; `null` if none were. */
+  readonly loss: string | null;
+  /** `null` if its file is missing or corrupt. */
+  readonly highWater: HighWaterMark | null;
+  /** True if the segment before the last one still exists. */
+  readonly hasPredecessor: boolean;
+  /** The numbers of the segments that precede the first live entry. */
+  readonly unneeded: readonly number[];
+  /** True if a preallocated segment file exists. */
+  readonly hasPreallocated: boolean;
+}
+
+/** Replays the last segment, and checks the headers of the earlier ones. */
+export class LogRecovery {
+  readonly #fileSystem: FileSystem;
+  readonly #directory: string;
+
+  constructor(fileSystem: FileSystem, directory: string) {
+    this.#fileSystem = fileSystem;
+    this.#directory = directory;
+  }
+
+  /**
+   * Recovers the log without modifying any file. Resolves with `null` if there is no log.
+   * @throws CorruptionError if data that may have been acknowledged is corrupt or missing, other than at the end of the
+   * log
+   */
+  async recover(): Promise<RecoveredLog | null> {
+    const names = await this.#fileSystem.list(this.#directory);
+    const numbers = segmentNumbers(names);
+    const last = numbers.at(-1);
+    if (last === undefined) {
+      return null;
+    }
+    // Read first: on a running node, the mark must not be newer than the segment.
+    const markBytes = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
+    const bytes = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
+    const header = this.#header(last, bytes);
+    const highWater = markBytes && decodeHighWaterMark(markBytes, header.storeCrc);
+    const { image, end, lastBatch } = this.#replay(last, header, bytes);
+    const { identity } = image;
+    if (identity === null) {
+      throw this.#corrupt(last, 'the segment has no identity record');
+    }
+    const firstNeeded = image.positions.all[0]?.segment ?? last;
+    const unneeded = numbers.filter((number) => number < firstNeeded);
+    await this.#checkUnneeded(unneeded, header, identity);
+    await this.#checkOlder(numbers, header, { positions: image.positions, identity });
+    if (header.successor !== null) {
+      throw this.#missing(header.successor, 'it contained the end of the log');
+    }
+    return {
+      image,
+      identity,
+      segment: { number: last, sizeBytes: bytes.byteLength, crc: header.crc },
+      end,
+      lastBatch,
+      loss: this.#markLoss(image, { header, bytes, end, highWater }),
+      highWater,
+      hasPredecessor: numbers.includes(last - 1),
+      unneeded,
+      hasPreallocated: names.includes(PREALLOCATED_NAME),
+    };
+  }
+
+  /**
+   * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a higher high-water
+   * mark. If there is any, adds a loss mark to the image's hard state and returns a description; otherwise `null`.
+   */
+  #markLoss(
+    image: LogImage,
+    found: { header: ParsedSegmentHeader; bytes: Buffer; end: LogEnd; highWater: HighWaterMark | null },
+  ): string | null {
+    const { header, bytes, end, highWater } = found;
+    const hasEndMarker = endMarkerAt(bytes, end.offset, end.batchNumber - 1, header.crc) !== null;
+    const torn = `the last write, at byte ${end.offset}, is incomplete or corrupt`;
+    if (highWater === null) {
+      const problem = `the file ${HIGH_WATER_NAME} is missing or corrupt`;
+      if (!hasEndMarker) {
+        throw this.#corrupt(header.number, `${torn}, and ${problem}, so the term and vote are unknown`);
+      }
+      image.hardState = withLossMark(image.hardState);
+      return problem;
+    }
+    const isConfirmed = highWater.batchNumber >= end.batchNumber;
+    const logged = image.hardState;
+    image.hardState = highWater.batchNumber >= end.batchNumber - 1 ? highWater.hardState : logged;
+    if (hasEndMarker && !isConfirmed) {
+      return isDeepStrictEqual(logged, image.hardState) ? null : 'an earlier repair of the log was interrupted';
+    }
+    // If only the content of one batch is corrupt, its end marker still says which entries it had.
+    const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
+    const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
+    if (upTo === null || compareLogIds(upTo, image.bounds.last) > 0) {
+      image.hardState = withLossMark(image.hardState, { upTo: upTo ?? undefined, isConfirmed });
+    }
+    return hasEndMarker
+      ? `the log ends at batch ${end.batchNumber - 1}, but ${highWater.batchNumber} were written`
+      : torn;
+  }
+
+  /** Applies the batches to a new image in order, up to the first batch that is not intact. */
+  #replay(
+    number: number,
+    header: ParsedSegmentHeader,
+    bytes: Buffer,
+  ): Pick<RecoveredLog, 'image' | 'end' | 'lastBatch'> {
+    const image = new LogImage();
+    let offset = SEGMENT_HEADER_BYTES;
+    let batchNumber = header.firstBatch;
+    let lastBatch: RecoveredLog['lastBatch'] = null;
+    for (const batch of batchesFrom(bytes, { offset, batchNumber }, header.crc)) {
+      this.#replayBatch(number, batch, bytes, image);
+      const isFirst = batchNumber === header.firstBatch;
+      lastBatch = isFirst ? null : { offset, bytes: bytes.subarray(offset, batch.end) };
+      offset = batch.end;
+      batchNumber += 1;
+    }
+    const sizeBytes = batchAt(bytes, offset, header.crc)?.end ?? offset + BATCH_HEADER_BYTES;
+    if (sizeBytes > bytes.byteLength) {
+      throw this.#corrupt(
+        number,
+        `the file is truncated: it has ${bytes.byteLength} bytes, and needs at least ${sizeBytes}`,
+      );
+    }
+    if (batchNumber === header.firstBatch) {
+      throw this.#corrupt(number, `the index of the log, at byte ${offset}, is corrupt or missing`);
+    }
+    // Batches are written one at a time. A later batch proves that this one was complete, so it is not a torn write.
+    if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
+      const nextIndex = image.bounds.last.index + 1;
+      throw this.#corrupt(
+        number,
+        `the batch at byte ${offset}, after entry ${nextIndex - 1}, is corrupt or missing, and entry ${nextIndex} may be lost`,
+      );
+    }
+    return { image, end: { offset, batchNumber }, lastBatch };
+  }
+
+  #replayBatch(number: number, batch: ParsedBatch, bytes: Buffer, image: LogImage): void {
+    const corrupt = (problem: string): CorruptionError =>
+      this.#corrupt(number, `the batch at byte ${batch.start - BATCH_HEADER_BYTES} cannot be read: ${problem}`);
+    const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, corrupt);
+    while (cursor.end < batch.end) {
+      if (!cursor.next()) {
+        throw corrupt('its last frame is truncated');
+      }
+      if (cursor.type === 'change') {
+        image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
+      } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.extent(), number, cursor.start)) {
+        throw corrupt(`entry ${image.bounds.last.index} is not followed by the next entry`);
+      }
+    }
+  }
+
+  /** Checks that every segment with live entries exists and belongs to this log. */
+  async #checkOlder(
+    numbers: readonly number[],
+    newest: ParsedSegmentHeader,
+    { positions, identity }: { readonly positions: LogPositions; readonly identity: StoreIdentity },
+  ): Promise<void> {
+    const storeCrc = storeCrcOf(identity);
+    for (const number of new Set([...positions.all.map(({ segment }) => segment), newest.number])) {
+      if (!numbers.includes(number)) {
+        const { index } = positions.all.find(({ segment }) => segment === number) ?? { index: 0 };
+        throw this.#missing(number, `it contained the entries from ${index} on`);
+      }
+      const header =
+        number === newest.number
+          ? newest
+          : this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+      if (header.storeCrc !== storeCrc) {
+        throw this.#foreignSegment(number, newest, identity);
+      }
+    }
+  }
+
+  /**
+   * Checks that the segments that are about to be dropped belong to this log. If the newest segments were copied in
+   * from another log, the older ones may be the node's real data. Corrupt headers are ignored.
+   */
+  async #checkUnneeded(
+    numbers: readonly number[],
+    newest: ParsedSegmentHeader,
+    identity: StoreIdentity,
+  ): Promise<void> {
+    for (const number of numbers) {
+      try {
+        const header = this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+        if (header.storeCrc === newest.storeCrc) {
+          continue;
+        }
+      } catch (error) {
+        if (error instanceof CorruptionError || isMissing(error)) {
+          continue;
+        }
+        throw error;
+      }
+      throw this.#foreignSegment(number, newest, identity);
+    }
+  }
+
+  #foreignSegment(number: number, newest: ParsedSegmentHeader, identity: StoreIdentity): CorruptionError {
+    const other = `the log of ${storeName(identity)}, which ends in ${segmentName(newest.number)}`;
+    return this.#corrupt(
+      number,
+      `the segment does not belong to ${other}: leave only this node's own files in the directory`,
+    );
+  }
+
+  #header(number: number, bytes: Uint8Array): ParsedSegmentHeader {
+    if (bytes.byteLength < SEGMENT_HEADER_BYTES) {
+      throw this.#corrupt(number, `the file is truncated: it has only ${bytes.byteLength} bytes`);
+    }
+    const header = readSegmentHeader(bytes, (problem) => this.#corrupt(number, problem));
+    if (header.number !== number) {
+      throw this.#corrupt(number, `the file contains segment ${header.number}: put the right file back`);
+    }
+    return header;
+  }
+
+  async #read(name: string, lengthMax: number): Promise<Buffer> {
+    const file = await this.#fileSystem.openForReading(join(this.#directory, name));
+    try {
+      const bytes = await file.read(0, Math.min(await file.sizeBytes(), lengthMax));
+      return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    } finally {
+      await file.close();
+    }
+  }
+
+  #missing(number: number, lost: string): CorruptionError {
+    const path = join(this.#directory, segmentName(number));
+    return new CorruptionError(`${path} is missing (${lost}): put it back, or ${CORRUPTION_HINT}`);
+  }
+
+  #corrupt(number: number, problem: string): CorruptionError {
+    return new CorruptionError(`${join(this.#directory, segmentName(number))}: ${problem}; ${CORRUPTION_HINT}`);
+  }
+}

@@ -1,0 +1,114 @@
+/** Connects the signals of the process to a graceful shutdown. */
+import type { Server } from 'node:http';
+import { sleep } from '../../base/retry.ts';
+import { systemTimers } from '../../base/system/system-ports.ts';
+import { checkFunction, checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
+
+/** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+
+/** The options of `stopOnSignals`. */
+export interface StopOnSignalsOptions {
+  /** The application's HTTP or HTTPS server, whose requests finish first. The node may be mounted in it. */
+  readonly server?: Server | undefined;
+  /** How long to keep serving after the signal, so that a load balancer notices the failing probe. Default 0. */
+  readonly delayMs?: number | undefined;
+  /** The longest wait for requests in flight, since event streams never end. Default 10,000. */
+  readonly requestTimeoutMs?: number | undefined;
+}
+
+const RULES: OptionRules<StopOnSignalsOptions> = {
+  server: rule(
+    'a server of node:http or node:https',
+    (value) => typeof Object(value).closeAllConnections === 'function',
+  ),
+  delayMs: DURATION,
+  requestTimeoutMs: DURATION,
+};
+
+/**
+ * On SIGINT or SIGTERM, waits for `delayMs` and for the requests in flight on `server`, calls `stop`, closes the server,
+ * and ends the process as the signal normally would. A second signal ends it immediately. If the application has its own
+ * listener for the signal, the application decides when the process exits.
+ *
+ * Call this once per process, before the server listens. The server stays open until `stop` has finished, because a
+ * mounted node needs its peers to complete writes and to transfer leadership.
+ *
+ * ```js
+ * const stopping = stopOnSignals(() => node.shutdown(), { server, delayMs: 10_000 });
+ * const isReady = () => !stopping.aborted && node.health().ready;
+ * ```
+ *
+ * @param stop - Shuts the node down. If it fails, the error is written to standard error and the process still ends.
+ * @returns A signal that aborts when the shutdown begins. Use it for the readiness probe, and to end event streams.
+ * @throws TypeError for an unknown option or an argument of the wrong type
+ */
+export function stopOnSignals(stop: () => Promise<unknown>, options: StopOnSignalsOptions = {}): AbortSignal {
+  checkFunction('stopOnSignals: stop', stop);
+  checkOptions('stopOnSignals', options, RULES);
+  const { server, delayMs = 0, requestTimeoutMs = 10_000 } = options;
+  const stopping = new AbortController();
+  const requestsEnded = server && trackRequests(server, stopping.signal);
+  onFirstSignal(async () => {
+    stopping.abort();
+    if (delayMs > 0) {
+      await sleep(systemTimers, delayMs);
+    }
+    if (requestsEnded !== undefined) {
+      await requestsEnded(requestTimeoutMs);
+    }
+    try {
+      await stop();
+    } catch (error) {
+      // Written directly: the process ends before a warning would be printed.
+      process.stderr.write(`the graceful shutdown failed: ${error}\n`);
+    }
+    server?.close().closeAllConnections();
+  });
+  return stopping.signal;
+}
+
+/** Runs `handle`, and then raises the signal again unless the application listens for it. */
+function onFirstSignal(handle: () => Promise<void>): void {
+  const removers = SIGNALS.map((signal) => {
+    const onSignal = (): void => {
+      for (const remove of removers) {
+        remove();
+      }
+      void handle().finally(() => {
+        if (process.listenerCount(signal) === 0) {
+          process.kill(process.pid, signal);
+        }
+      });
+    };
+    process.on(signal, onSignal);
+    return () => process.off(signal, onSignal);
+  });
+}
+
+/** Returns a function that waits until no request is in flight, for at most `timeoutMs`. */
+function trackRequests(server: Server, stopping: AbortSignal): (timeoutMs: number) => Promise<void> {
+  let count = 0;
+  let onIdle: (() => void) | null = null;
+  server.prependListener('request', (_request, response) => {
+    if (stopping.aborted) {
+      response.setHeader('connection', 'close');
+    }
+    count += 1;
+    response.once('close', () => {
+      count -= 1;
+      if (count === 0) {
+        onIdle?.();
+      }
+    });
+  });
+  return async (timeoutMs) => {
+    if (count > 0) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      onIdle = resolve;
+      const timer = systemTimers.setTimer(timeoutMs, resolve);
+      await promise;
+      timer.cancel();
+    }
+  };
+}

@@ -1,0 +1,174 @@
+/** The contract of an application's `apply` and query functions, which all state machines share. */
+
+import { types } from 'node:util';
+import type { LogId } from '../../core/ids.ts';
+import type { JsonValue } from '../../core/membership/membership.ts';
+import { ConsensusError, StorageError, type ThrownError } from '../errors.ts';
+import { isError } from '../realm.ts';
+
+/** The deterministic context of `apply`. It is identical on every node, and may be retained after the call. */
+export interface ApplyContext {
+  readonly logId: LogId;
+  /**
+   * When the leader appended the entry, in milliseconds since 1970, by the median of the voters' clocks. Never
+   * decreases.
+   */
+  readonly timeMs: number;
+  /** The request version in effect at this entry: see `versions`. Default 1. */
+  readonly version: number;
+}
+
+/**
+ * The return type of `apply`: anything but a promise. Asynchronous work would interleave differently on each node, so
+ * an `async` function does not compile. Use this type in your own functions that take an `apply`:
+ * `apply: (state: State, request: Request) => Synchronous<Response>`.
+ */
+export type Synchronous<Response> =
+  Response extends PromiseLike<unknown> ? 'apply must be synchronous: await first, and propose the result' : Response;
+
+/** Throws a `TypeError` if `apply` returned a promise despite its type. `outcome` says what happened to the request. */
+export function assertSynchronous(response: unknown, outcome: string): void {
+  if (!types.isPromise(response)) {
+    return;
+  }
+  // The promise is never awaited, and an unhandled rejection would terminate the process.
+  response.catch(() => undefined);
+  throw new TypeError(`apply returned a promise, and must be synchronous: ${outcome}`);
+}
+
+/**
+ * A deeply read-only `T`, which is how a query sees the state. Properties are `readonly`, and arrays, `Map`s and `Set`s
+ * become their read-only counterparts. Use it for the parameters of functions that queries call.
+ *
+ * Dates, binary data and classes with private members keep their types, because other functions would not accept a
+ * mapped type in their place. `MemStateMachine` checks at run time that a query does not change them.
+ */
+export type DeepReadonly<T> = unknown extends T
+  ? T
+  : T extends Primitive | Date | ArrayBuffer | ArrayBufferView | ((...given: never) => unknown)
+    ? T
+    : T extends ReadonlyMap<infer Key, infer Value>
+      ? ReadonlyMap<DeepReadonly<Key>, DeepReadonly<Value>> & OwnMembers<T, Map<Key, Value>>
+      : T extends ReadonlySet<infer Item>
+        ? ReadonlySet<DeepReadonly<Item>> & OwnMembers<T, Set<Item>>
+        : T extends readonly (infer Item)[]
+          ? Item[] extends T
+            ? readonly DeepReadonly<Item>[]
+            : ReadonlyMembers<T>
+          : { [Name in keyof T]: T[Name] } extends T
+            ? ReadonlyMembers<T>
+            : T;
+
+type Primitive = string | number | bigint | boolean | symbol | null | undefined;
+
+type ReadonlyMembers<T> = { readonly [Name in keyof T]: DeepReadonly<T[Name]> };
+
+/** The members that a subclass adds to `Base`. */
+type OwnMembers<T, Base> = keyof T extends keyof Base ? unknown : ReadonlyMembers<Omit<T, keyof Base>>;
+
+/**
+ * The result of a request for which the application's `apply` threw. The entry is already committed, so treating the
+ * error as fatal would stop every node, and again after each restart. Instead only the request fails, identically on
+ * every node.
+ */
+export class FailedRequest {
+  readonly error: unknown;
+  /** True if the request's changes to the state were rolled back. */
+  readonly isUndone: boolean;
+  /** The error as reported to callers. It is copied immediately, because the error may refer to mutable state. */
+  readonly thrown: ThrownError;
+
+  /**
+   * Wraps an error that a state machine caught from the application.
+   * @throws `error` itself if it may not occur on other nodes: memory or stack exhaustion, or a system or storage
+   * failure. Continuing would make this node's state diverge.
+   */
+  constructor(error: unknown, { isUndone }: { readonly isUndone: boolean }) {
+    if (isLocalFailure(error)) {
+      throw error;
+    }
+    this.error = error;
+    this.isUndone = isUndone;
+    this.thrown = thrownOf(error);
+  }
+}
+
+/** Returns a fatal error that names the entry, so that an operator can skip the entry if no node can apply it. */
+export function entryFailure({ term, index }: LogId, cause: unknown): ConsensusError {
+  if (isLocalLibraryError(cause)) {
+    return cause;
+  }
+  return new StorageError(`the state machine failed at entry ${term}:${index}: ${thrownOf(cause).message}`, cause);
+}
+
+/** Limits the walk along `cause`, which may be cyclic. */
+const CAUSES_MAX = 16;
+
+/** True for an error that might not occur on other nodes. */
+export function isLocalFailure(error: unknown): boolean {
+  try {
+    let cause = error;
+    for (let depth = 0; depth < CAUSES_MAX && isError(cause); depth += 1) {
+      if (isLocalLibraryError(cause) || isSystemFailure(cause)) {
+        return true;
+      }
+      cause = cause.cause;
+    }
+  } catch {
+    // A getter or proxy threw, as it would on every node.
+  }
+  return false;
+}
+
+/** True for a library error that is local to this node. Only serialization errors occur identically on all nodes. */
+function isLocalLibraryError(error: unknown): error is ConsensusError {
+  return ConsensusError.is(error) && error.code !== 'SERIALIZATION';
+}
+
+/** Matches V8's messages exactly, because an application's error may also mention allocation or quote a request. */
+const OUT_OF_MEMORY = /^(Maximum call stack size exceeded|Array buffer allocation failed|WebAssembly\.\w+\(\): .*)$/;
+
+function isSystemFailure(error: Error & { readonly syscall?: unknown; readonly code?: unknown }): boolean {
+  if (typeof error.syscall === 'string' || error.code === 'ERR_MEMORY_ALLOCATION_FAILED') {
+    return true;
+  }
+  return isError(error, RangeError) && OUT_OF_MEMORY.test(error.message);
+}
+
+const TEXT_LENGTH_MAX = 2000;
+
+/** Converts any thrown value to plain data. Never throws. */
+export function thrownOf(error: unknown): ThrownError {
+  try {
+    if (!isError(error)) {
+      return { name: 'Error', message: textOf(error), fields: {} };
+    }
+    return { name: textOf(error.name), message: textOf(error.message), fields: fieldsOf(error) };
+  } catch {
+    return { name: 'Error', message: 'the thrown value cannot be converted to a string', fields: {} };
+  }
+}
+
+function textOf(value: unknown): string {
+  return String(value).slice(0, TEXT_LENGTH_MAX).toWellFormed();
+}
+
+function fieldsOf(error: Error): ThrownError['fields'] {
+  const fields: [string, JsonValue][] = [];
+  for (const [name, value] of Object.entries(error)) {
+    const json = jsonOf(value);
+    if (json !== undefined && json.length <= TEXT_LENGTH_MAX) {
+      fields.push([name, JSON.parse(json)]);
+    }
+  }
+  return Object.fromEntries(fields);
+}
+
+/** Returns `undefined` if JSON cannot represent the value. */
+function jsonOf(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    return undefined;
+  }
+}

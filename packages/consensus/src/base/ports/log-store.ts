@@ -1,0 +1,115 @@
+/** The interface for storing a node's log, hard state and identity. */
+import type { Entry } from '../../core/entry.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+
+/** Identifies the node and the cluster that a store belongs to. */
+export interface StoreIdentity {
+  readonly nodeId: NodeId;
+  /** Generated when the store is created, so that a wiped or replaced disk is detected. */
+  readonly instanceId: string;
+  /** Generated at bootstrap and adopted by every node that joins; `null` until then. */
+  readonly clusterId: string | null;
+  /** The user's name for the cluster. */
+  readonly clusterName: string;
+}
+
+/** The options that a node passes to each of its stores when it opens them. */
+export interface StoreOptions {
+  /**
+   * The node stops if a call takes this many milliseconds. Within that time, a store may retry a call that wrote
+   * nothing.
+   */
+  readonly storageTimeoutMs?: number | undefined;
+  /** Called if obsolete data cannot be removed. That only wastes space, so the node logs it and continues. */
+  readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
+}
+
+/** The options of `LogStore.open`, which identify the node that opens the store. */
+export interface LogStoreOpenOptions extends StoreOptions {
+  readonly nodeId: NodeId;
+  readonly clusterName: string;
+  /** The instance ID to record if the store is new. */
+  readonly newInstanceId: string;
+  /** Called if a background write fails. The node must then stop using the store. */
+  readonly onFailure?: (error: unknown) => void;
+}
+
+/** The contents of a log store when it is opened. All of it is durable. */
+export interface LogStoreState {
+  readonly identity: StoreIdentity;
+  readonly hardState: HardState;
+  /** The last LogId passed to `saveCommitted` that was stored; `NO_LOG_ID` if there is none. */
+  readonly committed: LogId;
+  readonly lastPurged: LogId;
+  /** The term and the last index of the last entry; equals `lastPurged` when the log is empty. */
+  readonly lastLogId: LogId;
+  /** A non-fatal problem to report to the operator. */
+  readonly warning?: string;
+}
+
+/**
+ * Stores a contiguous range of indexes, `(lastPurged, lastLogId]`, and the hard state (openraft's `RaftLogStorage`).
+ *
+ * An entry occupies `count` indexes, and is stored and returned whole. `lastPurged` may lie within the first entry.
+ *
+ * Writes take effect in call order, even if the caller does not await them. A write resolves once it and all earlier
+ * writes are durable. After a write fails, all later writes must fail too. Reads return entries exactly as written.
+ * Once `truncate` or `purge` has resolved, no read returns a removed entry, and a read never mixes entries from before
+ * and after a truncation.
+ */
+export interface LogStore {
+  /** True if acknowledged writes survive a restart; false for an in-memory log. */
+  readonly isDurable: boolean;
+  /**
+   * True if the store no longer refers to entries or their payloads once `append` has resolved. The node then reuses
+   * their memory, which avoids full garbage collections. Default `false`: the store may keep the entries.
+   */
+  readonly copiesEntries?: boolean;
+  /**
+   * Opens (or creates) the store. Called once.
+   *
+   * An incomplete last write looks the same as one that was acknowledged and then corrupted. A store that discards such
+   * a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with it.
+   * @throws IdentityError if the store belongs to another node or cluster name
+   * @throws CorruptionError if acknowledged data is missing or corrupt
+   */
+  open(options: LogStoreOpenOptions): Promise<LogStoreState>;
+  /** Saves the identity after the node has generated or adopted a cluster ID. */
+  saveIdentity(identity: StoreIdentity): Promise<void>;
+  /** Saves all fields of the hard state atomically. */
+  saveHardState(hardState: HardState): Promise<void>;
+  /** Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. */
+  saveCommitted(committed: LogId): Promise<void>;
+  /**
+   * Appends entries atomically, directly after the last entry. If the log is empty, `lastPurged` may lie within the
+   * first of them (see `canFollow`). The caller does not modify the array or its entries.
+   */
+  append(entries: readonly Entry[]): Promise<void>;
+  /**
+   * Removes the entries from `fromIndex` on, which is the first index of an entry or of the log. Does nothing if
+   * `fromIndex` is beyond the end.
+   */
+  truncate(fromIndex: LogIndex): Promise<void>;
+  /**
+   * Removes the entries that end at or before `upTo`, which becomes `lastPurged` and may be beyond the end of the log.
+   * Does nothing if `upTo` is at or before `lastPurged`.
+   */
+  purge(upTo: LogId): Promise<void>;
+  /**
+   * Reads the entries that overlap `[fromIndex, toIndex)`, up to `maxBytes`, but at least one if there is any.
+   * Indexes outside the log are skipped.
+   */
+  read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;
+  /**
+   * Rejects if a restart would not find what is written now, because the store's files were removed or replaced. Writes
+   * to such files still succeed, so the node calls this every heartbeat interval, and stops if it rejects.
+   */
+  checkFiles?(): Promise<void>;
+  /** Returns the free disk space. The node rejects writes before the disk is full. */
+  freeBytes?(): Promise<number>;
+  /** Returns the disk space that the store uses. */
+  usedBytes?(): Promise<number>;
+  /** Waits for pending writes, then releases all resources. Idempotent. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,42 @@
+/** The pair of stores that a node needs, and the check that they can safely be combined. */
+import type { ConfigProblem } from '../errors.ts';
+import type { LogStore } from './log-store.ts';
+import type { SnapshotStore } from './snapshot-store.ts';
+
+/**
+ * A node's log store and snapshot store. Use `openDurableStorage` or `MemStorage`, or pass custom stores as `{
+ * logStore, snapshotStore }`. Either both stores are durable, or neither is.
+ */
+export interface NodeStorage {
+  readonly logStore: LogStore;
+  readonly snapshotStore: SnapshotStore;
+  /**
+   * Addresses of moved members, which the node tries when it has no leader. `zlayer-consensus set-address` writes them.
+   */
+  readonly knownAddresses?: readonly string[] | undefined;
+}
+
+const REMEDY = 'pass the result of openDurableStorage unchanged, or a MemStorage to keep everything in memory';
+
+/** Returns the ways in which this combination of stores and state machine would lose data. */
+export function storageProblems(
+  storage: Partial<NodeStorage> | undefined,
+  state: { readonly isDurable: boolean },
+): readonly ConfigProblem[] {
+  const [log, snapshots] = [storage?.logStore, storage?.snapshotStore];
+  if (log === undefined || snapshots === undefined) {
+    return [{ field: 'storage', value: storage, rule: `must have a logStore and a snapshotStore: ${REMEDY}` }];
+  }
+  const problems: ConfigProblem[] = [];
+  if (snapshots.isDurable !== log.isDurable) {
+    const rule =
+      `must be ${log.isDurable} to match the log store: a snapshot replaces log entries, ` +
+      `so a restart must keep both or neither; ${REMEDY}`;
+    problems.push({ field: 'storage.snapshotStore.isDurable', value: snapshots.isDurable, rule });
+  }
+  if (state.isDurable && !log.isDurable) {
+    const rule = `must be false with an in-memory log, which a restart would lose; ${REMEDY}`;
+    problems.push({ field: 'stateMachine.isDurable', value: true, rule });
+  }
+  return problems;
+}

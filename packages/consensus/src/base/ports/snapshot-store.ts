@@ -1,0 +1,88 @@
+/** The interface for storing snapshots. A snapshot becomes visible only when it is complete. */
+import type { SnapshotMeta, SnapshotOffer } from '../../core/message.ts';
+import type { StoreIdentity, StoreOptions } from './log-store.ts';
+
+/** The metadata of a complete snapshot. */
+export interface StoredSnapshot {
+  readonly meta: SnapshotMeta;
+  readonly sizeBytes: number;
+  /** CRC-32 over all bytes. */
+  readonly checksum: number;
+  /** Identifies the format of the bytes. A state machine rejects formats that it cannot read. */
+  readonly codecId: string;
+}
+
+/** A snapshot that is being written. `SnapshotStore.latest` does not return it until it is published. */
+export interface SnapshotWriter {
+  /** The number of bytes written so far. It starts above 0 when an interrupted transfer is resumed. */
+  readonly offsetBytes: number;
+  /** CRC-32 over the bytes so far. */
+  readonly checksum: number;
+  /** Appends a chunk, which must not be modified afterwards. Resolves when the store is ready for the next chunk. */
+  write(chunk: Uint8Array): Promise<void>;
+  /** Reads the bytes written so far, so that the snapshot can be verified or restored before it is published. */
+  chunks(): AsyncIterable<Uint8Array>;
+  /** Atomically makes the snapshot durable and the latest. The store may then remove older snapshots. */
+  publish(): Promise<StoredSnapshot>;
+  /**
+   * Closes the writer. With `keep`, an unfinished snapshot is retained for resumption. Safe to call after `publish`.
+   */
+  close(options: { readonly keep: boolean }): Promise<void>;
+}
+
+/** Reads a complete snapshot. It stays readable until `close`, even if a newer snapshot is published. */
+export interface SnapshotReader {
+  readonly snapshot: StoredSnapshot;
+  /** Reads the bytes from `fromOffset` on. May be called several times. */
+  chunks(fromOffset: number): AsyncIterable<Uint8Array>;
+  /** Releases the snapshot. Must always be called, even after a failure. */
+  close(): Promise<void>;
+}
+
+/** An unusable snapshot that the store has retained for inspection. */
+export interface CorruptSnapshot {
+  /** The location of the snapshot, such as a file path. */
+  readonly location: string;
+  readonly problem: string;
+}
+
+/** Stores a node's latest snapshot, and the one that is being built or received (§7). */
+export interface SnapshotStore {
+  /**
+   * True if published snapshots survive a restart. Must equal `LogStore.isDurable`, because snapshots replace entries.
+   */
+  readonly isDurable: boolean;
+  /**
+   * Opens the store, and resolves with the latest valid snapshot or `null`. Called once. `identity` is the identity of
+   * the node's log store; a durable store records it with each snapshot.
+   * @throws IdentityError if a snapshot belongs to another log
+   */
+  open(identity: StoreIdentity, options?: StoreOptions): Promise<StoredSnapshot | null>;
+  /** Starts a new snapshot, or resumes the unfinished one with the same `meta.id`. Removes any other unfinished one. */
+  create(meta: SnapshotMeta, codecId: string): Promise<SnapshotWriter>;
+  /**
+   * Opens the latest snapshot. Resolves with `null` if there is none, or if it was found to be corrupt after `open`.
+   */
+  latest(): Promise<SnapshotReader | null>;
+  /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
+  listCorrupt?(): readonly CorruptSnapshot[];
+  /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
+  checkFiles?(): Promise<void>;
+  /** See `LogStore.freeBytes`. */
+  freeBytes?(): Promise<number>;
+  /** See `LogStore.usedBytes`. */
+  usedBytes?(): Promise<number>;
+  /** Ends all operations in progress and releases all resources. */
+  close(): Promise<void>;
+}
+
+/** Describes a snapshot that a leader sends to a follower. */
+export interface SnapshotHeader {
+  /**
+   * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
+   * - `repair`: the receiver's state has diverged. It replaces its state and keeps its log.
+   */
+  readonly purpose: 'install' | 'repair';
+  readonly offer: SnapshotOffer;
+  readonly snapshot: StoredSnapshot;
+}

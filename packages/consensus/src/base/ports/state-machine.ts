@@ -1,0 +1,213 @@
+/** The interface of the application's replicated state machine. */
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { StoredMembership } from '../../core/membership/membership.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { ApplyContext, FailedRequest } from './apply-function.ts';
+import type { StoreIdentity, StoreOptions } from './log-store.ts';
+
+/** The position that a state machine has reached. */
+export interface AppliedState {
+  readonly lastApplied: LogId;
+  /** `timeMs` of the last applied entry. */
+  readonly lastTimeMs: number;
+  readonly membership: StoredMembership;
+}
+
+/** A checksum of a state's content. */
+export interface ContentChecksum {
+  /** Identifies the algorithm and its version. Only checksums with the same method are compared. */
+  readonly method: string;
+  readonly value: string;
+}
+
+/** The inclusive range of request versions that a release of the application can apply. */
+export interface RequestVersions {
+  readonly min: number;
+  readonly max: number;
+}
+
+/** The default versions. */
+export const FIRST_VERSION: RequestVersions = Object.freeze({ min: 1, max: 1 });
+
+/** The `codecId` of an empty snapshot, which records that the state's own files are durable up to its position. */
+export const IN_PLACE_FORMAT = 'in-place/1';
+
+/** A point-in-time view of the state, which is not affected by entries that are applied later. */
+export interface StateSnapshot {
+  /** Identifies the format of the bytes and its version. */
+  readonly codecId: string;
+  /** Set if `apply` must unexpectedly wait until the chunks are read. The node logs this reason. */
+  readonly pauseReason?: string | undefined;
+  /** Returns the snapshot's bytes. May be iterated only once, and should yield to the event loop between chunks. */
+  chunks(): AsyncIterable<Uint8Array>;
+  /**
+   * A checksum of the state's content, available once all chunks were read. It must be equal for equal states, however
+   * entries were batched or restored, and differ otherwise. Without it, or with `null`, the state is not compared.
+   */
+  checksum?(): ContentChecksum | null;
+  /** Releases the view. Must always be called, even after a failure. */
+  close(): Promise<void>;
+}
+
+/**
+ * A small record that the library stores in the state. The name has at most 50 characters; `null` deletes the record.
+ */
+export type StateRecord = readonly [name: string, bytes: Uint8Array | null];
+
+/** A committed request. */
+export interface Command<Request> {
+  /** The decoded request. The state machine may modify and retain it. */
+  readonly request: Request;
+  readonly context: ApplyContext;
+}
+
+/**
+ * The requests for one call of `apply`, in log order. Entries without a request and retries within a client session are
+ * omitted, so the indexes have gaps. Valid only until the call ends.
+ *
+ * @example
+ * ```ts
+ * function apply(commands: Commands<number, number>): void {
+ *   for (let command = commands.next(); command !== null; command = commands.next()) {
+ *     commands.respond(2 * command.request);
+ *   }
+ * }
+ * ```
+ */
+export interface Commands<Request, Response> {
+  /**
+   * Returns the next command, or `null` if this call has no more. Several commands may be taken before the first one is
+   * answered, but a request of a client session then gets a call of its own.
+   * @throws StorageError if the request cannot be decoded, which must stop the node
+   */
+  next(): Command<Request> | null;
+  /**
+   * Answers the oldest unanswered command. The response is copied at once, so it may be a part of the state.
+   * @param response The result, or a `FailedRequest` if the application threw.
+   */
+  respond(response: Response | FailedRequest): void;
+  /** The position that the state has once all commands taken so far are executed. A durable state stores it. */
+  readonly applied: AppliedState;
+  /**
+   * Returns the records that have changed since they were last returned. See `StateMachine.records`. Call it after the
+   * last `respond` and before the transaction commits: no caller receives a response until `apply` has ended.
+   * @throws TypeError if a command is unanswered, because the records include the responses
+   */
+  changedRecords(): Iterable<StateRecord>;
+}
+
+/** Inspects snapshots without changing the state. */
+export interface SnapshotFormat {
+  /** The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred. */
+  readonly ids?: readonly string[];
+  /**
+   * Reads a snapshot as `restore` does. Called before the log is purged for a local snapshot, and before a leader's
+   * snapshot replaces this node's data. Without this method, snapshots are assumed to be readable.
+   * @param meta The position of the snapshot.
+   * @param codecId Its format.
+   * @param chunks Its bytes, in chunks of any size.
+   * @throws SnapshotError if the snapshot cannot be restored
+   */
+  verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /**
+   * Returns the `checksum` of a stored snapshot. A restarted leader uses it to confirm that its own state is correct.
+   * @param codecId The format of the snapshot.
+   * @param chunks Its bytes, in chunks of any size.
+   */
+  checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
+}
+
+/**
+ * Executes committed requests in order, each exactly once (openraft's `RaftStateMachine`). The library decodes the
+ * requests, and tracks the applied position, the membership, the request version, failed requests and client sessions.
+ *
+ * A state in memory implements `open`, `apply`, `snapshot`, `restore` and `close`, and usually `read`. A durable state
+ * also stores `commands.applied`, and should implement `records`.
+ */
+export interface StateMachine<Request, Response, View = unknown> {
+  /**
+   * True if the state survives a restart by itself. Entries are then applied only once they are durable in the local
+   * log, so that the state is never ahead of the log. False if the state is rebuilt from the snapshot and the log.
+   */
+  readonly isDurable: boolean;
+  /**
+   * Opens the state. Called once, before any other method.
+   * @param identity The identity of the node's log store. A durable state records it now and after each restore.
+   * @param options The timeout for storage operations.
+   * @returns For a durable state, the position that it has stored; index 0 if it is new. Otherwise nothing.
+   * @throws IdentityError if the state belongs to another log
+   */
+  open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState | undefined> | Promise<void>;
+  /**
+   * The request versions that this release can apply; default 1. The cluster moves to a newer one once all members
+   * support it. A durable state needs `records` to use this.
+   */
+  readonly versions?: RequestVersions;
+  /**
+   * Validates a request before it is appended; if it is rejected, the caller gets an `InvalidRequestError`. It runs on
+   * the leader and has no access to the state. `apply` cannot rely on it, because an older release may have accepted a
+   * request that this release rejects. Without this method, every request that can be decoded is appended.
+   *
+   * The request is accepted only if this returns nothing or `true`. Throwing, `false` and any other result reject it, so
+   * do not return a parser's result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
+   */
+  validate?(request: Request): unknown;
+  /** Set this if `validate` neither modifies nor retains the request. The leader then decodes it once, not twice. */
+  readonly isValidateReadOnly?: boolean;
+  /**
+   * Implement this if the state has counters that external systems remember, such as revisions or fencing tokens. After
+   * `restoreBackup` or `recoverQuorum`, the returned request is applied before any new request. It should raise those
+   * counters to `bumpIndex`, and must not fail. `bumpIndex` is the time of the recovery in microseconds since 1970, so
+   * it exceeds every counter that grows by less than a million per second. Counters that are log indexes are raised
+   * automatically.
+   */
+  recoveryRequest?(bumpIndex: LogIndex): unknown;
+  /**
+   * Executes commands, and answers each one that it takes. It must call `commands.next` at least once, and is called
+   * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the previous
+   * state and the commands.
+   *
+   * A durable state stores `commands.applied` in the same transaction as its changes, also if there was no command.
+   *
+   * If the application throws for a request, respond with a `FailedRequest`; the request counts as applied. Throw only
+   * for errors that may not occur on other nodes: throwing stops the node.
+   * @param commands The committed requests.
+   */
+  apply(commands: Commands<Request, Response>): void | Promise<void>;
+  /**
+   * Returns all stored records, in any order. They hold the library's part of a durable state: client sessions, the
+   * request version and a checksum of the failed requests. A state machine with this method must store
+   * `commands.changedRecords()` in the same transaction as `commands.applied`, and include the records in its snapshots.
+   * For a state that is not durable, the library stores them itself.
+   */
+  records?(): Iterable<StateRecord>;
+  /**
+   * Runs a synchronous `query` on the current state and returns its result. Without this method, the callback of
+   * `ConsensusNode.read` gets no argument.
+   */
+  read?<T>(query: (view: View) => T): T;
+  /**
+   * Captures the current state. The node applies nothing until this resolves.
+   * @param applied The position of the state. The library stores it beside the snapshot.
+   */
+  snapshot(applied: AppliedState): Promise<StateSnapshot>;
+  /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
+  checkFiles?(): Promise<void>;
+  /**
+   * Atomically replaces the state with the contents of a snapshot.
+   * @param meta The position of the snapshot, which a durable state stores as its own.
+   * @param codecId The format that `snapshot` reported.
+   * @param chunks The bytes, in chunks of any size.
+   * @throws SnapshotError if they are corrupt or in an unknown format; the state is then unchanged
+   */
+  restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** Without it, snapshots are not checked before they are used. */
+  readonly snapshotFormat?: SnapshotFormat;
+  /** Releases all resources. Later calls to other methods fail. Idempotent. */
+  close(): Promise<void>;
+}
+
+/** The checksum of a node's state after the entry `at`. */
+export interface StateChecksum extends ContentChecksum {
+  readonly at: LogId;
+}

@@ -1,0 +1,154 @@
+/**
+ * The rules that reconcile a node's log with its snapshot and its state machine after a restart. A start executes the
+ * plan (`engine/recovery.ts`), and the offline tools report it (`offline/scan.ts`), so the two cannot disagree.
+ *
+ * The first step is to restore the newest snapshot, if `shouldRestore` says so; a corrupt block in it stops the start.
+ * `planRecovery` then compares the log with the last applied entry:
+ *
+ * | the log                        | if the state takes precedence (*) | otherwise    |
+ * |--------------------------------|-----------------------------------|--------------|
+ * | has or was purged up to it     | keep the log                      | keep the log |
+ * | ends before it                 | discard the log                   | `stale-log`  |
+ * | has another entry at its index | discard the log                   | `mismatch`   |
+ * | was purged up to another entry | `mismatch`                        | `mismatch`   |
+ * | was purged beyond it           | `gap`                             | `gap`        |
+ *
+ * (*) Either a snapshot ends there, so the node stopped while it installed that snapshot, or the log is already marked as
+ * having lost entries. In all other cases the log may be an old copy, which has forgotten votes and acknowledged entries.
+ */
+
+import { CORRUPTION_HINT } from '../../adapters/system/file-io.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex } from '../../core/ids.ts';
+
+/** The contents of a node's stores once the snapshot, if any, has been restored. */
+export interface RecoveryInput {
+  readonly hardState: HardState;
+  readonly lastPurged: LogId;
+  readonly lastLogId: LogId;
+  /** The last saved commit position. It may refer to an entry that the log no longer has, or never had. */
+  readonly committed: LogId;
+  /** True if the log has the entry `committed`. */
+  readonly hasCommittedEntry: boolean;
+  /** The last entry that the state machine has applied. */
+  readonly applied: LogId;
+  /** The term and the last index of the log's entry that contains the index of `applied`; `null` if the log has no such entry. */
+  readonly entryAtApplied: LogId | null;
+  /** The last entry of the newest intact snapshot. */
+  readonly snapshot: LogId | null;
+  /** False for an in-memory state, which may legitimately be ahead of the durable log. */
+  readonly isStateDurable: boolean;
+  /** The index in the log's last entry, if that is a recovery entry. */
+  readonly bumpIndex: LogIndex | null;
+}
+
+/** The steps with which a node starts. */
+export interface RecoveryPlan {
+  /** The reasons why the node cannot start. Unless this is empty, the steps are not executed. */
+  readonly problems: readonly RecoveryProblem[];
+  /** The last entry that the state has before the log is replayed. */
+  readonly applied: LogId;
+  /** True if all entries are discarded, so that the log continues after `applied`. */
+  readonly discardLog: boolean;
+  /** The log is replayed up to this entry, the last one that is known to be committed. */
+  readonly committed: LogId;
+  /** The position to which the log then moves, at the first start after `restoreBackup` or `recoverQuorum`. */
+  readonly bumpTo: LogId | null;
+}
+
+/** A reason why a node cannot start. */
+export interface RecoveryProblem {
+  readonly type: 'term-exhausted' | 'term-ahead' | 'gap' | 'stale-log' | 'mismatch';
+  /** The first affected entry, if there is one. */
+  readonly index: LogIndex | null;
+  readonly message: string;
+  readonly remedy: string;
+}
+
+/** True if the snapshot is ahead of the state, and the log continues from it without a gap. */
+export function shouldRestore(positions: Readonly<Record<'snapshot' | 'applied' | 'lastPurged', LogId>>): boolean {
+  const { snapshot, applied, lastPurged } = positions;
+  return snapshot.index > applied.index && snapshot.index >= lastPurged.index;
+}
+
+/** Decides how a node starts, like openraft's `StorageHelper::get_initial_state`. A pure function. */
+export function planRecovery(input: RecoveryInput): RecoveryPlan {
+  const { lastLogId, applied, bumpIndex } = input;
+  const bumped = bumpIndex === null ? null : { term: lastLogId.term, index: bumpIndex };
+  // A start that was interrupted during the bump has moved the state, but not yet the log.
+  const isBumpApplied = bumped !== null && isSameLogId(applied, bumped);
+  const action = isBumpApplied ? 'discard' : compareLogWithState(input);
+  const discardLog = action === 'discard';
+  const problems = [...checkTerms(input, discardLog), ...(typeof action === 'string' ? [] : [action])];
+  if (discardLog) {
+    return { problems, applied, discardLog, committed: applied, bumpTo: isBumpApplied ? bumped : null };
+  }
+  // A recovery commits the whole log.
+  const saved = bumped === null ? input.committed : lastLogId;
+  const isKnown = bumped !== null || input.hasCommittedEntry;
+  // A state can stop within an entry, but entries are committed whole.
+  const appliedEnd = input.entryAtApplied?.term === applied.term ? input.entryAtApplied : applied;
+  const committed = isKnown && saved.index > appliedEnd.index ? saved : appliedEnd;
+  return { problems, applied, discardLog, committed, bumpTo: bumped };
+}
+
+function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | RecoveryProblem {
+  const { hardState, lastPurged, lastLogId, applied, entryAtApplied, snapshot, isStateDurable } = input;
+  if (lastPurged.index > applied.index) {
+    return {
+      type: 'gap',
+      index: applied.index + 1,
+      message: `entries ${applied.index + 1} to ${lastPurged.index} were purged from the log, but no intact snapshot or state covers them`,
+      remedy: `put the missing data back, or ${CORRUPTION_HINT}`,
+    };
+  }
+  const mayDiscard = (snapshot !== null && isSameLogId(snapshot, applied)) || hardState.lostUpTo !== null;
+  if (lastLogId.index < applied.index) {
+    if (mayDiscard || !isStateDurable) {
+      return 'discard';
+    }
+    return {
+      type: 'stale-log',
+      index: null,
+      message: `the log ends at ${format(lastLogId)}, but the state is at ${format(applied)}: the log is an older copy`,
+      remedy: `put the newest copy back, or ${CORRUPTION_HINT}`,
+    };
+  }
+  const isPurged = applied.index === lastPurged.index;
+  const found = isPurged ? lastPurged : entryAtApplied;
+  // `found` is null only for an unreadable entry, which the caller has already reported.
+  if (found === null || found.term === applied.term) {
+    return 'keep';
+  }
+  if (mayDiscard && !isPurged) {
+    return 'discard';
+  }
+  return {
+    type: 'mismatch',
+    index: applied.index,
+    message: `the state is at ${format(applied)}, but the log has ${found.term}:${applied.index} at that index: they do not belong to the same node`,
+    remedy: CORRUPTION_HINT,
+  };
+}
+
+function checkTerms({ hardState, lastPurged, lastLogId }: RecoveryInput, discardLog: boolean): RecoveryProblem[] {
+  const term = Math.max(hardState.term, lastLogId.term);
+  // Neither elections nor messages can lead to this term, and peers would reject every message that carries it.
+  if (term >= COUNTER_MAX) {
+    const remedy =
+      'remove this node and add it as new; if all nodes are affected, run `zlayer-consensus recover-quorum` on one of them';
+    return [
+      { type: 'term-exhausted', index: null, message: `the log has term ${term}, the last possible one`, remedy },
+    ];
+  }
+  // A node saves a term before it appends entries of that term.
+  if (!discardLog && lastLogId.index > lastPurged.index && lastLogId.term > hardState.term) {
+    const message = `the last entry has term ${lastLogId.term}, but the hard state has term ${hardState.term}`;
+    return [{ type: 'term-ahead', index: lastLogId.index, message, remedy: CORRUPTION_HINT }];
+  }
+  return [];
+}
+
+function format({ term, index }: LogId): string {
+  return `${term}:${index}`;
+}

@@ -1,0 +1,96 @@
+/** Logging and diagnostics: guards that isolate a node from failing user callbacks, and the built-in outputs. */
+
+import { channel } from 'node:diagnostics_channel';
+import { types } from 'node:util';
+import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
+import { isError } from '../realm.ts';
+import { adaptLogger } from './adapt-logger.ts';
+
+const nothing = (): void => undefined;
+const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
+export const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
+
+/** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */
+export function guardLogger(given: Logger | TextLogger | undefined): Logger {
+  if (given === undefined) {
+    return SILENT_LOGGER;
+  }
+  const logger = adaptLogger(given);
+  const guarded = guard('logger');
+  return {
+    debug: (fields, message) => guarded(() => logger.debug(fields, message)),
+    info: (fields, message) => guarded(() => logger.info(fields, message)),
+    warn: (fields, message) => guarded(() => logger.warn(fields, message)),
+    error: (fields, message) => guarded(() => logger.error(fields, message)),
+  };
+}
+
+/** Like `guardLogger`, for an observer. */
+export function guardObserver(observer: Observer | undefined): Observer {
+  if (observer === undefined) {
+    return NO_OBSERVER;
+  }
+  const guarded = guard('observer');
+  return {
+    count: (name, count) => guarded(() => observer.count(name, count)),
+    record: (name, value) => guarded(() => observer.record(name, value)),
+  };
+}
+
+/** Like `guardLogger`, for an event listener. */
+export function guardListener<Event>(listener: ((event: Event) => void) | undefined): (event: Event) => void {
+  if (listener === undefined) {
+    return nothing;
+  }
+  const guarded = guard('listener');
+  return (event) => guarded(() => listener(event));
+}
+
+function guard(what: string): (call: () => unknown) => void {
+  let isBroken = false;
+  const onError = (error: unknown): void => {
+    if (isBroken) {
+      return;
+    }
+    isBroken = true;
+    const reason = isError(error) ? error.stack : String(error);
+    process.emitWarning(`the ${what} passed to a node failed and has been disabled: ${reason}`, {
+      code: 'CONSENSUS_WATCHER_FAILED',
+    });
+  };
+  return (call) => {
+    if (isBroken) {
+      return;
+    }
+    try {
+      const result = call();
+      // TypeScript accepts an async function as a void callback, and its unhandled rejection would terminate the
+      // process.
+      if (types.isPromise(result)) {
+        result.catch(onError);
+      }
+    } catch (error) {
+      onError(error);
+    }
+  };
+}
+
+/** Writes one line to stderr. The only field that is printed is the cause, unless the message already includes it. */
+function write({ error, reason }: { readonly error?: unknown; readonly reason?: unknown }, message: string): void {
+  const cause = isError(error) ? error.message : reason;
+  const isMissing = typeof cause === 'string' && !message.includes(cause);
+  // The cause may contain untrusted input. Replacing control characters keeps it from forging log lines.
+  process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);
+}
+
+/** The default logger of `startNode`. Writes one line per message to stderr, and omits debug messages. */
+export const consoleLogger: Logger = Object.freeze({ debug: () => undefined, info: write, warn: write, error: write });
+
+const events = channel('zlayer-consensus:event');
+
+/** Publishes a node event on the `zlayer-consensus:event` diagnostics channel. Does nothing without subscribers. */
+export function publishEvent(nodeId: number, event: object): void {
+  if (events.hasSubscribers) {
+    events.publish({ nodeId, event });
+  }
+}

@@ -1,0 +1,102 @@
+/** The status of a node, as returned by `metrics()`. */
+
+import type { LogId, LogIndex, NodeId, Term } from '../../core/ids.ts';
+import type { ProgressState } from '../../core/leader/progress.ts';
+import type { StoredMembership } from '../../core/membership/membership.ts';
+import type { RoleName } from '../../core/role/role.ts';
+import type { ConsensusError } from '../errors.ts';
+
+/** The leader's view of one peer's replication progress. */
+export interface ReplicationStatus {
+  /** The last entry that the peer holds durably; 0 = none. */
+  readonly matchIndex: LogIndex;
+  readonly state: ProgressState;
+  /** The time since the peer's last response, in ms. */
+  readonly contactAgeMs: number;
+  readonly isReachable: boolean;
+  /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
+}
+
+/** The timers and effects of an application (`zlayer-consensus/app`), as of the last entry that the node has applied. */
+export interface AppStatus {
+  readonly pendingTimers: number;
+  /** When the earliest timer is due, in ms since 1970 by the log's time; `null` if there is none. */
+  readonly nextTimerMs: number | null;
+  /** Every effect that is defined or has been emitted, sorted by name. */
+  readonly effects: readonly EffectStatus[];
+}
+
+/** The number of effects with one name, by stage. */
+export interface EffectStatus {
+  readonly name: string;
+  /** Waiting or running, without a failed attempt. */
+  readonly pending: number;
+  /** Failed at least once, and will be retried. */
+  readonly failing: number;
+  /** Dead letters, which wait for an operator. */
+  readonly dead: number;
+}
+
+/** The figures of a host of `zlayer-groups`. `metric-table.ts` describes them. */
+export interface GroupMetrics {
+  readonly groupCount: number;
+  /** `null` until they have been counted. */
+  readonly underReplicatedCount: number | null;
+  readonly moveCount: number;
+  readonly replicaCount: number;
+  readonly awakeCount: number;
+  readonly leaderCount: number;
+  readonly failedCount: number;
+  /** `null` until it has been measured. */
+  readonly bytes: number | null;
+  /** The fraction of `maxAwakeGroups` that is in use. */
+  readonly awakeShare: number;
+  /** The fraction of `maxUncommittedBytes` that the replicas use together. */
+  readonly uncommittedShare: number;
+}
+
+/** The status of a node at one moment: openraft's `RaftMetrics`, with additional fields. */
+export interface RaftMetrics {
+  /** The reason why the node stopped, or `null` while it runs. */
+  readonly stopped: ConsensusError | null;
+  readonly id: NodeId;
+  readonly clusterId: string | null;
+  readonly instanceId: string;
+  readonly currentTerm: Term;
+  readonly votedFor: NodeId | null;
+  /** True while this node may have lost entries that it acknowledged; see the health code `LOG_INCOMPLETE`. */
+  readonly isRecovering: boolean;
+  /** `shutdown` once the node stopped, whatever the reason. */
+  readonly state: RoleName | 'shutdown';
+  readonly currentLeader: NodeId | null;
+  readonly lastLogIndex: LogIndex;
+  readonly durableIndex: LogIndex;
+  readonly committed: LogId;
+  readonly lastApplied: LogId;
+  readonly snapshot: LogId;
+  readonly purged: LogId;
+  readonly membership: StoredMembership;
+  readonly committedMembership: StoredMembership;
+  /** Leader only: the time since a quorum last responded, in ms; 0 for a sole voter. */
+  readonly millisSinceQuorumAck: number | null;
+  /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if behind, 0 once stopped. */
+  readonly clockSkewMs: number;
+  /** Leader only: all other members. */
+  readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;
+  /** Leader only: the members whose drain has been approved; see `drain`. */
+  readonly draining: readonly NodeId[];
+  /** The number of proposals on this node that are waiting for their outcome. */
+  readonly pendingProposals: number;
+  /** The number of reads that are waiting for a quorum's confirmation. */
+  readonly pendingReads: number;
+  /** The size of the requests that are queued or not yet applied. */
+  readonly uncommittedBytes: number;
+  readonly logCacheBytes: number;
+  /** The free space on the fullest of the node's disks; `null` if unknown, or if `minFreeDiskBytes` is 0. */
+  readonly freeDiskBytes: number | null;
+  /** The size of log and snapshots on disk, up to ten seconds old; `null` as above, and right after startup. */
+  readonly usedDiskBytes: number | null;
+  /** `null` unless the node runs an application of `zlayer-consensus/app`. */
+  readonly app: AppStatus | null;
+}

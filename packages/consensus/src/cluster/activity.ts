@@ -1,0 +1,126 @@
+/** Keeps the recent write rate and latency, so that the dashboard can show history from before it was opened. */
+
+import type { Clock } from '../base/ports/clock.ts';
+import { BUCKET_ENDS_MS } from '../base/telemetry/histogram.ts';
+import type { LogIndex, NodeId } from '../core/ids.ts';
+import type { Group } from '../engine/group.ts';
+
+/** Write statistics for about two seconds. An idle period is represented by its first and last samples only. */
+export interface ActivitySample {
+  /** Counts up from 1 while the node runs. */
+  readonly number: number;
+  /** The end of the interval by the node's wall clock, in ms since 1970. */
+  readonly atMs: number;
+  /** The rate at which the commit index advanced. Each request occupies one index. */
+  readonly entriesPerSecond: number;
+  /**
+   * The 99th percentile of the time that callers waited, rounded up to a histogram bucket; `null` if no write completed.
+   * It covers the writes of all members while this node is the leader, and otherwise only its own.
+   */
+  readonly latencyP99Ms: number | null;
+}
+
+const INTERVAL_MS = 2000;
+
+/** Enough for ten minutes of continuous writes. Beyond this, the oldest sample is dropped. */
+const SAMPLES_MAX = 300;
+
+export interface ActivityDeps {
+  readonly nodeId: NodeId;
+  readonly clock: Clock;
+  readonly group: Group;
+  /** The bucket counts of this node's write latency since it started. */
+  readonly latencyCounts: () => readonly number[];
+}
+
+export class Activity {
+  readonly #deps: ActivityDeps;
+  readonly #samples: ActivitySample[] = [];
+  #sampledMs: number;
+  /** The entries up to this index belong to earlier samples, or were written before this node started. */
+  #countedIndex: LogIndex;
+  /** The latest latency counts of each node. */
+  readonly #totals = new Map<NodeId, readonly number[]>();
+  /** The latency counts of the current interval; empty if there are none. */
+  #counts: readonly number[] = [];
+
+  constructor(deps: ActivityDeps) {
+    this.#deps = deps;
+    this.#sampledMs = deps.clock.nowMs();
+    this.#countedIndex = deps.group.status.last.index;
+    this.#totals.set(deps.nodeId, []);
+    this.#add(deps.clock.wallMs(), 0, null);
+  }
+
+  /** The retained samples, oldest first. */
+  get samples(): readonly ActivitySample[] {
+    return this.#samples;
+  }
+
+  /** Counts the writes that a node has completed since its previous `totals`. Its first totals only set the baseline. */
+  addLatencies(nodeId: NodeId, totals: readonly number[]): void {
+    const before = this.#totals.get(nodeId) ?? totals;
+    this.#totals.set(nodeId, totals);
+    if (totals.some((total, bucket) => total > (before[bucket] ?? 0))) {
+      // The totals of a node that has restarted are lower than before.
+      const added = totals.map((total, bucket) => Math.max(0, total - (before[bucket] ?? 0)));
+      this.#counts = added.map((count, bucket) => count + (this.#counts[bucket] ?? 0));
+    }
+  }
+
+  /** Call once per heartbeat interval. */
+  tick(): void {
+    const { nodeId, clock, group, latencyCounts } = this.#deps;
+    const elapsedMs = clock.nowMs() - this.#sampledMs;
+    if (elapsedMs < INTERVAL_MS) {
+      return;
+    }
+    this.#sampledMs += elapsedMs;
+    const { committed, catchUpIndex, role } = group.status;
+    // Entries that were committed before this node made contact with its leader are not current writes.
+    const entries = Math.max(0, committed.index - Math.max(this.#countedIndex, catchUpIndex ?? 0));
+    this.#countedIndex = Math.max(this.#countedIndex, committed.index);
+    this.addLatencies(nodeId, latencyCounts());
+    this.#record(entries, elapsedMs);
+    this.#counts = [];
+    // Only a leader receives the totals of other nodes, so they would be out of date when this node leads again.
+    for (const id of this.#totals.keys()) {
+      if (role !== 'leader' && id !== nodeId) {
+        this.#totals.delete(id);
+      }
+    }
+  }
+
+  #record(entries: number, elapsedMs: number): void {
+    const last = this.#samples.at(-1);
+    const wasIdle = last?.entriesPerSecond === 0 && last.latencyP99Ms === null;
+    if (wasIdle && entries === 0 && this.#counts.length === 0) {
+      return;
+    }
+    const atMs = this.#deps.clock.wallMs();
+    if (wasIdle && atMs - elapsedMs - last.atMs >= INTERVAL_MS / 2) {
+      this.#add(atMs - elapsedMs, 0, null);
+    }
+    this.#add(atMs, Number(((1000 * entries) / elapsedMs).toPrecision(4)), percentile99Ms(this.#counts));
+  }
+
+  #add(atMs: number, entriesPerSecond: number, latencyP99Ms: number | null): void {
+    const number = (this.#samples.at(-1)?.number ?? 0) + 1;
+    this.#samples.push({ number, atMs: Math.round(atMs), entriesPerSecond, latencyP99Ms });
+    if (this.#samples.length > SAMPLES_MAX) {
+      this.#samples.shift();
+    }
+  }
+}
+
+/** A value in the overflow bucket counts as the highest bound. */
+function percentile99Ms(counts: readonly number[]): number | null {
+  let remaining = Math.ceil(0.99 * counts.reduce((sum, count) => sum + count, 0));
+  for (const [bucket, count] of counts.entries()) {
+    remaining -= count;
+    if (remaining <= 0) {
+      return BUCKET_ENDS_MS[Math.min(bucket, BUCKET_ENDS_MS.length - 1)] ?? null;
+    }
+  }
+  return null;
+}

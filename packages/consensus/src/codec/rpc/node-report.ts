@@ -1,0 +1,115 @@
+/** The report that a member sends to its leader, and the leader's response. */
+
+import type { StateChecksum } from '../../base/ports/state-machine.ts';
+import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
+import type { LogIndex, Term } from '../../core/ids.ts';
+import * as is from './schema.ts';
+
+/** The version of this library. A test compares it with package.json, which a bundled program does not have. */
+export const LIBRARY_VERSION = '0.1.0';
+
+/** `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes. */
+export type DrainState = 'none' | 'requested' | 'granted';
+
+/**
+ * The facts about a member that replication does not reveal. A report is complete, so the next one corrects any that
+ * was lost, duplicated or delayed.
+ */
+export interface NodeReport {
+  /** Only the leader of this term accepts the report. */
+  readonly term: Term;
+  /** False if less than `minFreeDiskBytes` is free. */
+  readonly hasDiskSpace: boolean;
+  readonly appliedIndex: LogIndex;
+  /** The fraction of recent time that the node spent applying entries. */
+  readonly applyLoad: number;
+  /** True if committed entries have been waiting for more than `electionTimeoutMaxMs` to be applied. */
+  readonly isFarBehind: boolean;
+  /** The highest request version that the node's state machine supports. */
+  readonly maxVersion: number;
+  /** See `ConsensusConfig.leaderPriority`. */
+  readonly leaderPriority: number;
+  /** False if the node must not campaign, for example because of `enableElect: false` or a diverged log. */
+  readonly mayLead: boolean;
+  /** See `ConsensusConfig.autoPromote`. */
+  readonly autoPromote: boolean;
+  readonly drain: DrainState;
+  /**
+   * The checksums of the node's latest comparable snapshots, oldest first. Empty if its state has diverged. Those from
+   * before the state was last replaced are omitted.
+   */
+  readonly checksums: readonly StateChecksum[];
+  /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
+  readonly divergedFrom: StateChecksum | null;
+  /** Added when the report is sent. Changes to these fields do not trigger a report. */
+  readonly details?: NodeDetails | undefined;
+  /** Some recent results, if the node samples them (`apply/result-samples.ts`). Also added when the report is sent. */
+  readonly results?: readonly ResultSample[] | undefined;
+}
+
+/** A checksum of the result of one request. */
+export interface ResultSample {
+  readonly index: LogIndex;
+  /** Covers the term and the time of the entry, which may differ at the same index after a restore. */
+  readonly entry: number;
+  readonly result: number;
+}
+
+/** The facts about a member that only the status and the dashboard use. No policy depends on them. */
+export interface NodeDetails {
+  readonly libraryVersion: string;
+  /** The reasons of `health()`. A newer release may send codes that this one does not know. */
+  readonly reasons: readonly { readonly code: string; readonly message: string }[];
+  readonly freeDiskBytes: number | null;
+  readonly usedDiskBytes: number | null;
+  readonly snapshotIndex: LogIndex;
+  /** The bucket counts of the node's write latency since it started; empty before its first write. */
+  readonly latencyCounts: readonly number[];
+}
+
+/** The leader's decisions for the sender of a report. */
+export interface ReportResponse {
+  readonly isDrainGranted: boolean;
+  /** The majority's checksum at the reported position, or else the latest one on which a majority agreed. */
+  readonly majority: StateChecksum | null;
+}
+
+/** Under load, a node may have built further snapshots by the time it learns the majority's checksum. */
+export const RETAINED_CHECKSUMS = 8;
+
+const checksum = is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string });
+
+const details = is.object<NodeDetails>({
+  libraryVersion: is.string,
+  reasons: is.array(is.object({ code: is.string, message: is.string })),
+  freeDiskBytes: is.nullable(is.number),
+  usedDiskBytes: is.nullable(is.number),
+  snapshotIndex: is.counter,
+  latencyCounts: is.array(is.counter, BUCKET_ENDS_MS.length + 1),
+});
+
+export const resultSamplesSchema: is.Schema<readonly ResultSample[]> = is.array(
+  is.object<ResultSample>({ index: is.counter, entry: is.number, result: is.number }),
+);
+
+export const nodeReportSchema: is.Schema<NodeReport> = is.object({
+  term: is.counter,
+  hasDiskSpace: is.boolean,
+  appliedIndex: is.counter,
+  applyLoad: is.number,
+  isFarBehind: is.boolean,
+  maxVersion: is.counter,
+  leaderPriority: is.counter,
+  mayLead: is.boolean,
+  autoPromote: is.boolean,
+  drain: is.oneOf('none', 'requested', 'granted'),
+  checksums: is.array(checksum, RETAINED_CHECKSUMS),
+  divergedFrom: is.nullable(checksum),
+  details: is.optional(details),
+  results: is.optional(resultSamplesSchema),
+});
+
+export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
+  isDrainGranted: is.boolean,
+  majority: is.nullable(checksum),
+});

@@ -1,0 +1,191 @@
+/** Converts errors to and from `{ code, message, details }`, so that a caller receives the error that the peer threw. */
+
+import type { ErrorCode } from '../../base/errors.ts';
+import {
+  ApplyFailedError,
+  BusyError,
+  CompactedError,
+  ConsensusError,
+  IndeterminateError,
+  InvalidRequestError,
+  type LeaderNode,
+  LeaseExpiredError,
+  MembershipError,
+  NoReplicaError,
+  NoSpaceError,
+  NotLeaderError,
+  PayloadTooLargeError,
+  PeerRefusedError,
+  ProtocolError,
+  QuorumNotEnoughError,
+  SerializationError,
+  SessionExpiredError,
+  SnapshotError,
+  type ThrownError,
+  TimeoutError,
+  TransferError,
+  UnauthenticatedError,
+  UnreachableError,
+} from '../../base/errors.ts';
+import type { RemoteFailure } from '../../base/ports/network.ts';
+import { isError } from '../../base/realm.ts';
+import type { JsonValue } from '../../core/membership/membership.ts';
+import * as is from './schema.ts';
+
+/** The call that failed. */
+export interface RemoteContext {
+  /** The address or name of the peer, for messages. */
+  readonly peerAddr: string;
+  /** False if the call cannot have changed anything, or is safe to repeat. Default true. */
+  readonly mayHaveAppended?: boolean;
+  /** True for administrative calls, where `UNREACHABLE` refers to the node being added and not to the peer. */
+  readonly isChange?: boolean;
+}
+
+/** The error fields that are sent as `details`, and a function that creates the error from them. */
+interface ErrorKind {
+  readonly fields: readonly string[];
+  /** @throws ProtocolError if the details are invalid */
+  readonly create: (details: JsonValue, message: string) => ConsensusError;
+}
+
+export const remoteFailure: is.Schema<RemoteFailure> = is.object({
+  code: is.string,
+  message: is.string,
+  details: is.json,
+});
+
+/** The code of anything that is not a `ConsensusError`. */
+const UNEXPECTED = 'UNEXPECTED';
+
+/** Longer messages are truncated. */
+const MESSAGE_LENGTH_MAX = 4096;
+
+const leader = {
+  leaderId: is.nullable(is.nodeId),
+  leaderNode: is.nullable(is.object<LeaderNode>({ addr: is.string })),
+};
+const nodeIds = is.array(is.nodeId);
+const thrown = is.object<ThrownError>({
+  name: is.string,
+  message: is.string,
+  fields: is.record,
+});
+
+/** The errors that keep their code on the caller's side. All others are failures of the peer itself. */
+const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
+  Object.entries({
+    NOT_LEADER: kind({ nodeId: is.nodeId, ...leader }, (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode)),
+    BUSY: kind(
+      { limit: is.string, retryAfterMs: is.nullable(is.number) },
+      // A newer peer may name a limit that this version does not know. The error is still `BUSY`, so pass it on.
+      (d, message) => new BusyError(d.limit as BusyError['limit'], message, d.retryAfterMs),
+    ),
+    NO_SPACE: kind({ nodes: nodeIds, minFreeBytes: is.number }, (d) => new NoSpaceError(d.nodes, d.minFreeBytes)),
+    PAYLOAD_TOO_LARGE: kind(
+      { sizeBytes: is.number, limitBytes: is.number },
+      (d) => new PayloadTooLargeError(d.sizeBytes, d.limitBytes),
+    ),
+    INVALID_REQUEST: kind({ thrown }, (d) => new InvalidRequestError(d.thrown)),
+    APPLY_FAILED: kind(
+      { logId: is.logId, isUndone: is.boolean, thrown },
+      (d) => new ApplyFailedError(d.logId, d.isUndone, d.thrown),
+    ),
+    TIMEOUT: kind({ timeoutMs: is.number }, (d) => new TimeoutError('the request', d.timeoutMs)),
+    COMPACTED: kind({ oldestIndex: is.counter }, (d) => new CompactedError(0, d.oldestIndex)),
+    QUORUM_NOT_ENOUGH: kind(
+      { voters: nodeIds, confirmed: nodeIds },
+      (d) => new QuorumNotEnoughError(d.voters, d.confirmed),
+    ),
+    INDETERMINATE: kind(
+      { logId: is.nullable(is.logId), isApplied: is.boolean, ...leader },
+      (d, message) => new IndeterminateError(message, d),
+    ),
+    UNREACHABLE: kind({ addr: is.string }, (d, message) => new UnreachableError(d.addr, message)),
+    PEER_REFUSED: kind(
+      { reason: is.oneOf('version', 'cluster', 'superseded', 'node', 'instance', 'address') },
+      (d, message) => new PeerRefusedError(d.reason, message),
+    ),
+    SERIALIZATION: plain((message) => new SerializationError(message)),
+    LEASE_EXPIRED: plain((message) => new LeaseExpiredError(message)),
+    SESSION_EXPIRED: plain((message) => new SessionExpiredError(message)),
+    TRANSFER: plain((message) => new TransferError(message)),
+    UNAUTHENTICATED: plain((message) => new UnauthenticatedError(message)),
+    PERMISSION_DENIED: plain((message) => new ConsensusError('PERMISSION_DENIED', message)),
+    PROTOCOL: plain((message) => new ProtocolError(message)),
+    SNAPSHOT: plain((message) => new SnapshotError(message)),
+    CONFIG: plain((message) => new ConsensusError('CONFIG', message)),
+    NO_CLUSTER: plain((message) => new ConsensusError('NO_CLUSTER', message)),
+    NO_GROUP: plain((message) => new ConsensusError('NO_GROUP', message)),
+    NO_REPLICA: kind({ addresses: is.array(is.string) }, (d, message) => new NoReplicaError(message, d.addresses)),
+    MEMBERSHIP: kind({ unresponsiveVoters: nodeIds }, (d, message) => Object.assign(new MembershipError(message), d)),
+    CHANGE_IN_PROGRESS: plain((message) => new ConsensusError('CHANGE_IN_PROGRESS', message)),
+    ALREADY_INITIALIZED: plain((message) => new ConsensusError('ALREADY_INITIALIZED', message)),
+    IDENTITY: plain((message) => new ConsensusError('IDENTITY', message)),
+  } satisfies { readonly [Code in ErrorCode]?: ErrorKind }),
+);
+
+/** Converts anything that was thrown into the form that is sent to the caller. */
+export function toRemoteFailure(error: unknown): RemoteFailure {
+  if (!ConsensusError.is(error)) {
+    const message = isError(error) ? `${error.name}: ${error.message}` : String(error);
+    return { code: UNEXPECTED, message: sanitize(message), details: {} };
+  }
+  const details: Record<string, JsonValue> = {};
+  for (const name of KINDS.get(error.code)?.fields ?? []) {
+    const value = Reflect.get(error, name) ?? null;
+    // `leaderNode` may be a complete member record, including its metadata.
+    details[name] = name === 'leaderNode' && value !== null ? { addr: value.addr } : value;
+  }
+  return { code: error.code, message: sanitize(error.message), details };
+}
+
+/**
+ * Recreates the error that a peer sent.
+ *
+ * A failure of the peer itself (a storage error, a bug, an unknown code, invalid details) does not say whether the
+ * request took effect. It becomes `INDETERMINATE` if the call may have appended an entry, and otherwise `UNREACHABLE`,
+ * which is safe to retry on another node. A node reports `STOPPED` and `FATAL` only for requests that it did not append.
+ */
+export function fromRemoteFailure(failure: RemoteFailure, context: RemoteContext): ConsensusError {
+  const { peerAddr, mayHaveAppended = true, isChange = false } = context;
+  const { code, message } = failure;
+  const error = code === 'UNREACHABLE' && !isChange ? null : tryCreate(failure);
+  if (error === null) {
+    const reason = `${peerAddr} failed (${code}): ${message}`;
+    const isUnknown = code === 'INDETERMINATE' || (mayHaveAppended && code !== 'STOPPED' && code !== 'FATAL');
+    return isUnknown ? new IndeterminateError(reason) : new UnreachableError(peerAddr, reason);
+  }
+  error.message = message;
+  // The stack starts with the message, so capture it again. A BusyError has no stack.
+  if (code !== 'BUSY') {
+    Error.captureStackTrace(error, fromRemoteFailure);
+  }
+  return error;
+}
+
+function tryCreate({ code, message, details }: RemoteFailure): ConsensusError | null {
+  try {
+    return KINDS.get(code)?.create(details, message) ?? null;
+  } catch {
+    return null;
+  }
+}
+
+function kind<Details>(
+  fields: { readonly [Name in keyof Details]: is.Schema<Details[Name]> },
+  create: (details: Details, message: string) => ConsensusError,
+): ErrorKind {
+  // Safe: details have no optional fields.
+  const schema = is.object(fields as is.Fields<Details>);
+  return { fields: Object.keys(fields), create: (details, message) => create(is.validate(schema, details), message) };
+}
+
+function plain(create: (message: string) => ConsensusError): ErrorKind {
+  return { fields: [], create: (_details, message) => create(message) };
+}
+
+/** Messages may contain arbitrary text from applications and other machines. */
+function sanitize(message: string): string {
+  return message.slice(0, MESSAGE_LENGTH_MAX).toWellFormed();
+}

@@ -1,0 +1,402 @@
+/** Applies committed entries in order, in time slices that keep the event loop responsive. */
+
+import { types } from 'node:util';
+import { CorruptionError } from '../../base/errors.ts';
+import { FailedRequest } from '../../base/ports/apply-function.ts';
+import type { Clock, Timers } from '../../base/ports/clock.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { Observer } from '../../base/ports/telemetry.ts';
+import { Slices } from '../../base/slices.ts';
+import { type Entry, lastIndexOf } from '../../core/entry.ts';
+import { type LogId, type LogIndex, logId } from '../../core/ids.ts';
+import type { LogCache } from '../replication/log-cache.ts';
+import type { ApplyQueue } from './apply-queue.ts';
+import type { Capture, EntryPart } from './command-cursor.ts';
+import type { ReplicatedState } from './replicated-state.ts';
+import { captureResponse } from './result-codec.ts';
+
+/** Receives the results of one entry's requests. */
+export interface BatchReceiver {
+  /**
+   * The requests as the leader decoded them when it checked them, by position. They are applied instead of being decoded
+   * again, and `apply` may modify them. A request whose element is `undefined` is decoded.
+   */
+  readonly decoded: unknown[] | null;
+  /** False if no caller needs the responses, which then are not captured. */
+  readonly needsResponses: boolean;
+  /**
+   * Called for each index of the entry, in order, once the state machine's `apply` has completed.
+   * @param response A primitive value, an `EncodedResponse`, a `FailedRequest` or a `RejectedResult`.
+   */
+  onResult(position: number, logId: LogId, response: unknown, nowMs: number): void;
+}
+
+export interface ApplierDeps {
+  readonly stateMachine: Pick<ReplicatedState, 'apply'>;
+  readonly codec: Codec<unknown, unknown>;
+  readonly logStore: Pick<LogStore, 'read'>;
+  readonly cache: Pick<LogCache, 'borrow'>;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  /** Records the duration of `apply` calls. Absent while the log is replayed at startup. */
+  readonly observer?: Observer;
+  readonly snapshots: () => SnapshotBarrier;
+  /** Called once for each entry of any kind, in log order, before its first request is applied. */
+  readonly claim: (entry: Entry) => BatchReceiver | null;
+  /** Called for each request for which the application threw. */
+  readonly onRequestFailed: (logId: LogId, failed: FailedRequest) => void;
+  /** Called after each call of `apply` with the last applied index, which may be within an entry. */
+  readonly onApplied: (logId: LogId) => void;
+  /** Called after `onApplied` if that completed an entry, with the entry's last and first index. */
+  readonly onEntryEnd: (lastIndex: LogIndex, firstIndex: LogIndex) => void;
+  /** The state machine or the log store failed. No further entry is applied. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+/** Lets the snapshot builder capture the state at the end of an exact entry. */
+export interface SnapshotBarrier {
+  /** A call of `apply` must not extend past the entry that contains this index. */
+  readonly nextIndex: LogIndex;
+  /** Nothing is applied until this resolves. It never rejects. */
+  readonly barrier: Promise<void> | null;
+}
+
+interface ClaimedPart extends EntryPart {
+  readonly receiver: BatchReceiver | null;
+}
+
+export class Applier {
+  readonly queue: ApplyQueue;
+  readonly #deps: ApplierDeps;
+  readonly #slices: Slices;
+  readonly #size = new CallSizer();
+  readonly #committed: CommittedEntries;
+  readonly #capture: Capture = (response) => captureResponse(this.#deps.codec, response);
+  #isRunning = false;
+  #isPaused = false;
+  #isStopped = false;
+  readonly #idleWaiters: (() => void)[] = [];
+  readonly #entryEndWaiters: (() => void)[] = [];
+  /** The last applied part of an entry whose remaining requests are not applied yet. */
+  #unfinished: ClaimedPart | null = null;
+  /** The last reading of the clock. */
+  #nowMs = 0;
+
+  constructor(deps: ApplierDeps, queue: ApplyQueue) {
+    this.#deps = deps;
+    this.queue = queue;
+    this.#slices = new Slices(deps.clock, deps.timers);
+    this.#committed = new CommittedEntries(deps.cache, deps.logStore);
+  }
+
+  /** Continues if entries were waiting for this node's log to become durable. */
+  advance(): void {
+    if (this.queue.isHeldBack) {
+      this.commit(this.queue.committedIndex);
+    }
+  }
+
+  /** Applies the entries up to `index`, which are committed. */
+  commit(index: LogIndex): void {
+    this.queue.committedIndex = Math.max(this.queue.committedIndex, index);
+    if (this.#isRunning || this.#isPaused || this.#isStopped) {
+      return;
+    }
+    this.#isRunning = true;
+    const nowMs = this.#deps.clock.nowMs();
+    this.#slices.begin(nowMs);
+    this.#run(nowMs);
+  }
+
+  /** Pauses until `resume`. The call of `apply` in progress completes first; see `whenIdle`. */
+  hold(): void {
+    this.#isPaused = true;
+  }
+
+  /** Resolves when the applier has stopped running, because it has caught up or is paused. */
+  async whenIdle(): Promise<void> {
+    if (!this.#isRunning) {
+      return;
+    }
+    await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
+  }
+
+  /**
+   * Resolves when no entry is partly applied, or the applier stops. Returns `null` if none is now. Applying may continue
+   * before the caller runs, so the caller must check again.
+   */
+  whenAtEntryEnd(): Promise<void> | null {
+    if (this.#unfinished === null && this.queue.startedMs === null) {
+      return null;
+    }
+    return new Promise<void>((resolve) => this.#entryEndWaiters.push(resolve));
+  }
+
+  /** Continues after a snapshot has replaced the state with the one at `applied`. */
+  resume(applied: LogId): void {
+    this.#isPaused = false;
+    if (applied.index !== this.queue.applied.index) {
+      this.#unfinished = null;
+    }
+    this.#committed.clear();
+    this.queue.applied = applied;
+    this.#report(applied.index);
+    this.commit(applied.index);
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    resolveAll(this.#entryEndWaiters);
+    await this.whenIdle();
+  }
+
+  /**
+   * Runs synchronously as long as the entries are cached and the state machine is synchronous. The clock is read as
+   * rarely as possible, because that is a significant part of the cost of a small request.
+   */
+  #run(nowMs: number = this.#deps.clock.nowMs()): void {
+    this.#nowMs = nowMs;
+    try {
+      while (this.#hasMore) {
+        const pending = this.#applyNext();
+        if (pending !== null) {
+          this.#wait(pending);
+          return;
+        }
+        if (this.#hasMore && this.#isSliceOver()) {
+          this.#slices.yieldThen(() => this.#run());
+          return;
+        }
+      }
+    } catch (error) {
+      this.#fail(error);
+      return;
+    }
+    this.#becomeIdle();
+  }
+
+  #isSliceOver(): boolean {
+    this.#nowMs = this.#deps.clock.nowMs();
+    return this.#slices.isOverAt(this.#nowMs);
+  }
+
+  get #hasMore(): boolean {
+    return this.queue.applied.index < this.queue.endIndex && !this.#isPaused && !this.#isStopped;
+  }
+
+  /** If this returns a promise, it must be awaited before anything else is applied. */
+  #applyNext(): Promise<void> | null {
+    const { nextIndex, barrier } = this.#deps.snapshots();
+    if (barrier !== null) {
+      return barrier;
+    }
+    const fromIndex = this.queue.applied.index + 1;
+    const endIndex = nextIndex < fromIndex ? this.queue.endIndex : Math.min(this.queue.endIndex, nextIndex);
+    if (!this.#committed.seek(fromIndex, endIndex + 1)) {
+      return this.#committed.load(fromIndex, endIndex + 1);
+    }
+    const hasWaiters = this.#entryEndWaiters.length > 0;
+    const pending = this.#apply(this.#takeParts(fromIndex, endIndex));
+    // The waiters must run before the next entry is begun.
+    return pending === null && hasWaiters && this.#unfinished === null ? this.#slices.yield() : pending;
+  }
+
+  /**
+   * Selects the requests of the next call. An entry is split only if it is the first of the call and exceeds the limit,
+   * so most calls stop at the end of an entry, where a snapshot can be taken.
+   */
+  #takeParts(fromIndex: LogIndex, endIndex: LogIndex): readonly ClaimedPart[] {
+    const parts: ClaimedPart[] = [];
+    let left = this.#size.requests;
+    let index = fromIndex;
+    for (let entry = this.#committed.first; entry !== undefined && index <= endIndex; entry = this.#committed.first) {
+      const from = index - entry.logId.index;
+      const to = Math.min(entry.count, from + left);
+      if (to < entry.count && parts.length > 0) {
+        break;
+      }
+      const receiver = this.#unfinished === null ? this.#deps.claim(entry) : this.#unfinished.receiver;
+      const part = { entry, from, to, receiver, decoded: receiver?.decoded ?? null };
+      parts.push(part);
+      this.#unfinished = to < entry.count ? part : null;
+      if (this.#unfinished !== null) {
+        break;
+      }
+      this.#committed.shift();
+      index += to - from;
+      left -= to - from;
+    }
+    return parts;
+  }
+
+  #wait(pending: Promise<void>): void {
+    pending.then(
+      () => this.#run(),
+      (error: unknown) => this.#fail(error),
+    );
+  }
+
+  #apply(parts: readonly ClaimedPart[]): Promise<void> | null {
+    const startedMs = this.#nowMs;
+    this.queue.startedMs = startedMs;
+    let requests = 0;
+    let needsResponses = false;
+    for (const { from, to, receiver } of parts) {
+      requests += to - from;
+      needsResponses ||= receiver?.needsResponses === true;
+    }
+    const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null);
+    this.#nowMs = this.#deps.clock.nowMs();
+    // Only the synchronous part is measured, because the event loop is free while a promise is pending.
+    this.#size.record(requests, this.#nowMs - startedMs);
+    if (types.isPromise(results)) {
+      return this.#finishLater(parts, results);
+    }
+    this.#finish(parts, results, this.#nowMs);
+    return null;
+  }
+
+  /**
+   * Yields after an asynchronous call, so that readers waiting for a consistent state run before the next one starts.
+   */
+  async #finishLater(parts: readonly ClaimedPart[], results: Promise<readonly unknown[]>): Promise<void> {
+    const ready = await results;
+    this.#finish(parts, ready, this.#deps.clock.nowMs());
+    if (this.#isPaused || this.#isStopped) {
+      return;
+    }
+    await this.#slices.yield();
+  }
+
+  #finish(parts: readonly ClaimedPart[], results: readonly unknown[], nowMs: number): void {
+    if (this.queue.startedMs !== null) {
+      this.#deps.observer?.record('apply.ms', nowMs - this.queue.startedMs);
+    }
+    this.queue.startedMs = null;
+    let offset = 0;
+    let firstIndex = 0;
+    for (const { entry, from, to, receiver } of parts) {
+      const { term, index } = entry.logId;
+      firstIndex = index;
+      this.queue.applied = logId(term, index + to - 1);
+      for (let position = from; position < to; position += 1, offset += 1) {
+        const result = offset < results.length ? results[offset] : undefined;
+        receiver?.onResult(position, logId(term, index + position), result, nowMs);
+        if (result instanceof FailedRequest) {
+          this.#deps.onRequestFailed(logId(term, index + position), result);
+        }
+      }
+    }
+    this.#report(firstIndex);
+  }
+
+  /** `firstIndex` is that of the entry that contains the last applied index. */
+  #report(firstIndex: LogIndex): void {
+    this.#deps.onApplied(this.queue.applied);
+    if (this.#unfinished === null) {
+      resolveAll(this.#entryEndWaiters);
+      this.#deps.onEntryEnd(this.queue.applied.index, firstIndex);
+    }
+  }
+
+  #fail(error: unknown): void {
+    this.#isStopped = true;
+    this.#becomeIdle();
+    this.#deps.onFailure(error);
+  }
+
+  #becomeIdle(): void {
+    this.#isRunning = false;
+    this.queue.startedMs = null;
+    resolveAll(this.#idleWaiters);
+  }
+}
+
+function resolveAll(waiters: (() => void)[]): void {
+  while (waiters.length > 0) {
+    waiters.shift()?.();
+  }
+}
+
+/** The maximum number of indexes requested from the cache at once, and the maximum size of a read from the log store. */
+const SLICE_INDEXES = 256;
+const READ_BYTES = 1024 * 1024;
+
+/** Supplies committed entries from the cache or, if they were evicted, from the log store. */
+class CommittedEntries {
+  readonly #cache: Pick<LogCache, 'borrow'>;
+  readonly #logStore: Pick<LogStore, 'read'>;
+  /** These entries are committed, so a truncation cannot invalidate them. */
+  #entries: readonly Entry[] = [];
+  #offset = 0;
+
+  constructor(cache: Pick<LogCache, 'borrow'>, logStore: Pick<LogStore, 'read'>) {
+    this.#cache = cache;
+    this.#logStore = logStore;
+  }
+
+  /** The next entry, if it is in memory. */
+  get first(): Entry | undefined {
+    return this.#entries[this.#offset];
+  }
+
+  shift(): void {
+    this.#offset += 1;
+    if (this.#offset === this.#entries.length) {
+      this.clear();
+    }
+  }
+
+  clear(): void {
+    this.#hold([]);
+  }
+
+  /** Makes the entry that contains `fromIndex` the first. Returns false if `load` must be called instead. */
+  seek(fromIndex: LogIndex, toIndex: LogIndex): boolean {
+    if (!contains(this.first, fromIndex)) {
+      this.#hold(this.#cache.borrow(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
+    }
+    return contains(this.first, fromIndex);
+  }
+
+  async load(fromIndex: LogIndex, toIndex: LogIndex): Promise<void> {
+    this.#hold(await this.#logStore.read(fromIndex, toIndex, READ_BYTES));
+    if (!contains(this.first, fromIndex)) {
+      throw new CorruptionError(`the log has no entry ${fromIndex}, which is committed but not applied`);
+    }
+  }
+
+  #hold(entries: readonly Entry[]): void {
+    this.#entries = entries;
+    this.#offset = 0;
+  }
+}
+
+function contains(entry: Entry | undefined, index: LogIndex): boolean {
+  return entry !== undefined && entry.logId.index <= index && index <= lastIndexOf(entry);
+}
+
+/**
+ * The target duration of an `apply` call, assuming that the next requests cost as much as the previous ones. It is far
+ * shorter than a time slice, because requests may suddenly become a thousand times as expensive.
+ */
+const CALL_MS = 0.25;
+const CALL_REQUESTS_MAX = 256;
+
+/**
+ * Chooses the number of requests per `apply` call, which blocks the event loop. The number at most doubles each time.
+ */
+class CallSizer {
+  #requests = 1;
+
+  get requests(): number {
+    return this.#requests;
+  }
+
+  /** Records that a call with `requests` requests blocked the event loop for `ms`. */
+  record(requests: number, ms: number): void {
+    const affordable = ms > 0 ? Math.floor((requests * CALL_MS) / ms) : CALL_REQUESTS_MAX;
+    this.#requests = Math.max(1, Math.min(affordable, 2 * this.#requests, CALL_REQUESTS_MAX));
+  }
+}

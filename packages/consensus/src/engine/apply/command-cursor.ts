@@ -1,0 +1,313 @@
+/**
+ * Turns committed entries into the commands that a state machine executes. It decodes the requests, handles those of the
+ * library itself, and applies each request of a client session at most once (thesis §6.3):
+ *
+ * ```text
+ *   log            17 registration   18 request 1   19 request without session   20 request 1, retried
+ *   state machine                    18 command     19 command
+ *   result                           response       response                     the cached response of 18
+ * ```
+ *
+ * This runs for every request on every node. It reads the batches in place, without a view for each request.
+ */
+
+import {
+  ConsensusError,
+  CorruptionError,
+  SerializationError,
+  SessionExpiredError,
+  StorageError,
+} from '../../base/errors.ts';
+import { type ApplyContext, entryFailure, FailedRequest } from '../../base/ports/apply-function.ts';
+import type { AppliedState, Command, Commands, StateMachine, StateRecord } from '../../base/ports/state-machine.ts';
+import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES } from '../../codec/batch.ts';
+import { u32At } from '../../codec/bytes.ts';
+import {
+  acknowledgedUpToIn,
+  isInSession,
+  numberIn,
+  ownerIn,
+  PLAIN,
+  PLAIN_HEADER_BYTES,
+  SESSION_HEADER_BYTES,
+  sessionIdIn,
+  unwrap,
+} from '../../codec/session-bytes.ts';
+import type { Entry } from '../../core/entry.ts';
+import { type LogIndex, logId, type Term } from '../../core/ids.ts';
+import type { StoredMembership } from '../../core/membership/membership.ts';
+import type { CheckedCodec } from './checked-codec.ts';
+import { RejectedResult } from './result-codec.ts';
+import { resultOf, toCachedResponse } from './session-responses.ts';
+import { changedRecords } from './session-storage.ts';
+import { isExpired, type SessionState, type SessionTable } from './session-table.ts';
+
+/** The positions `[from, to)` of an entry. */
+export interface EntryPart {
+  readonly entry: Entry;
+  readonly from: number;
+  readonly to: number;
+  /** See `BatchReceiver.decoded`. */
+  readonly decoded: readonly unknown[] | null;
+}
+
+/** Detaches a response from the state, so that later commands cannot modify the response. */
+export type Capture = (response: unknown) => unknown;
+
+export interface CursorDeps {
+  readonly machine: Pick<StateMachine<unknown, unknown>, 'recoveryRequest'>;
+  readonly codec: CheckedCodec;
+  readonly table: SessionTable;
+  /** False if the state survives a restart but the session table does not. The table then records no failures. */
+  readonly isTableStored: boolean;
+  /** Throws unless this release can apply requests of the active version. */
+  readonly requireVersion: () => void;
+  /** Throws if this release does not know the version that has just been activated. */
+  readonly onActivated: () => void;
+}
+
+export class CommandCursor implements Commands<unknown, unknown> {
+  /**
+   * The result for each index, counted from the first one. A response is omitted if there is no `capture`. Failures are
+   * always included.
+   */
+  readonly results: unknown[] = [];
+  readonly #deps: CursorDeps;
+  readonly #parts: readonly EntryPart[];
+  readonly #capture: Capture | null;
+  readonly #firstIndex: LogIndex;
+  /** The next request: its part, its position in the entry, and the offset of its length prefix (0 if unknown). */
+  #partNumber = 0;
+  #position = 0;
+  #offset = 0;
+  /** The last index that was consumed. */
+  #term: Term;
+  #index: LogIndex;
+  #timeMs: number;
+  #membership: StoredMembership;
+  /** The request at that index, if it is a command. */
+  #request: unknown;
+  /** A queue of the log indexes of unanswered commands. It occupies the elements `[#answered, #issued)`. */
+  readonly #pending: LogIndex[] = [];
+  #answered = 0;
+  #issued = 0;
+  /** The session and request number of the unanswered command. No other command is issued until it is answered. */
+  #session: SessionState | null = null;
+  #number = 0;
+
+  /** `parts` are consecutive and follow `applied`. */
+  constructor(deps: CursorDeps, applied: AppliedState, parts: readonly EntryPart[], capture: Capture | null) {
+    this.#deps = deps;
+    this.#parts = parts;
+    this.#capture = capture;
+    this.#firstIndex = applied.lastApplied.index + 1;
+    this.#term = applied.lastApplied.term;
+    this.#index = applied.lastApplied.index;
+    this.#timeMs = applied.lastTimeMs;
+    this.#membership = applied.membership;
+  }
+
+  get applied(): AppliedState {
+    return { lastApplied: logId(this.#term, this.#index), lastTimeMs: this.#timeMs, membership: this.#membership };
+  }
+
+  get isDone(): boolean {
+    return this.#partNumber === this.#parts.length;
+  }
+
+  get pendingCount(): number {
+    return this.#issued - this.#answered;
+  }
+
+  next(): Command<unknown> | null {
+    return this.#advance() ? { request: this.#request, context: this.#context() } : null;
+  }
+
+  respond(response: unknown): void {
+    const index = this.pendingCount === 0 ? undefined : this.#pending[this.#answered];
+    if (index === undefined) {
+      throw new TypeError('the state machine responded, but no command awaits a response');
+    }
+    this.#answered += 1;
+    if (this.#answered === this.#issued) {
+      this.#answered = 0;
+      this.#issued = 0;
+    }
+    const { codec, table, isTableStored } = this.#deps;
+    let result = response;
+    if (this.#session !== null) {
+      const cached = toCachedResponse(codec, logId(this.#term, index), response);
+      table.keep(this.#session, this.#number, cached);
+      this.#session = null;
+      result = cached;
+    }
+    if (response instanceof FailedRequest) {
+      this.results[index - this.#firstIndex] = response;
+      if (isTableStored) {
+        table.addFailure(index);
+      }
+    } else if (this.#capture !== null) {
+      this.results[index - this.#firstIndex] = this.#capture(result);
+    }
+  }
+
+  changedRecords(): Iterable<StateRecord> {
+    // A response changes the records. If it were stored later than its command, a crash could separate the two.
+    if (this.pendingCount > 0) {
+      throw new TypeError('the state machine must respond to every command before it calls `changedRecords`');
+    }
+    return changedRecords(this.#deps.codec, this.#deps.table);
+  }
+
+  #context(): ApplyContext {
+    return { logId: logId(this.#term, this.#index), timeMs: this.#timeMs, version: this.#deps.table.version.value };
+  }
+
+  /** Consumes requests up to and including the next command. Returns false if there is none for now. */
+  #advance(): boolean {
+    for (let part = this.#parts[this.#partNumber]; part !== undefined; part = this.#parts[this.#partNumber]) {
+      const { kind, payload } = part.entry;
+      if (this.#session !== null) {
+        return false;
+      }
+      if (kind !== 'normal') {
+        // Returning lets the state machine see the position after this entry, which may start a new term.
+        this.#consume(part, 0);
+        return false;
+      }
+      const start = this.#locate(part) + REQUEST_PREFIX_BYTES;
+      const end = start + u32At(payload, start - REQUEST_PREFIX_BYTES);
+      if (end <= start || end > payload.byteLength) {
+        throw new CorruptionError(`the batch of requests in entry ${part.entry.logId.index} is malformed`);
+      }
+      // A request that is not plain may change the session table, so all earlier responses must be recorded first.
+      if (payload[start] !== PLAIN && this.pendingCount > 0) {
+        return false;
+      }
+      if (this.#take(part, start, end)) {
+        this.#deps.requireVersion();
+        this.#pending[this.#issued] = this.#index;
+        this.#issued += 1;
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** Returns the offset of the next request's length. */
+  #locate({ entry, from }: EntryPart): number {
+    if (this.#offset === 0) {
+      this.#offset = BATCH_HEADER_BYTES;
+      for (this.#position = 0; this.#position < from; this.#position += 1) {
+        this.#offset += REQUEST_PREFIX_BYTES + u32At(entry.payload, this.#offset);
+      }
+    }
+    return this.#offset;
+  }
+
+  /** Moves past the next index, whose request ends at the offset `end`. */
+  #consume({ entry, from, to }: EntryPart, end: number): void {
+    const { term, index } = entry.logId;
+    // Only a blank entry may skip indexes, which happens after a recovery.
+    const isSkip = entry.kind === 'blank' && index > this.#index;
+    if (index + this.#position !== this.#index + 1 && !isSkip) {
+      const what = `entry ${term}:${index + this.#position}`;
+      throw new StorageError(`${what} does not follow the last applied entry ${this.#term}:${this.#index}`);
+    }
+    this.#index = index + this.#position;
+    if (this.#position === from) {
+      this.#term = term;
+      this.#timeMs = entry.timeMs;
+    }
+    if (entry.membership !== null) {
+      this.#membership = { logId: entry.logId, membership: entry.membership };
+    }
+    this.#position += 1;
+    this.#offset = end;
+    if (this.#position === to) {
+      this.#partNumber += 1;
+      this.#position = 0;
+      this.#offset = 0;
+    }
+  }
+
+  /** Consumes the request between `start` and `end`. Returns true if it is a command, which is then in `#request`. */
+  #take(part: EntryPart, start: number, end: number): boolean {
+    const { payload } = part.entry;
+    const decoded = part.decoded?.[this.#position];
+    this.#consume(part, end);
+    const isPlain = payload[start] === PLAIN;
+    if (!isPlain && !isInSession(payload, start, end)) {
+      return this.#takeInternal(payload.subarray(start, end));
+    }
+    if (!isPlain && !this.#isNewInSession(payload, start)) {
+      return false;
+    }
+    const headerBytes = isPlain ? PLAIN_HEADER_BYTES : SESSION_HEADER_BYTES;
+    this.#request = decoded === undefined ? this.#decode(payload, start + headerBytes, end) : decoded;
+    return true;
+  }
+
+  #decode(payload: Uint8Array, start: number, end: number): unknown {
+    try {
+      return this.#deps.codec.decodeAt(payload, start, end);
+    } catch (error) {
+      const cause = ConsensusError.is(error) ? error : new SerializationError('the request cannot be decoded', error);
+      throw entryFailure(logId(this.#term, this.#index), cause);
+    }
+  }
+
+  /** Returns true if the request must be executed. Otherwise, records its result. */
+  #isNewInSession(payload: Uint8Array, start: number): boolean {
+    const { table } = this.#deps;
+    const sessionId = sessionIdIn(payload, start);
+    const session = table.get(sessionId);
+    if (session === undefined || isExpired(session, this.#timeMs)) {
+      this.#reject(new SessionExpiredError(`client session ${sessionId} has expired`));
+      return false;
+    }
+    if (session.owner !== ownerIn(payload, start)) {
+      this.#reject(new SessionExpiredError(`client session ${sessionId} was opened with another credential`));
+      return false;
+    }
+    const number = numberIn(payload, start);
+    table.use(session, acknowledgedUpToIn(payload, start), this.#timeMs);
+    if (session.responses.has(number)) {
+      this.results[this.#index - this.#firstIndex] = resultOf(session.responses.get(number));
+      return false;
+    }
+    if (number <= session.responses.acknowledgedUpTo) {
+      const message = `the response to request ${number} of client session ${sessionId} is no longer cached`;
+      this.#reject(new SessionExpiredError(message));
+      return false;
+    }
+    this.#session = session;
+    this.#number = number;
+    return true;
+  }
+
+  /** Handles a request of the library itself. Returns true if it results in a command. */
+  #takeInternal(payload: Uint8Array): boolean {
+    const { machine, table, onActivated } = this.#deps;
+    const wrapped = unwrap(payload);
+    if (wrapped.type === 'registration') {
+      table.register(this.#index, wrapped, this.#timeMs);
+    }
+    if (wrapped.type === 'close') {
+      table.close(wrapped.sessionId, wrapped.owner);
+    }
+    if (wrapped.type === 'activation') {
+      table.activate(wrapped.version);
+      onActivated();
+    }
+    if (wrapped.type === 'recovery' && machine.recoveryRequest !== undefined) {
+      this.#request = machine.recoveryRequest(wrapped.bumpIndex);
+      return true;
+    }
+    return false;
+  }
+
+  #reject(error: ConsensusError): void {
+    this.results[this.#index - this.#firstIndex] = new RejectedResult(error);
+  }
+}

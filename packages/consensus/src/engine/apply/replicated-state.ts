@@ -1,0 +1,224 @@
+/**
+ * Everything that a node derives from its log: the application's state machine, and what the library tracks beside it.
+ * That is the applied position, the membership, and the session table with the request version and the failed requests.
+ */
+
+import { BusyError, StorageError } from '../../base/errors.ts';
+import type { StoreIdentity, StoreOptions } from '../../base/ports/log-store.ts';
+import {
+  type AppliedState,
+  type ContentChecksum,
+  FIRST_VERSION,
+  type RequestVersions,
+  type StateMachine,
+  type StateRecord,
+} from '../../base/ports/state-machine.ts';
+import { isActivation } from '../../codec/session-bytes.ts';
+import { NO_LOG_ID } from '../../core/ids.ts';
+import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { CheckedCodec } from './checked-codec.ts';
+import { type Capture, CommandCursor, type CursorDeps, type EntryPart } from './command-cursor.ts';
+import {
+  AppliedSnapshot,
+  checksumWithSessions,
+  formatWithSessions,
+  openSnapshot,
+  sessionsIn,
+} from './session-storage.ts';
+import { SessionTable } from './session-table.ts';
+
+type AnyStateMachine = StateMachine<unknown, unknown>;
+
+/** See `CommandCursor.results`. */
+type Results = readonly unknown[];
+
+const NOTHING_APPLIED: AppliedState = Object.freeze({
+  lastApplied: NO_LOG_ID,
+  lastTimeMs: 0,
+  membership: NO_MEMBERSHIP,
+});
+
+export class ReplicatedState {
+  readonly isDurable: boolean;
+  /**
+   * False for a durable state machine that cannot store the sessions, because it would apply duplicates after a
+   * restart.
+   */
+  readonly supportsSessions: boolean;
+  readonly read?: NonNullable<AnyStateMachine['read']>;
+  readonly verify?: (meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>) => Promise<void>;
+  readonly snapshotFormats?: readonly string[];
+  readonly versions: RequestVersions;
+  readonly #machine: AnyStateMachine;
+  readonly #codec: CheckedCodec;
+  readonly #table: SessionTable;
+  readonly #cursorDeps: CursorDeps;
+  #applied: AppliedState = NOTHING_APPLIED;
+
+  constructor(machine: AnyStateMachine, codec: CheckedCodec) {
+    this.isDurable = machine.isDurable;
+    this.supportsSessions = !machine.isDurable || machine.records !== undefined;
+    this.versions = checkedVersions(machine, this.supportsSessions);
+    this.#machine = machine;
+    this.#codec = codec;
+    this.#table = new SessionTable({ tracksChanges: machine.records !== undefined });
+    this.#cursorDeps = {
+      machine,
+      codec,
+      table: this.#table,
+      isTableStored: this.supportsSessions,
+      requireVersion: () => this.#requireNotTooOld(),
+      onActivated: () => this.#requireNotTooNew(),
+    };
+    if (machine.read !== undefined) {
+      this.read = (query) => machine.read?.(query) as ReturnType<typeof query>;
+    }
+    if (machine.snapshotFormat?.verify !== undefined) {
+      this.verify = (meta, codecId, chunks) => this.#verify(meta, codecId, chunks);
+    }
+    const ids = machine.snapshotFormat?.ids;
+    if (ids !== undefined) {
+      this.snapshotFormats = [...ids, ...ids.map(formatWithSessions)];
+    }
+  }
+
+  /** The request version that applies to the next entry. */
+  get version(): number {
+    return this.#table.version.value;
+  }
+
+  async open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
+    const stored = await this.#machine.open(identity, options);
+    if (this.isDurable && stored === undefined) {
+      throw new TypeError('`open` of a durable state machine must resolve with the position that it has stored');
+    }
+    this.#applied = stored ?? NOTHING_APPLIED;
+    this.#load([]);
+    return this.#applied;
+  }
+
+  async checkFiles(): Promise<void> {
+    await this.#machine.checkFiles?.();
+  }
+
+  /** The position after the last completed call of the state machine's `apply`. */
+  applied(): AppliedState {
+    return this.#applied;
+  }
+
+  /**
+   * Applies consecutive requests. It is synchronous if the state machine is. Calls must not overlap.
+   * @param capture `null` if the responses are not needed.
+   */
+  apply(parts: readonly EntryPart[], capture: Capture | null): Results | Promise<Results> {
+    return this.#drain(new CommandCursor(this.#cursorDeps, this.#applied, parts, capture));
+  }
+
+  /** Nothing may be applied until this resolves. */
+  async snapshot(): Promise<AppliedSnapshot> {
+    const applied = this.#applied;
+    const isSeparate = this.#machine.records === undefined;
+    const sessions = isSeparate ? this.#table.copy() : [];
+    const others = isSeparate ? this.#table.otherRecords() : [];
+    return new AppliedSnapshot(applied, await this.#machine.snapshot(applied), { sessions, others }, this.#codec);
+  }
+
+  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const { records, format, rest } = await openSnapshot(codecId, chunks);
+    // Validate the sessions before the current state is replaced.
+    sessionsIn(this.#codec, records);
+    await this.#machine.restore(meta, format, rest);
+    this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
+    this.#load(records);
+  }
+
+  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
+    const { snapshotFormat } = this.#machine;
+    if (snapshotFormat?.checksumOf === undefined) {
+      return null;
+    }
+    const { sessionsCrc, format, rest } = await openSnapshot(codecId, chunks);
+    return checksumWithSessions(await snapshotFormat.checksumOf(format, rest), sessionsCrc);
+  }
+
+  async close(): Promise<void> {
+    await this.#machine.close();
+  }
+
+  /** @throws BusyError if the active request version is older than this release supports; an upgrade is in progress */
+  checkVersionAccepted(bytes: Uint8Array, start: number): void {
+    const { min } = this.versions;
+    if (this.version < min && !isActivation(bytes, start)) {
+      const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
+      throw new BusyError('version', message);
+    }
+  }
+
+  /** Calls the state machine until it has taken all commands. */
+  #drain(cursor: CommandCursor): Results | Promise<Results> {
+    while (!cursor.isDone) {
+      const pending = this.#machine.apply(cursor);
+      if (pending !== undefined) {
+        return Promise.resolve(pending).then(() => {
+          this.#endCall(cursor);
+          return this.#drain(cursor);
+        });
+      }
+      this.#endCall(cursor);
+    }
+    return cursor.results;
+  }
+
+  #endCall({ applied, pendingCount }: CommandCursor): void {
+    if (pendingCount > 0) {
+      throw new TypeError(`the state machine's apply ended without a response to ${pendingCount} of its commands`);
+    }
+    if (applied.lastApplied.index === this.#applied.lastApplied.index) {
+      throw new TypeError("the state machine's apply ended without calling `commands.next`");
+    }
+    this.#applied = applied;
+  }
+
+  async #verify(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const { records, format, rest } = await openSnapshot(codecId, chunks);
+    sessionsIn(this.#codec, records);
+    await this.#machine.snapshotFormat?.verify?.(meta, format, rest);
+  }
+
+  /** Loads the session table from the state machine's own records or, if it stores none, from `given`. */
+  #load(given: readonly StateRecord[]): void {
+    const records = [...(this.#machine.records?.() ?? given)];
+    this.#table.load(sessionsIn(this.#codec, records), records);
+    this.#requireNotTooNew();
+  }
+
+  /** @throws StorageError if the active request version is newer than this release supports */
+  #requireNotTooNew(): void {
+    const { max } = this.versions;
+    if (this.version > max) {
+      const what = `the cluster uses request version ${this.version}, but this release supports only up to ${max}`;
+      throw new StorageError(`${what}; start a release that supports version ${this.version}`);
+    }
+  }
+
+  /** @throws StorageError if this release no longer supports the active request version */
+  #requireNotTooOld(): void {
+    const { min } = this.versions;
+    if (this.version < min) {
+      const what = `the log has requests of version ${this.version}, but this release supports only ${min} and later`;
+      throw new StorageError(`${what}; start the previous release, let it build a snapshot, then upgrade again`);
+    }
+  }
+}
+
+function checkedVersions({ versions = FIRST_VERSION }: AnyStateMachine, keepsRecords: boolean): RequestVersions {
+  const { min, max } = versions;
+  if (!(Number.isSafeInteger(min) && Number.isSafeInteger(max) && min >= 1 && max >= min)) {
+    throw new RangeError(`versions must have integers with 1 <= min <= max, not ${JSON.stringify(versions)}`);
+  }
+  if (max > 1 && !keepsRecords) {
+    throw new TypeError('a durable state machine must implement `records` to use `versions`; see StateMachine');
+  }
+  return versions;
+}

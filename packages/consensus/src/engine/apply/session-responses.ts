@@ -1,0 +1,201 @@
+/** The responses that a client session caches for retries (thesis §6.3), and their stored encoding. */
+import { ApplyFailedError, CorruptionError } from '../../base/errors.ts';
+import { FailedRequest } from '../../base/ports/apply-function.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import type { MakeError } from '../../codec/bytes.ts';
+import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
+import type { LogId } from '../../core/ids.ts';
+import { captureResponse, EncodedResponse, RejectedResult } from './result-codec.ts';
+
+/** Primitive values are cached as they are, and objects in encoded form. */
+export type CachedResponse = EncodedResponse | CachedFailure | string | number | bigint | boolean | null | undefined;
+
+/** The cached outcome of a request for which `apply` threw. */
+class CachedFailure {
+  readonly error: ApplyFailedError;
+  /** Excludes the error message, which may differ between nodes. */
+  readonly bytes: Uint8Array;
+
+  constructor(error: ApplyFailedError) {
+    const { logId, isUndone, thrown } = error;
+    const writer = new ByteWriter();
+    writer.logId(logId);
+    writer.boolean(isUndone);
+    writer.string(thrown.name);
+    writer.string(JSON.stringify(thrown.fields));
+    this.error = error;
+    this.bytes = writer.finish();
+  }
+}
+
+/** Replaces a response that was evicted from the cache. */
+export const EVICTED: EncodedResponse = new EncodedResponse(null, new Error('it was evicted from the session cache'));
+
+const VALUE = 0;
+const RESPONSE = 1;
+const FAILURE = 2;
+const NO_RESPONSE = 3;
+
+/** Converts a result of the state machine into its cached form. */
+export function toCachedResponse(codec: Codec<unknown, unknown>, logId: LogId, response: unknown): CachedResponse {
+  if (response instanceof FailedRequest) {
+    return new CachedFailure(new ApplyFailedError(logId, response.isUndone, response.thrown));
+  }
+  // Safe: `captureResponse` returns either a primitive or an `EncodedResponse`.
+  const cached = captureResponse(codec, response) as Exclude<CachedResponse, CachedFailure>;
+  const isShared = cached instanceof EncodedResponse && (cached.bytes?.buffer.byteLength ?? 0) > responseBytes(cached);
+  // A response may be cached for a long time, so it must not keep a larger shared buffer alive.
+  return isShared ? new EncodedResponse(new Uint8Array(cached.bytes ?? []), null) : cached;
+}
+
+/** Returns the `apply` result for a retry of a request that was already applied. */
+export function resultOf(cached: CachedResponse): unknown {
+  return cached instanceof CachedFailure ? new RejectedResult(cached.error) : cached;
+}
+
+/** The size for the cache limit. It must be the same on all nodes, including those that restored a snapshot. */
+export function responseBytes(cached: CachedResponse): number {
+  if (cached instanceof EncodedResponse || cached instanceof CachedFailure) {
+    return cached.bytes?.byteLength ?? 0;
+  }
+  if (typeof cached === 'bigint') {
+    return cached.toString(16).length;
+  }
+  return typeof cached === 'string' ? cached.length : 0;
+}
+
+export function encodeCachedResponse(codec: Codec<unknown, unknown>, cached: CachedResponse): Uint8Array {
+  if (cached instanceof CachedFailure) {
+    return Buffer.concat([Uint8Array.of(FAILURE), cached.bytes]);
+  }
+  if (!(cached instanceof EncodedResponse)) {
+    return Buffer.concat([Uint8Array.of(VALUE), codec.encodeResponse(cached)]);
+  }
+  return cached.bytes === null ? Uint8Array.of(NO_RESPONSE) : Buffer.concat([Uint8Array.of(RESPONSE), cached.bytes]);
+}
+
+/** @throws CorruptionError */
+export function decodeCachedResponse(codec: Codec<unknown, unknown>, bytes: Uint8Array): CachedResponse {
+  const reader = new ByteReader(bytes, corrupt);
+  const type = reader.u8();
+  switch (type) {
+    case VALUE:
+      // Safe: only primitives are stored with this type.
+      return codec.decodeResponse(bytes.subarray(1)) as CachedResponse;
+    case RESPONSE:
+      return new EncodedResponse(new Uint8Array(bytes.subarray(1)), null);
+    case FAILURE:
+      return readFailure(reader);
+    case NO_RESPONSE:
+      return EVICTED;
+  }
+  throw corrupt(`unknown response type ${type}`);
+}
+
+function readFailure(reader: ByteReader): CachedFailure {
+  const [logId, isUndone, name, fields] = [reader.logId(), reader.boolean(), reader.string(), reader.string()];
+  const message = 'the original message is unavailable, because this node has restarted or installed a snapshot since';
+  return new CachedFailure(new ApplyFailedError(logId, isUndone, { name, message, fields: JSON.parse(fields) }));
+}
+
+const corrupt: MakeError = (problem, cause) =>
+  new CorruptionError(`the client sessions are corrupt: ${problem}`, cause);
+
+const NOTHING = Symbol('nothing');
+
+/** A larger ring is released when it becomes empty, because the client may never need that many slots again. */
+const IDLE_SLOTS_MAX = 1024;
+
+/**
+ * The cached responses of one session, by request number. At most `UNACKNOWLEDGED_MAX` numbers follow the last
+ * acknowledged one, so they fit in a ring buffer, which is much cheaper than a `Map`.
+ */
+export class ResponseWindow {
+  /** The length is 0 or a power of two. */
+  #slots: (CachedResponse | typeof NOTHING)[] = [];
+  #acknowledgedUpTo: number;
+  #newest: number;
+
+  constructor(acknowledgedUpTo: number) {
+    this.#acknowledgedUpTo = acknowledgedUpTo;
+    this.#newest = acknowledgedUpTo;
+  }
+
+  /** The client has received the responses up to this number, or no longer needs them. They are no longer cached. */
+  get acknowledgedUpTo(): number {
+    return this.#acknowledgedUpTo;
+  }
+
+  /** No request with a higher number has been applied. */
+  get newest(): number {
+    return this.#newest;
+  }
+
+  has(number: number): boolean {
+    return this.#at(number) !== NOTHING;
+  }
+
+  /** `undefined` is also a valid response; use `has` to distinguish the two. */
+  get(number: number): CachedResponse {
+    const cached = this.#at(number);
+    return cached === NOTHING ? undefined : cached;
+  }
+
+  /** Requires `number > acknowledgedUpTo`. */
+  set(number: number, cached: CachedResponse): void {
+    const distance = number - this.#acknowledgedUpTo;
+    if (distance > this.#slots.length) {
+      this.#grow(distance);
+    }
+    this.#slots[number & (this.#slots.length - 1)] = cached;
+    this.#newest = Math.max(this.#newest, number);
+  }
+
+  /** Advances `acknowledgedUpTo`, and calls `onDropped` for each response that is removed. */
+  acknowledgeUpTo(number: number, onDropped: (number: number, cached: CachedResponse) => void): void {
+    const last = Math.min(number, this.#newest);
+    for (let dropped = this.#acknowledgedUpTo + 1; dropped <= last; dropped += 1) {
+      const slot = dropped & (this.#slots.length - 1);
+      const cached = this.#slots[slot];
+      if (cached !== NOTHING) {
+        this.#slots[slot] = NOTHING;
+        onDropped(dropped, cached);
+      }
+    }
+    this.#acknowledgedUpTo = Math.max(this.#acknowledgedUpTo, number);
+    this.#newest = Math.max(this.#newest, number);
+    if (this.#slots.length > IDLE_SLOTS_MAX && this.#newest === this.#acknowledgedUpTo) {
+      this.#slots = [];
+    }
+  }
+
+  /** Iterates in ascending order of request number. */
+  *[Symbol.iterator](): Generator<readonly [number, CachedResponse], void> {
+    for (let number = this.#acknowledgedUpTo + 1; number <= this.#newest; number += 1) {
+      const cached = this.#at(number);
+      if (cached !== NOTHING) {
+        yield [number, cached];
+      }
+    }
+  }
+
+  copy(): ResponseWindow {
+    const copy = new ResponseWindow(this.#acknowledgedUpTo);
+    copy.#slots = [...this.#slots];
+    copy.#newest = this.#newest;
+    return copy;
+  }
+
+  #at(number: number): CachedResponse | typeof NOTHING {
+    const isInside = number > this.#acknowledgedUpTo && number <= this.#newest;
+    return isInside ? this.#slots[number & (this.#slots.length - 1)] : NOTHING;
+  }
+
+  #grow(size: number): void {
+    const kept = [...this];
+    this.#slots = new Array(2 ** Math.ceil(Math.log2(Math.max(4, size)))).fill(NOTHING);
+    for (const [number, cached] of kept) {
+      this.#slots[number & (this.#slots.length - 1)] = cached;
+    }
+  }
+}

@@ -1,0 +1,290 @@
+/**
+ * The stored form of the session table, as named records:
+ *
+ * ```text
+ *   "17"        the session that entry 17 registered: owner : u32 | ttl, ms : u64 | last used, ms : u64 |
+ *               acknowledged up to : u64
+ *   "17/4"      the cached response to its request 4
+ *   "version"   the active request version : u32
+ *   "failed"    the checksum of the indexes of failed requests : u32
+ * ```
+ *
+ * A state machine that implements `records` stores them in the same transaction as the entries that change them. For
+ * other state machines, they are prepended to each snapshot, unless there are none:
+ *
+ * ```text
+ *   snapshot = block* | 0 : u32 | the state machine's snapshot
+ *   block    = length : u32 | checksummed records, each as name and bytes
+ * ```
+ */
+import { CorruptionError, SnapshotError } from '../../base/errors.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import type { AppliedState, ContentChecksum, StateRecord, StateSnapshot } from '../../base/ports/state-machine.ts';
+import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
+import { beginChecksummed, finishChecksummed, hex, openChecksummed } from '../../codec/checksummed-bytes.ts';
+import { crcOf } from '../../codec/crc.ts';
+import { UNACKNOWLEDGED_MAX } from '../../codec/session-bytes.ts';
+import { decodeCachedResponse, encodeCachedResponse } from './session-responses.ts';
+import { newSession, type SessionState, type SessionTable } from './session-table.ts';
+
+type AnyCodec = Codec<unknown, unknown>;
+
+/** Yields all records of a session. They are identical on every node. */
+function* recordsOf(codec: AnyCodec, session: SessionState): Generator<StateRecord, void> {
+  yield [`${session.id}`, encodeSession(session)];
+  for (const [number, cached] of session.responses) {
+    yield [`${session.id}/${number}`, encodeCachedResponse(codec, cached)];
+  }
+}
+
+/** Yields the records that changed since the last call. A `null` value marks a deleted record. */
+export function* changedRecords(codec: AnyCodec, table: SessionTable): Generator<StateRecord, void> {
+  for (const [session, numbers] of table.takeChanges()) {
+    const isKnown = table.get(session.id) === session;
+    yield [`${session.id}`, isKnown ? encodeSession(session) : null];
+    for (const number of numbers) {
+      const isKept = isKnown && session.responses.has(number);
+      yield [`${session.id}/${number}`, isKept ? encodeCachedResponse(codec, session.responses.get(number)) : null];
+    }
+  }
+  yield* table.takeOtherChanges();
+}
+
+/**
+ * Decodes the sessions from records in any order, and returns them in order of registration.
+ * @throws CorruptionError
+ */
+export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): readonly SessionState[] {
+  const sessions = new Map<number, SessionState>();
+  const responses: [id: number, number: number, bytes: Uint8Array][] = [];
+  for (const [name, bytes] of records) {
+    const [id = 0, number] = name.split('/').map(Number);
+    if (Number.isNaN(id)) {
+      continue;
+    }
+    if (bytes !== null && number !== undefined) {
+      responses.push([id, number, bytes]);
+    } else if (bytes !== null) {
+      sessions.set(id, sessionIn(id, bytes));
+    }
+  }
+  for (const [id, number, bytes] of responses.sort(([, a], [, b]) => a - b)) {
+    const session = sessions.get(id);
+    if (session === undefined) {
+      throw new CorruptionError(`the client sessions are corrupt: found a response for unknown session ${id}`);
+    }
+    const distance = number - session.responses.acknowledgedUpTo;
+    if (!(distance > 0 && distance <= UNACKNOWLEDGED_MAX)) {
+      throw new CorruptionError(`client session ${id} is corrupt: response ${number} is outside its window`);
+    }
+    session.responses.set(number, decodeCachedResponse(codec, bytes));
+  }
+  return [...sessions.values()].sort((a, b) => a.id - b.id);
+}
+
+function encodeSession({ owner, ttlMs, usedMs, responses }: SessionState): Uint8Array {
+  const writer = new ByteWriter(28);
+  writer.u32(owner);
+  writer.counter(ttlMs);
+  writer.counter(usedMs);
+  writer.counter(responses.acknowledgedUpTo);
+  return writer.finish();
+}
+
+function sessionIn(id: number, bytes: Uint8Array): SessionState {
+  const reader = new ByteReader(
+    bytes,
+    (problem, cause) => new CorruptionError(`client session ${id} is corrupt: ${problem}`, cause),
+  );
+  const owner = reader.u32();
+  const [ttlMs, usedMs, acknowledgedUpTo] = [reader.counter(), reader.counter(), reader.counter()];
+  reader.end();
+  return newSession({ id, owner, ttlMs, usedMs, acknowledgedUpTo });
+}
+
+const FORMAT = 'client-sessions/1+';
+const BLOCK_BYTES = 64 * 1024;
+const LENGTH_BYTES = 4;
+
+export function formatWithSessions(codecId: string): string {
+  return `${FORMAT}${codecId}`;
+}
+
+/**
+ * Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions.
+ * `method` is left unchanged, so that checksums remain comparable between nodes with and without sessions.
+ */
+export function checksumWithSessions(
+  state: ContentChecksum | null,
+  sessionsCrc: number | null,
+): ContentChecksum | null {
+  if (state === null || sessionsCrc === null) {
+    return state;
+  }
+  return { method: state.method, value: `${state.value} ${hex(sessionsCrc)}` };
+}
+
+/** A copy of the session table, taken at the same index as the state. */
+export interface CapturedSessions {
+  readonly sessions: readonly SessionState[];
+  /** See `SessionTable.otherRecords`. */
+  readonly others: readonly StateRecord[];
+}
+
+/** A snapshot of the state machine, with its position and the session table. */
+export class AppliedSnapshot implements StateSnapshot {
+  readonly applied: AppliedState;
+  readonly codecId: string;
+  readonly pauseReason: string | undefined;
+  readonly #inner: StateSnapshot;
+  readonly #sessions: readonly SessionState[];
+  readonly #others: readonly StateRecord[];
+  readonly #codec: Codec<unknown, unknown>;
+  /** `null` if the table is empty, or is part of the state machine's own snapshot. */
+  #sessionsCrc: number | null;
+
+  constructor(
+    applied: AppliedState,
+    inner: StateSnapshot,
+    { sessions, others }: CapturedSessions,
+    codec: Codec<unknown, unknown>,
+  ) {
+    const isEmpty = sessions.length === 0 && others.length === 0;
+    this.applied = applied;
+    this.codecId = isEmpty ? inner.codecId : formatWithSessions(inner.codecId);
+    this.#sessionsCrc = isEmpty ? null : 0;
+    this.pauseReason = inner.pauseReason;
+    this.#inner = inner;
+    this.#sessions = sessions;
+    this.#others = others;
+    this.#codec = codec;
+  }
+
+  chunks(): AsyncIterable<Uint8Array> {
+    return this.#sessionsCrc === null ? this.#inner.chunks() : this.#chunksWithSessions();
+  }
+
+  async *#chunksWithSessions(): AsyncGenerator<Uint8Array, void> {
+    let block = beginChecksummed('client sessions');
+    for (const record of this.#others) {
+      put(block, record);
+    }
+    for (const session of this.#sessions) {
+      for (const record of recordsOf(this.#codec, session)) {
+        put(block, record);
+      }
+      if (block.length >= BLOCK_BYTES) {
+        yield* this.#end(block);
+        block = beginChecksummed('client sessions');
+      }
+    }
+    yield* this.#end(block);
+    yield new Uint8Array(LENGTH_BYTES);
+    yield* this.#inner.chunks();
+  }
+
+  checksum(): ContentChecksum | null {
+    return checksumWithSessions(this.#inner.checksum?.() ?? null, this.#sessionsCrc);
+  }
+
+  close(): Promise<void> {
+    return this.#inner.close();
+  }
+
+  *#end(block: ByteWriter): Generator<Uint8Array, void> {
+    const bytes = finishChecksummed(block);
+    this.#sessionsCrc = crcOf([bytes], this.#sessionsCrc ?? 0);
+    const length = new ByteWriter(LENGTH_BYTES);
+    length.u32(bytes.byteLength);
+    yield length.finish();
+    yield bytes;
+  }
+}
+
+function put(block: ByteWriter, [name, bytes]: StateRecord): void {
+  block.string(name);
+  block.bytes(bytes ?? new Uint8Array(0));
+}
+
+export interface OpenedSnapshot {
+  readonly records: readonly StateRecord[];
+  /** The checksum of the session blocks; `null` if the snapshot has none. */
+  readonly sessionsCrc: number | null;
+  /** The format and the remaining bytes of the state machine's own snapshot. */
+  readonly format: string;
+  readonly rest: AsyncIterable<Uint8Array>;
+}
+
+/**
+ * Reads the session records at the start of a snapshot.
+ * @throws SnapshotError if they are corrupt or truncated
+ */
+export async function openSnapshot(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<OpenedSnapshot> {
+  if (!codecId.startsWith(FORMAT)) {
+    return { records: [], sessionsCrc: null, format: codecId, rest: chunks };
+  }
+  const bytes = new ChunkReader(chunks);
+  try {
+    return { ...(await readRecords(bytes)), format: codecId.slice(FORMAT.length), rest: bytes.rest() };
+  } catch (error) {
+    await bytes.close();
+    throw error;
+  }
+}
+
+async function readRecords(bytes: ChunkReader): Promise<Pick<OpenedSnapshot, 'records' | 'sessionsCrc'>> {
+  const records: StateRecord[] = [];
+  let sessionsCrc = 0;
+  for (;;) {
+    const length = Buffer.from(await bytes.take(LENGTH_BYTES)).readUInt32LE();
+    if (length === 0) {
+      return { records, sessionsCrc };
+    }
+    const checksummed = await bytes.take(length);
+    sessionsCrc = crcOf([checksummed], sessionsCrc);
+    const block = openChecksummed('client sessions', checksummed, corrupt);
+    while (block.remaining > 0) {
+      records.push([block.string(), block.bytes()]);
+    }
+  }
+}
+
+class ChunkReader {
+  readonly #chunks: AsyncIterator<Uint8Array, unknown>;
+  #left: Uint8Array = new Uint8Array(0);
+
+  constructor(chunks: AsyncIterable<Uint8Array>) {
+    this.#chunks = chunks[Symbol.asyncIterator]();
+  }
+
+  async take(length: number): Promise<Uint8Array> {
+    const parts: Uint8Array[] = [];
+    for (let missing = length; missing > 0; ) {
+      if (this.#left.byteLength === 0) {
+        const next = await this.#chunks.next();
+        if (next.done === true) {
+          throw corrupt('unexpected end of data');
+        }
+        this.#left = next.value;
+      }
+      const part = this.#left.subarray(0, missing);
+      this.#left = this.#left.subarray(part.byteLength);
+      missing -= part.byteLength;
+      parts.push(part);
+    }
+    return Buffer.concat(parts);
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.();
+  }
+
+  async *rest(): AsyncGenerator<Uint8Array, void> {
+    yield this.#left;
+    yield* { [Symbol.asyncIterator]: () => this.#chunks as AsyncIterator<Uint8Array, void> };
+  }
+}
+
+function corrupt(problem: string, cause?: unknown): SnapshotError {
+  return new SnapshotError(`the client sessions in the snapshot are corrupt: ${problem}`, cause);
+}

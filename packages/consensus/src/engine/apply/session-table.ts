@@ -1,0 +1,268 @@
+/**
+ * The replicated state of client sessions (thesis §6.3): the responses that clients may not have received yet. The
+ * table is derived from the log alone, so it is the same on every node.
+ */
+
+import { CorruptionError } from '../../base/errors.ts';
+import type { StateRecord } from '../../base/ports/state-machine.ts';
+import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
+import { crcOf } from '../../codec/crc.ts';
+import type { LogIndex } from '../../core/ids.ts';
+import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
+
+/**
+ * At this many sessions, a new registration evicts one. The limit must be the same in all releases, or replicas
+ * diverge.
+ */
+export const SESSIONS_MAX = 10_000;
+
+/** Beyond this size, the oldest sessions lose their cached responses. Their duplicates are still detected. */
+const RESPONSE_BYTES_MAX = 32 * 1024 * 1024;
+
+export interface SessionState {
+  /** The index of the entry that registered the session. */
+  readonly id: number;
+  /** A checksum of the name of the credential that registered the session. See `session-bytes.ts`. */
+  readonly owner: number;
+  readonly ttlMs: number;
+  /** The `timeMs` of the last entry that used the session. */
+  usedMs: number;
+  readonly responses: ResponseWindow;
+}
+
+export function newSession({
+  acknowledgedUpTo,
+  id,
+  owner,
+  ttlMs,
+  usedMs,
+}: Pick<SessionState, 'id' | 'owner' | 'ttlMs' | 'usedMs'> & { readonly acknowledgedUpTo: number }): SessionState {
+  return { id, owner, ttlMs, usedMs, responses: new ResponseWindow(acknowledgedUpTo) };
+}
+
+/** Expiry uses the timestamp of a log entry, never the local clock, so that all nodes agree. */
+export function isExpired({ usedMs, ttlMs }: SessionState, timeMs: number): boolean {
+  return timeMs - usedMs > ttlMs;
+}
+
+/** The changed sessions, each with the numbers of the responses that were added or removed. */
+export type SessionChanges = Map<SessionState, Set<number>>;
+
+export class SessionTable {
+  /**
+   * The active request version: that of the last activation, or 1 if there is none. It is replicated state, so all nodes
+   * switch at the same index and remember the version across restarts.
+   */
+  readonly version: StoredNumber = new StoredNumber('version', 1);
+  /** A running checksum of the indexes at which `apply` threw, so that state comparisons detect differing failures. */
+  readonly #failures = new StoredNumber('failed', 0);
+  readonly #sessions = new Map<number, SessionState>();
+  /** The result of the last lookup. Consecutive requests often belong to the same session. */
+  #last: SessionState | undefined = undefined;
+  #responseBytes = 0;
+  /** `null` unless the state machine stores the records itself. */
+  #changes: SessionChanges | null;
+
+  constructor({ tracksChanges }: { readonly tracksChanges: boolean }) {
+    this.#changes = tracksChanges ? new Map() : null;
+  }
+
+  get(id: number): SessionState | undefined {
+    if (this.#last?.id !== id) {
+      this.#last = this.#sessions.get(id);
+    }
+    return this.#last;
+  }
+
+  /** Returns copies of all sessions, in order of registration. */
+  copy(): readonly SessionState[] {
+    return Array.from(this.#sessions.values(), (session) => ({ ...session, responses: session.responses.copy() }));
+  }
+
+  /**
+   * Removes expired sessions and adds a new one. If the table is still full, the session that has been idle longest is
+   * evicted. To its client, that is the same as an expiry.
+   */
+  register(id: number, { owner, ttlMs }: Pick<SessionState, 'owner' | 'ttlMs'>, timeMs: number): void {
+    let oldest: SessionState | null = null;
+    // The order is that of registration on every node, so ties are broken in the same way.
+    for (const session of this.#sessions.values()) {
+      if (isExpired(session, timeMs)) {
+        this.#remove(session);
+      } else if (oldest === null || session.usedMs < oldest.usedMs) {
+        oldest = session;
+      }
+    }
+    if (oldest !== null && this.#sessions.size >= SESSIONS_MAX) {
+      this.#remove(oldest);
+    }
+    const session = newSession({ id, owner, ttlMs, usedMs: timeMs, acknowledgedUpTo: 0 });
+    this.#sessions.set(id, session);
+    this.#changed(session);
+  }
+
+  /** Removes a session, if it still exists and belongs to `owner`. */
+  close(id: number, owner: number): void {
+    const session = this.#sessions.get(id);
+    if (session?.owner === owner) {
+      this.#remove(session);
+    }
+  }
+
+  /** Refreshes the session and drops the acknowledged responses. Called for every request, including duplicates. */
+  use(session: SessionState, acknowledgedUpTo: number, timeMs: number): void {
+    session.usedMs = Math.max(session.usedMs, timeMs);
+    this.#changed(session);
+    if (acknowledgedUpTo > session.responses.acknowledgedUpTo) {
+      this.#drop(session, acknowledgedUpTo);
+    }
+  }
+
+  /** Caches the response to a request. */
+  keep(session: SessionState, number: number, cached: CachedResponse): void {
+    session.responses.set(number, cached);
+    this.#changes?.get(session)?.add(number);
+    this.#responseBytes += responseBytes(cached);
+    if (this.#responseBytes > RESPONSE_BYTES_MAX) {
+      this.#evictResponses();
+    }
+  }
+
+  /** Returns the changes since the last call. */
+  takeChanges(): SessionChanges {
+    const changes = this.#changes ?? new Map();
+    this.#changes = new Map();
+    return changes;
+  }
+
+  /** The version never decreases, because an older version may not understand what a newer one wrote. */
+  activate(version: number): void {
+    this.version.set(Math.max(this.version.value, version));
+  }
+
+  addFailure(index: LogIndex): void {
+    this.#failures.set(crcOf([new Uint8Array(Float64Array.of(index).buffer)], this.#failures.value));
+  }
+
+  /** Returns the records that are not sessions, except for those that have their initial value. */
+  otherRecords(): readonly StateRecord[] {
+    return [this.version.record(), this.#failures.record()].filter((record) => record !== null);
+  }
+
+  /** Like `otherRecords`, but only those that have changed since the last call. */
+  takeOtherChanges(): readonly StateRecord[] {
+    const records = [this.version.takeChange(), this.#failures.takeChange()];
+    return records.filter((record) => record !== null);
+  }
+
+  /**
+   * Replaces the whole table.
+   * @throws CorruptionError
+   */
+  load(sessions: Iterable<SessionState>, records: readonly StateRecord[]): void {
+    this.version.load(records);
+    this.#failures.load(records);
+    this.#sessions.clear();
+    this.#last = undefined;
+    this.#changes?.clear();
+    this.#responseBytes = 0;
+    for (const session of sessions) {
+      this.#sessions.set(session.id, session);
+      for (const [, cached] of session.responses) {
+        this.#responseBytes += responseBytes(cached);
+      }
+    }
+  }
+
+  #remove(session: SessionState): void {
+    this.#changed(session);
+    this.#drop(session, session.responses.newest);
+    this.#sessions.delete(session.id);
+    this.#last = undefined;
+  }
+
+  #changed(session: SessionState): Set<number> | null {
+    if (this.#changes === null) {
+      return null;
+    }
+    const numbers = this.#changes.get(session) ?? new Set();
+    this.#changes.set(session, numbers);
+    return numbers;
+  }
+
+  #drop(session: SessionState, upTo: number): void {
+    const changed = this.#changes?.get(session);
+    session.responses.acknowledgeUpTo(upTo, (number, cached) => {
+      this.#responseBytes -= responseBytes(cached);
+      changed?.add(number);
+    });
+  }
+
+  #evictResponses(): void {
+    for (const session of this.#sessions.values()) {
+      const changed = this.#changed(session);
+      for (const [number, cached] of session.responses) {
+        this.#responseBytes -= responseBytes(cached);
+        session.responses.set(number, EVICTED);
+        changed?.add(number);
+      }
+      if (this.#responseBytes <= RESPONSE_BYTES_MAX / 2) {
+        return;
+      }
+    }
+  }
+}
+
+/** A replicated 32-bit number, stored as a record unless it has its initial value. */
+export class StoredNumber {
+  readonly #name: string;
+  readonly #initial: number;
+  #value: number;
+  #isChanged = false;
+
+  constructor(name: string, initial: number) {
+    this.#name = name;
+    this.#initial = initial;
+    this.#value = initial;
+  }
+
+  get value(): number {
+    return this.#value;
+  }
+
+  set(value: number): void {
+    this.#isChanged ||= value !== this.#value;
+    this.#value = value;
+  }
+
+  record(): StateRecord | null {
+    if (this.#value === this.#initial) {
+      return null;
+    }
+    const writer = new ByteWriter(4);
+    writer.u32(this.#value);
+    return [this.#name, writer.finish()];
+  }
+
+  /** Returns the record to store or delete, or `null` if nothing changed since the last call. */
+  takeChange(): StateRecord | null {
+    const isChanged = this.#isChanged;
+    this.#isChanged = false;
+    return isChanged ? (this.record() ?? [this.#name, null]) : null;
+  }
+
+  /** @throws CorruptionError */
+  load(records: readonly StateRecord[]): void {
+    this.#value = this.#initial;
+    this.#isChanged = false;
+    const bytes = records.find(([name]) => name === this.#name)?.[1] ?? null;
+    if (bytes !== null) {
+      const reader = new ByteReader(
+        bytes,
+        (problem, cause) => new CorruptionError(`the stored record '${this.#name}' is corrupt: ${problem}`, cause),
+      );
+      this.#value = reader.u32();
+      reader.end();
+    }
+  }
+}

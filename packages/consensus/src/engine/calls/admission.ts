@@ -1,0 +1,300 @@
+/**
+ * Admission control for proposals. Every proposal holds a `Ticket` from the call until its response, whether it is
+ * queued, being forwarded or in the log. A proposal that the node cannot serve in time is rejected immediately with
+ * `BUSY`: queueing it would delay the others, and it would time out anyway.
+ *
+ * `enter` applies three checks, in this order:
+ *
+ * 1. Capacity. Fixed limits on the number and the bytes of pending proposals bound memory use. The replicas of a
+ * host also share one budget for these bytes.
+ * 2. Log lag. The number of entries that are not yet both applied and durable on this node is limited. Response latency
+ * does not reveal this lag: a quorum can commit without this node's disk, and calls that time out are not measured.
+ * 3. Queue delay. The node estimates how long a new proposal would wait, from the rate of recent responses and the rate
+ * at which it applies entries (see `load-estimators.ts`). The estimate must not exceed `maxQueueDelayMs` or the
+ * caller's own timeout.
+ *
+ * The third check distinguishes a burst from a sustained overload, as CoDel does (RFC 8289). A burst may queue for up
+ * to `maxQueueDelayMs`, because the queue will drain. Once rejections have continued for longer than that, a long queue
+ * adds latency and memory but no throughput. The node then keeps the queue just long enough to stay busy, and drops
+ * queued proposals that have already waited too long (see `overdue`).
+ *
+ * Under overload, rejections far outnumber accepted proposals, so they must be cheap. The last rejection is cached for
+ * a few milliseconds and returned before the request is encoded. A follower also caches a rejection from the leader,
+ * which spares the leader most of the excess load.
+ *
+ * A single in-flight limit that adapts to the latency (AIMD) would be simpler, but it learns of an overload only from the
+ * first late response. If the limit starts high, seconds of work have been admitted by then; if it starts low, it
+ * rejects a light load during an election. `queue-delay.test.ts` has both cases.
+ *
+ * `npm run bench -- overload` measures the result.
+ */
+
+import type { ByteBudget } from '../../base/byte-budget.ts';
+import type { ConsensusConfig } from '../../base/config.ts';
+import { BusyError } from '../../base/errors.ts';
+import { Lag } from '../../base/lag.ts';
+import type { Clock } from '../../base/ports/clock.ts';
+import type { LogIndex } from '../../core/ids.ts';
+import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } from './load-estimators.ts';
+
+/** What admission control knows about a proposal. `Call` extends it, so that a proposal is a single object. */
+export class Ticket {
+  /** The size of the payload. It must not change while the ticket is admitted. */
+  byteLength: number;
+  /** The number of requests: more than one for a forwarded batch. */
+  readonly count: number;
+  /** `null` unless the ticket was admitted. */
+  caller: CallerLocation | null = null;
+  sinceMs = 0;
+  /** The number of proposals that were pending when this one arrived. */
+  ahead = 0;
+
+  constructor(byteLength: number, count: number = 1) {
+    this.byteLength = byteLength;
+    this.count = count;
+  }
+}
+
+/**
+ * - `here`: the caller is on this node and waits until this node has applied the request;
+ * - `passing`: the caller is on this node and waits only for the leader's response;
+ * - `elsewhere`: the caller is on another node, whose own admission control keeps its queue short.
+ */
+export type CallerLocation = 'here' | 'passing' | 'elsewhere';
+
+export interface AdmissionControlDeps {
+  readonly clock: Clock;
+  readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
+  /**
+   * The last index that is both applied and durable on this node. Later entries count even if no caller waits for them.
+   */
+  readonly settledIndex: () => LogIndex;
+  /** See `ReplicaHost.proposalBudget`. */
+  readonly budget?: ByteBudget | undefined;
+  readonly log: { readonly lastIndex: LogIndex; logBytesBetween(fromIndex: LogIndex): number };
+}
+
+/** The bytes that a pending proposal is charged in addition to its payload. */
+const OVERHEAD_BYTES = 128;
+
+/** A limit on the count is needed because small proposals use far more memory than their payloads. */
+const WAITING_REQUESTS_MAX = 131_072;
+
+/** The core tracks the sizes of at most this many entries, so the byte limit cannot see further. */
+const UNSETTLED_ENTRIES_MAX = 65_536;
+
+/** This many entries may lag for longer than `maxQueueDelayMs`, so that a brief disk stall causes no rejections. */
+const LATE_ENTRIES_MAX = 4096;
+
+/** With fewer pending proposals, a slow state machine causes no rejections: the node may just be catching up. */
+const FEW_CALLERS = 32;
+
+/** This many pending bytes keep a node busy, even if they belong to fewer than `QUEUE_MIN` proposals. */
+const QUEUE_BYTES_MIN: number = 8 * 1024 * 1024;
+
+/** How long a rejection is reused, unless a proposal completes first. */
+const REJECTION_CACHE_MS = 10;
+
+/**
+ * A follower reuses the leader's rejection for this share of its `retryAfterMs`, so that the leader's queue does not
+ * run empty.
+ */
+const LEADER_SHARE = 0.25;
+
+export class AdmissionControl {
+  readonly #deps: AdmissionControlDeps;
+  readonly #throughput: ThroughputEstimator;
+  readonly #overload: OverloadDetector;
+  readonly #applyRate = new ApplyRateEstimator();
+  /** How long committed entries take to be applied, and how long appended entries take to be applied and durable. */
+  readonly #applyLag = new Lag();
+  readonly #logLag = new Lag();
+  #count = 0;
+  #ownCount = 0;
+  #bytes = 0;
+  #lastLatencyMs = 0;
+  #lastRejection: BusyError | null = null;
+  #leaderBusyMs = Number.NEGATIVE_INFINITY;
+  #cachedRejection: { readonly error: BusyError; readonly untilMs: number; readonly isFromLeader: boolean } | null =
+    null;
+
+  constructor(deps: AdmissionControlDeps) {
+    this.#deps = deps;
+    this.#overload = new OverloadDetector(deps.config.maxQueueDelayMs);
+    this.#throughput = new ThroughputEstimator(deps.config.maxQueueDelayMs);
+  }
+
+  /**
+   * The size of the pending proposals or of the lagging entries, whichever is larger. Limited by `maxUncommittedBytes`.
+   */
+  get bytes(): number {
+    return Math.max(this.#bytes, this.#deps.log.logBytesBetween(this.#deps.settledIndex() + 1));
+  }
+
+  /** The cached rejection, if it is still valid. */
+  get rejection(): BusyError | null {
+    if (this.#cachedRejection !== null && this.#deps.clock.nowMs() >= this.#cachedRejection.untilMs) {
+      this.#cachedRejection = null;
+    }
+    return this.#cachedRejection?.error ?? null;
+  }
+
+  /**
+   * Admits the ticket's requests, which are pending until `leave`. If nothing else is pending, they may exceed the
+   * byte limit.
+   * @throws BusyError if one of the three checks fails
+   */
+  enter(
+    ticket: Ticket,
+    timeoutMs: number,
+    nowMs: number = this.#deps.clock.nowMs(),
+    caller: CallerLocation = 'here',
+  ): Ticket {
+    const isOwn = caller !== 'elsewhere';
+    const { count } = ticket;
+    const bytes = chargedBytes(ticket);
+    const isSustained = this.#overload.isSustained(nowMs);
+    const delayMs = this.#delayMs(nowMs, isSustained, caller);
+    const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
+    const isKeptShort = isSustained && isOwn && isQueue;
+    const isTooLong =
+      delayMs > this.#deps.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#throughput.shortQueueMs);
+    const error =
+      this.#checkCapacity(bytes) ?? this.#checkLogLag(nowMs) ?? (isTooLong ? queueDelayError(delayMs) : null);
+    if (error !== null) {
+      this.#overload.onRejection(nowMs, this.#count);
+      this.#lastRejection = error;
+      this.#cachedRejection = { error, untilMs: nowMs + REJECTION_CACHE_MS, isFromLeader: false };
+      throw error;
+    }
+    if (delayMs > timeoutMs) {
+      throw queueDelayError(delayMs);
+    }
+    this.#overload.onChange(nowMs, this.#count);
+    this.#throughput.onCall(nowMs, this.#count, count);
+    ticket.caller = caller;
+    ticket.sinceMs = nowMs;
+    ticket.ahead = this.#count;
+    this.#bytes += bytes;
+    this.#deps.budget?.add(bytes);
+    this.#count += count;
+    this.#ownCount += isOwn ? count : 0;
+    return ticket;
+  }
+
+  /** Must be called once for each ticket. `respondedMs` is `null` if the proposal failed, timed out or was aborted. */
+  leave(ticket: Ticket, respondedMs: number | null): void {
+    if (respondedMs !== null) {
+      this.#throughput.onResponse(respondedMs, ticket, this.#count > QUEUE_MIN || this.#cachedRejection !== null);
+      this.#overload.onChange(respondedMs, this.#count - ticket.count);
+      this.#lastLatencyMs = respondedMs - ticket.sinceMs;
+    }
+    this.#bytes -= chargedBytes(ticket);
+    this.#deps.budget?.add(-chargedBytes(ticket));
+    this.#count -= ticket.count;
+    this.#ownCount -= ticket.caller === 'elsewhere' ? 0 : ticket.count;
+    if (this.#cachedRejection?.isFromLeader === false) {
+      this.#cachedRejection = null;
+    }
+  }
+
+  onApplied(appliedIndex: LogIndex, committedIndex: LogIndex): void {
+    if (appliedIndex < committedIndex) {
+      const nowMs = this.#deps.clock.nowMs();
+      this.#applyRate.onApplied(nowMs, appliedIndex, committedIndex);
+      this.#applyLag.note(nowMs, appliedIndex, committedIndex);
+    } else {
+      this.#applyRate.onCaughtUp();
+      this.#applyLag.clear();
+    }
+  }
+
+  /** The leader rejected a forwarded proposal. For a short time, this node rejects proposals on the leader's behalf. */
+  onLeaderBusy(error: BusyError): void {
+    const { clock, config } = this.#deps;
+    // A few callers are no burden for the leader, and it may have rejected one only because of its short deadline.
+    if (error.retryAfterMs !== null && this.#count >= QUEUE_MIN) {
+      const nowMs = clock.nowMs();
+      const untilMs = nowMs + LEADER_SHARE * Math.min(error.retryAfterMs, config.maxQueueDelayMs);
+      this.#overload.onRejection(nowMs, this.#count);
+      this.#lastRejection = error;
+      this.#leaderBusyMs = nowMs;
+      this.#cachedRejection = { error, untilMs, isFromLeader: true };
+    }
+  }
+
+  /**
+   * Called before an admitted proposal is appended or forwarded. Returns the error to reject it with if an overload has
+   * kept it queued for too long. The limit is shorter if the leader has rejected a proposal in the meantime, because
+   * this one would wait in the leader's queue as well.
+   */
+  overdue({ sinceMs }: Ticket, nowMs: number): BusyError | null {
+    const share = (nowMs - sinceMs) / this.#deps.config.maxQueueDelayMs;
+    const isOverdue =
+      this.#leaderBusyMs >= sinceMs ? share > LEADER_SHARE : share > 1 && this.#overload.isSustained(nowMs);
+    return isOverdue ? this.#lastRejection : null;
+  }
+
+  /** Estimates how long a proposal that arrives now would wait for its response. */
+  #delayMs(nowMs: number, isSustained: boolean, caller: CallerLocation): number {
+    const queueMs = isSustained ? this.#throughput.msFor(this.#count) : this.#throughput.expectedMs(nowMs, this.#count);
+    // Under a sustained overload, a node this far behind may never catch up, so it rejects even a few proposals.
+    const behindMs = isSustained && caller === 'here' ? this.#applyLag.ageMs(nowMs) : 0;
+    if (behindMs > this.#deps.config.maxQueueDelayMs) {
+      return behindMs;
+    }
+    if (this.#count < FEW_CALLERS) {
+      return queueMs;
+    }
+    // A lagging node responds in large batches, which looks like high throughput. Admit only a few proposals until one
+    // of them completes in time.
+    const isLate = isSustained && this.#lastLatencyMs > this.#deps.config.maxQueueDelayMs;
+    const applyMs =
+      caller === 'passing'
+        ? 0
+        : this.#applyRate.msUntil(this.#deps.log.lastIndex, nowMs - this.#deps.config.maxQueueDelayMs);
+    return Math.max(queueMs, applyMs, isLate ? this.#lastLatencyMs : 0);
+  }
+
+  #checkCapacity(bytes: number): BusyError | null {
+    const { config, budget } = this.#deps;
+    const waitingBytes = this.bytes;
+    const limitBytes = Math.min(config.maxUncommittedBytes, budget?.shareOf(this.#bytes) ?? config.maxUncommittedBytes);
+    if (this.#count >= WAITING_REQUESTS_MAX) {
+      const message = `overloaded: ${this.#count} proposals are pending; retry later`;
+      return new BusyError('requests', message, Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs));
+    }
+    if ((waitingBytes > 0 && waitingBytes + bytes > limitBytes) || budget?.isExhausted === true) {
+      const limit = budget === undefined ? 'the limit' : "this group's share of the host's limit";
+      const message = `overloaded: ${waitingBytes} bytes of proposals are pending, ${limit} is ${limitBytes}; retry later`;
+      return new BusyError(
+        'maxUncommittedBytes',
+        message,
+        Math.max(REJECTION_CACHE_MS, this.#throughput.lastLatencyMs),
+      );
+    }
+    return null;
+  }
+
+  #checkLogLag(nowMs: number): BusyError | null {
+    const { config, log, settledIndex } = this.#deps;
+    const settled = settledIndex();
+    this.#logLag.note(nowMs, settled, log.lastIndex);
+    const entries = log.lastIndex - settled;
+    const isLate = this.#logLag.ageMs(nowMs) > config.maxQueueDelayMs;
+    if (entries < (isLate ? LATE_ENTRIES_MAX : UNSETTLED_ENTRIES_MAX)) {
+      return null;
+    }
+    const message = `overloaded: ${entries} entries are waiting for a quorum, this node's disk or the state machine; retry later`;
+    return new BusyError(isLate ? 'delayed-entries' : 'pending-entries', message, config.maxQueueDelayMs / 2);
+  }
+}
+
+function chargedBytes({ byteLength, count }: Ticket): number {
+  return byteLength + count * OVERHEAD_BYTES;
+}
+
+function queueDelayError(delayMs: number): BusyError {
+  const message = `overloaded: estimated queue delay is ${Math.round(delayMs)} ms; retry later`;
+  return new BusyError('maxQueueDelayMs', message, delayMs);
+}

@@ -1,0 +1,387 @@
+/**
+ * Both sides of the `forward` method, which carries a follower's batch to the leader.
+ *
+ * The call names a term, and the leader appends the batch in that term or not at all. It decides each batch once, and
+ * repeats the decision if the batch arrives again. A follower can therefore resend a batch whose response was lost.
+ * If the leader is gone, the follower learns the outcome from the log (`engine/batch-tracker.ts`).
+ *
+ * The follower normally obtains the results by applying the batch. The response carries them only if a caller does not
+ * wait for that, if the request is traced, or if the follower lags so far that it may receive a snapshot instead of the
+ * batch.
+ */
+
+import type { ConsensusConfig } from '../../base/config.ts';
+import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
+import type { Clock, Timers } from '../../base/ports/clock.ts';
+import type { RemoteFailure } from '../../base/ports/network.ts';
+import { isLeaderChange, sleep } from '../../base/retry.ts';
+import { type BatchTag, requestsOf, tagOf } from '../../codec/batch.ts';
+import { protocolErrorIn } from '../../codec/bytes.ts';
+import type { ForwardResult, RequestOf, ResponseOf } from '../../codec/rpc/methods.ts';
+import { fromRemoteFailure, toRemoteFailure } from '../../codec/rpc/remote-error.ts';
+import { extendedTailEntries } from '../../core/handler/install-snapshot.ts';
+import { type LogId, type LogIndex, logId, type NodeId, type Term } from '../../core/ids.ts';
+import type { CallContext } from '../../node/rpc/server.ts';
+import { EncodedResponse, RejectedResult, type ResultCodec } from '../apply/result-codec.ts';
+import type { CoreView, Group } from '../group.ts';
+import { Batch } from './batch-tracker.ts';
+import { Call, type Calls } from './calls.ts';
+import { type LocalBatch, type Proposal, type QueuedBatch, REQUEST, reusable } from './proposals.ts';
+
+type ForwardRequest = RequestOf<'forward'>;
+type Decision = ResponseOf<'forward'>;
+
+export interface BatchSenderDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly config: Pick<ConsensusConfig, 'heartbeatIntervalMs'>;
+  readonly group: Pick<Group, 'core' | 'calls' | 'admission' | 'proposals' | 'batches' | 'reads'>;
+  /** Calls `forward` on the current leader, once. */
+  readonly call: (request: ForwardRequest, timeoutMs: number) => Promise<Decision>;
+  readonly stopSignal: AbortSignal;
+}
+
+/** The follower's side. */
+export class BatchSender {
+  readonly #deps: BatchSenderDeps;
+  /** The sequence numbers of the batches that may still be sent, in ascending order. */
+  readonly #sending: number[] = [];
+
+  constructor(deps: BatchSenderDeps) {
+    this.#deps = deps;
+  }
+
+  /** See `ProposalsDeps.forward`. */
+  async send(batch: LocalBatch): Promise<void> {
+    const { timers, config, group, stopSignal } = this.#deps;
+    const { core, batches } = group;
+    const isWorthResending = (): boolean =>
+      batch.firstIndex === null && batch.term === core.term && batch.isAwaited && batches.has(batch);
+    this.#sending.push(batch.tag.sequence);
+    try {
+      let isDecided = await this.#attempt(batch, true);
+      while (!isDecided && isWorthResending()) {
+        await sleep(timers, config.heartbeatIntervalMs, stopSignal);
+        isDecided = !isWorthResending() || (await this.#attempt(batch, false));
+      }
+    } catch (error) {
+      // The node has stopped, or the response was not a valid decision.
+      for (const { id } of batch.proposals) {
+        group.calls.abandon(id, 'the leader did not report an outcome', error);
+      }
+    } finally {
+      this.#sending.splice(this.#sending.indexOf(batch.tag.sequence), 1);
+    }
+  }
+
+  /** Returns false if the leader may or may not have the batch. */
+  async #attempt(batch: LocalBatch, isFirst: boolean): Promise<boolean> {
+    const { clock, group, call } = this.#deps;
+    const { term, payload, count, proposals } = batch;
+    const trace = proposals[0]?.route.trace;
+    const wantsResults = trace !== undefined || proposals.some(({ route }) => !route.waitsForApply);
+    const oldestSequence = this.#sending[0] ?? 0;
+    const deadlineMs = proposals.reduce((latest, each) => Math.max(latest, each.deadlineMs), 0);
+    const timeoutMs = Math.max(1, Math.ceil(deadlineMs - clock.nowMs()));
+    batch.isForwarding = true;
+    const outcome = await call({ term, batch: payload, count, oldestSequence, wantsResults, trace }, timeoutMs).catch(
+      (error: unknown) => ({ thrown: error }),
+    );
+    batch.isForwarding = false;
+    let isDecided = true;
+    if (!('thrown' in outcome)) {
+      this.#onDecision(batch, outcome);
+    } else if (isFirst && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
+      // Only on the first attempt does an error prove that the batch was not appended: an earlier one may have arrived.
+      this.#onRejected(batch, outcome.thrown);
+    } else {
+      isDecided = false;
+    }
+    group.batches.review(batch);
+    return isDecided;
+  }
+
+  #onDecision(batch: LocalBatch, decision: Decision): void {
+    const { calls, admission, proposals, batches } = this.#deps.group;
+    if (decision.type === 'appended') {
+      this.#onAppended(batch, decision.firstIndex, decision.results);
+    } else if (decision.type === 'rejected') {
+      const error = errorOf(decision.error);
+      if (error instanceof BusyError) {
+        admission.onLeaderBusy(error);
+      }
+      this.#onRejected(batch, error);
+    } else if (!decision.errors.some(({ position }) => position < batch.count)) {
+      throw new ProtocolError('the leader rejected a batch, but none of its requests');
+    } else if (batches.remove(batch)) {
+      for (const { position, error } of decision.errors) {
+        calls.reject(batch.proposals[position]?.id ?? 0, errorOf(error));
+      }
+      proposals.requeue(batch.proposals, null);
+    }
+  }
+
+  #onRejected(batch: LocalBatch, error: ConsensusError): void {
+    const { core, proposals, batches } = this.#deps.group;
+    if (!batches.remove(batch)) {
+      return;
+    }
+    // A rejection by a former leader must not pause forwarding to the current one.
+    proposals.retryOrReject(batch.proposals, batch.term !== core.term && isLeaderChange(error) ? null : error);
+  }
+
+  #onAppended(batch: LocalBatch, firstIndex: number, results: readonly ForwardResult[] | undefined): void {
+    if (results !== undefined && results.length !== batch.count) {
+      throw new ProtocolError(`the leader returned ${results.length} results for ${batch.count} requests`);
+    }
+    const { batches } = this.#deps.group;
+    if (!batches.has(batch)) {
+      return;
+    }
+    batch.firstIndex = firstIndex;
+    batch.onAppended(logId(batch.term, firstIndex));
+    if (results === undefined) {
+      return;
+    }
+    batches.remove(batch);
+    for (const [position, proposal] of batch.proposals.entries()) {
+      const result = results[position];
+      if (result !== undefined && proposal.isWaiting) {
+        const response =
+          'error' in result
+            ? new RejectedResult(errorOf(result.error, true))
+            : new EncodedResponse(result.payload, null);
+        this.#complete(proposal, firstIndex + position, response);
+      }
+    }
+  }
+
+  /** Completes a proposal with the leader's result, once this node has caught up if the caller waits for that. */
+  #complete(proposal: Proposal, index: LogIndex, response: unknown): void {
+    const { proposals, reads } = this.#deps.group;
+    const complete = (): void => proposals.complete(proposal, response);
+    proposal.isApplied = !(response instanceof RejectedResult) || response.error.code === 'APPLY_FAILED';
+    if (!proposal.route.waitsForApply) {
+      complete();
+      return;
+    }
+    // If this wait fails, the node has stopped or the deadline has passed. Both have already ended the proposal.
+    const { timeoutMs, deadlineMs } = proposal;
+    reads.whenApplied(index, { timeoutMs, deadlineMs }).then(complete, () => undefined);
+  }
+}
+
+/** Recreates an error of a decision. An unknown one is safe to retry only if nothing was appended. */
+function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): ConsensusError {
+  return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended });
+}
+
+export interface ForwardHandlerDeps {
+  readonly clock: Clock;
+  readonly config: ConsensusConfig;
+  readonly group: Group;
+  readonly responses: ResultCodec;
+  /** Like `ProposalsDeps.check`, for one whole request. */
+  readonly check: (payload: Uint8Array) => unknown;
+}
+
+/** The leader's decisions in the current term about the batches from one follower process. */
+interface Decisions {
+  /** The follower no longer sends batches with a lower sequence number, so their decisions are dropped. */
+  oldestSequence: number;
+  readonly bySequence: Map<number, Promise<Decision>>;
+}
+
+const invalidBatch = protocolErrorIn('forwarded batch');
+
+/** A follower gets no results while it lags by less than this share of the log that the leader retains for it. */
+const LAG_SHARE_MAX = 0.25;
+
+/** The follower's lag in bytes must also stay this far below the size at which the log is compacted. */
+const LAG_MARGIN_BYTES: number = 1024 * 1024;
+
+/** The leader's side. */
+export class ForwardHandler {
+  readonly #deps: ForwardHandlerDeps;
+  #term: Term = 0;
+  readonly #decisions = new Map<string, Decisions>();
+
+  constructor(deps: ForwardHandlerDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws NotLeaderError if this node does not lead in the request's term; ProtocolError for a malformed batch */
+  async handle(request: ForwardRequest, context: CallContext): Promise<Decision> {
+    const { group } = this.#deps;
+    const tag = tagOf(request.batch, invalidBatch);
+    if (tag.nodeId !== context.from) {
+      throw invalidBatch(`it has the tag of node ${tag.nodeId}, but was sent by node ${context.from}`);
+    }
+    if (request.term !== group.core.term) {
+      throw group.notLeader();
+    }
+    const decisions = this.#decisionsOf(tag, request);
+    if (tag.sequence < decisions.oldestSequence) {
+      throw invalidBatch('its sender has given it up');
+    }
+    const decision = decisions.bySequence.get(tag.sequence) ?? this.#decide(tag, request, context);
+    decisions.bySequence.set(tag.sequence, decision);
+    return await decision;
+  }
+
+  #decisionsOf({ nodeId, startId }: BatchTag, { term, oldestSequence }: ForwardRequest): Decisions {
+    if (term !== this.#term) {
+      this.#term = term;
+      this.#decisions.clear();
+    }
+    const key = `${nodeId}/${startId}`;
+    const decisions = this.#decisions.get(key) ?? { oldestSequence, bySequence: new Map() };
+    this.#decisions.set(key, decisions);
+    decisions.oldestSequence = Math.max(decisions.oldestSequence, oldestSequence);
+    for (const sequence of decisions.bySequence.keys()) {
+      if (sequence >= decisions.oldestSequence) {
+        break;
+      }
+      decisions.bySequence.delete(sequence);
+    }
+    return decisions;
+  }
+
+  async #decide(tag: BatchTag, request: ForwardRequest, { timeoutMs }: CallContext): Promise<Decision> {
+    const { clock, config, group, responses } = this.#deps;
+    const { calls, proposals, core } = group;
+    const requests = requestsOf(request.batch, request.count, invalidBatch);
+    const { byteLength } = request.batch;
+    if (request.count > 1 && byteLength > proposals.maxBatchBytes) {
+      return rejected(new PayloadTooLargeError(byteLength, proposals.maxBatchBytes));
+    }
+    const withResults = request.wantsResults || !willReceiveEntries(core, config, tag.nodeId);
+    const call = new Call(REQUEST, { timeoutMs }, clock.nowMs(), request.count);
+    call.byteLength = byteLength;
+    const batch = new ForwardedBatch(request, calls, call, withResults ? responses : null);
+    if (calls.open(call, undefined, 'elsewhere') && this.#check(batch, requests)) {
+      proposals.addFromPeer(batch);
+    }
+    return await batch.decision.promise;
+  }
+
+  /**
+   * The leader cannot remove a request from a batch. It names as many bad ones as fit into a response, and the follower
+   * sends the rest again.
+   */
+  #check(batch: ForwardedBatch, requests: readonly Uint8Array[]): boolean {
+    const decoded: unknown[] = [];
+    const errors: { position: number; error: RemoteFailure }[] = [];
+    let firstError: unknown;
+    let errorBytes = 0;
+    for (const [position, request] of requests.entries()) {
+      try {
+        decoded.push(this.#deps.check(request));
+      } catch (error) {
+        firstError ??= error;
+        const named = { position, error: toRemoteFailure(error) };
+        errorBytes += Buffer.byteLength(JSON.stringify(named)) + ','.length;
+        if (errors.length > 0 && errorBytes > this.#deps.group.proposals.maxBatchBytes) {
+          break;
+        }
+        errors.push(named);
+      }
+    }
+    if (errors.length > 0) {
+      batch.decision.resolve({ type: 'invalid', errors });
+      this.#deps.group.calls.reject(batch.call.id, firstError);
+      return false;
+    }
+    batch.decoded = reusable(decoded);
+    return true;
+  }
+}
+
+/** A follower's batch on the leader. Its call counts towards the admission limits until the batch is applied. */
+class ForwardedBatch extends Batch implements QueuedBatch {
+  readonly call: Call;
+  readonly decision: PromiseWithResolvers<Decision> = Promise.withResolvers();
+  readonly #calls: Calls;
+  /** `null` if the follower needs no results. */
+  readonly #responses: ResultCodec | null;
+  readonly #results: ForwardResult[] = [];
+
+  constructor(request: ForwardRequest, calls: Calls, call: Call, responses: ResultCodec | null) {
+    super(tagOf(request.batch), request.term, request.batch, request.count);
+    this.call = call;
+    this.#calls = calls;
+    this.#responses = responses;
+    call.resolve = () => this.#reportAppended(this.#results);
+    call.reject = (error) => {
+      if (this.firstIndex !== null) {
+        this.#reportAppended(undefined);
+      } else if (ConsensusError.is(error) && error.code === 'INDETERMINATE') {
+        this.decision.reject(error);
+      } else {
+        this.decision.resolve(rejected(error));
+      }
+    };
+  }
+
+  get isAwaited(): boolean {
+    return this.call.isWaiting;
+  }
+
+  get needsResponses(): boolean {
+    return this.#responses !== null;
+  }
+
+  markSubmitted(nowMs: number): boolean {
+    return this.#calls.markSubmitted(this.call.id, nowMs);
+  }
+
+  onAppended(): void {
+    if (this.#responses === null) {
+      this.#reportAppended(undefined);
+    }
+  }
+
+  onResult(position: number, at: LogId, response: unknown, nowMs: number): void {
+    if (this.#responses !== null) {
+      try {
+        this.#results[position] ??= { payload: this.#responses.encode(at, response) };
+      } catch (error) {
+        this.#results[position] ??= { error: toRemoteFailure(error) };
+      }
+    }
+    if (position === this.count - 1) {
+      this.#calls.resolve(this.call.id, undefined, nowMs);
+    }
+  }
+
+  onNotApplied(error: ConsensusError | null): void {
+    if (error === null) {
+      this.onUnknown('the batch was lost in a leader change');
+    } else {
+      this.#calls.reject(this.call.id, error);
+    }
+  }
+
+  onUnknown(reason: string): void {
+    this.#calls.abandon(this.call.id, reason);
+  }
+
+  #reportAppended(results: readonly ForwardResult[] | undefined): void {
+    this.decision.resolve({ type: 'appended', firstIndex: this.firstIndex ?? 0, results });
+  }
+}
+
+function rejected(error: unknown): Decision {
+  return { type: 'rejected', error: toRemoteFailure(error) };
+}
+
+/** True if the leader expects to send its next entries to `peer` as entries, and not as part of a snapshot. */
+function willReceiveEntries(core: CoreView, config: ConsensusConfig, peer: NodeId): boolean {
+  const { maxInSnapshotLogToKeep: tailEntries, snapshotLogBytesSinceLast: tailBytes } = config;
+  const progress = core.peers().get(peer);
+  return (
+    progress?.state === 'replicate' &&
+    Math.max(0, core.commitIndex - progress.matchIndex) < LAG_SHARE_MAX * extendedTailEntries(tailEntries) &&
+    (tailBytes === 0 || core.logBytesBetween(progress.matchIndex + 1) + LAG_MARGIN_BYTES < tailBytes)
+  );
+}

@@ -1,0 +1,208 @@
+/** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
+
+import type { ConsensusConfig } from '../../base/config.ts';
+import { type TimeLimit, withTimeout } from '../../base/deadline.ts';
+import {
+  ConsensusError,
+  IndeterminateError,
+  NotLeaderError,
+  TimeoutError,
+  UnreachableError,
+} from '../../base/errors.ts';
+import type { Clock, Timers } from '../../base/ports/clock.ts';
+import type { PeerConnection } from '../../base/ports/network.ts';
+import type { Tracing } from '../../base/ports/telemetry.ts';
+import { isIdentityMismatch } from '../../base/retry.ts';
+import {
+  callError,
+  encodeRequest,
+  METHODS,
+  type MethodName,
+  type RequestOf,
+  type ResponseOf,
+  unwrapResponse,
+} from '../../codec/rpc/methods.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { Proposals } from './proposals.ts';
+import type { LeaderHint } from './rejection-error.ts';
+
+export interface ForwarderDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly proposals: Pick<Proposals, 'tick'>;
+  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'heartbeatIntervalMs'>;
+  readonly hint: () => LeaderHint;
+  readonly connection: (peer: NodeId) => PeerConnection | null;
+  /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
+  readonly contactMs: () => number | null;
+  /** Called when a call ends whose target is no longer the leader, so that an unneeded connection can be closed. */
+  readonly onFormerLeaderCallEnd: () => void;
+}
+
+/** A call in flight. */
+interface LeaderCall {
+  readonly signal: AbortSignal;
+  readonly abort: (reason: Error) => void;
+  readonly leaderId: NodeId;
+  readonly addr: string;
+  /** True if the call was aborted because another node has become leader. */
+  isSuperseded: boolean;
+}
+
+export class Forwarder {
+  /** `null` unless `traceRequests` is active on this node. */
+  tracing: Tracing | null = null;
+  readonly #deps: ForwarderDeps;
+  readonly #inFlight = new Set<LeaderCall>();
+  /** The `reject` functions of the promises that `untilIsolated` returned, and when each call began. */
+  readonly #clientCalls = new Map<(error: Error) => void, number>();
+  /** The leader at the last tick. */
+  #leaderId: NodeId | null = null;
+  #lastContactMs: number;
+  #lastTickMs: number;
+
+  constructor(deps: ForwarderDeps) {
+    const { clock } = deps;
+    this.#deps = deps;
+    this.#lastContactMs = clock.nowMs();
+    this.#lastTickMs = clock.nowMs();
+  }
+
+  /** True while a response from `peer` is outstanding. Its connection must stay open, even if it has left the cluster. */
+  hasCallsTo(peer: NodeId): boolean {
+    return [...this.#inFlight].some(({ leaderId }) => leaderId === peer);
+  }
+
+  /**
+   * Calls a method on the leader, once.
+   * @throws NotLeaderError, UnreachableError, TimeoutError or the signal's reason if the call had no effect
+   * @throws IndeterminateError if it may have had one; never for an idempotent method
+   */
+  async call<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    options: TimeLimit,
+  ): Promise<ResponseOf<Name>> {
+    const { timers, hint, connection, onFormerLeaderCallEnd } = this.#deps;
+    options.signal?.throwIfAborted();
+    const { nodeId, leaderId, leaderNode } = hint();
+    const leader = leaderId === null ? null : connection(leaderId);
+    if (leader === null || leaderId === null || leaderNode === null) {
+      throw new NotLeaderError(nodeId, leaderId, leaderNode);
+    }
+    const encoded = encodeRequest(method, request, options.timeoutMs);
+    const response = await withTimeout(timers, options, async (signal, abort) => {
+      const call = { signal, abort, leaderId, addr: leaderNode.addr, isSuperseded: false };
+      this.#inFlight.add(call);
+      try {
+        return await leader.request(encoded, { signal: call.signal });
+      } catch (error) {
+        throw this.#onNoResponse(method, call, options, error);
+      } finally {
+        this.#inFlight.delete(call);
+        const now = hint();
+        if (now.leaderId !== leaderId || now.leaderNode === null) {
+          onFormerLeaderCallEnd();
+        }
+      }
+    });
+    return unwrapResponse(method, response, leaderNode.addr).result;
+  }
+
+  /** Like `call`, for a client. An unreachable leader is reported as `NOT_LEADER`: another node may reach it. */
+  async relay<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    options: TimeLimit,
+  ): Promise<ResponseOf<Name>> {
+    const { nodeId, leaderNode } = this.#deps.hint();
+    try {
+      return await this.call(method, request, options);
+    } catch (error) {
+      const isLeaderLost = error instanceof UnreachableError && error.addr === leaderNode?.addr;
+      throw isLeaderLost ? new NotLeaderError(nodeId, null, null) : error;
+    }
+  }
+
+  /**
+   * Settles like `work`, or rejects with `INDETERMINATE` once this node has had no contact with a leader or a quorum for
+   * the minimum election timeout during the call. From then on the other nodes may have a new leader, where a client can
+   * retry. Local callers have no such alternative, so their proposals wait until their deadline.
+   */
+  untilIsolated<T>(work: T | Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const remove = (): boolean => this.#clientCalls.delete(reject);
+      const promise = Promise.resolve(work);
+      this.#clientCalls.set(reject, this.#deps.clock.nowMs());
+      promise.then(remove, remove);
+      promise.then(resolve, reject);
+    });
+  }
+
+  /** Call once per heartbeat interval. */
+  tick(): void {
+    const { clock, config, proposals, hint, contactMs } = this.#deps;
+    const nowMs = clock.nowMs();
+    // A host has thousands of idle replicas, so it avoids reading the status of each.
+    if (this.#clientCalls.size === 0 && this.#inFlight.size === 0) {
+      this.#lastTickMs = nowMs;
+      this.#leaderId = null;
+      proposals.tick();
+      return;
+    }
+    const { nodeId, leaderId } = hint();
+    this.#lastContactMs = contactMs() ?? this.#lastContactMs;
+    // Measure up to when this tick was due: after a stall of the event loop, it runs before the sockets are read.
+    const dueMs = Math.min(nowMs, this.#lastTickMs + config.heartbeatIntervalMs);
+    for (const [reject, startMs] of this.#clientCalls) {
+      if (dueMs - Math.max(this.#lastContactMs, startMs) >= config.electionTimeoutMinMs) {
+        this.#clientCalls.delete(reject);
+        reject(new IndeterminateError(`node ${nodeId} has lost contact with the cluster`));
+      }
+    }
+    this.#lastTickMs = nowMs;
+    proposals.tick();
+    if (leaderId !== null && leaderId === this.#leaderId) {
+      this.#abortCallsToOthers(leaderId);
+    }
+    this.#leaderId = leaderId;
+  }
+
+  /**
+   * A former leader may hang with its connections open. It has had one heartbeat interval since the leader change to
+   * respond.
+   */
+  #abortCallsToOthers(leaderId: NodeId): void {
+    for (const call of this.#inFlight) {
+      if (call.leaderId !== leaderId && !call.signal.aborted) {
+        call.isSuperseded = true;
+        call.abort(new IndeterminateError(`node ${call.leaderId} is no longer the leader and did not respond`));
+      }
+    }
+  }
+
+  /** Records a call that got no response, and returns the error for its caller. */
+  #onNoResponse(method: MethodName, call: LeaderCall, { signal, timeoutMs }: TimeLimit, error: unknown): unknown {
+    const { leaderId, leaderNode } = this.#deps.hint();
+    const hasExpired = call.signal.aborted && !call.isSuperseded;
+    // The caller's abort reason may be any error, and says nothing about the request.
+    const code = ConsensusError.is(error) && !(hasExpired && error === call.signal.reason) ? error.code : null;
+    if (hasExpired && (code === null || code === 'UNREACHABLE')) {
+      const isAborted = signal?.aborted === true;
+      if (code === 'UNREACHABLE' || METHODS[method].idempotent) {
+        return isAborted ? signal.reason : new TimeoutError('the call to the leader', timeoutMs);
+      }
+      const reason = isAborted ? 'the caller aborted' : `the leader did not respond within ${timeoutMs} ms`;
+      return new IndeterminateError(reason, { leaderId, leaderNode, cause: signal?.reason });
+    }
+    if (code === 'INDETERMINATE' && leaderId !== null && leaderId !== call.leaderId) {
+      const reason = `the response of node ${call.leaderId}, the former leader, was lost`;
+      return callError(method, new IndeterminateError(reason, { leaderId, leaderNode, cause: error }), call.addr);
+    }
+    // Another process has the leader's address, so the cluster will elect a new leader or find the old one elsewhere.
+    if (isIdentityMismatch(error)) {
+      return new UnreachableError(call.addr, error.message, error);
+    }
+    return callError(method, error, call.addr);
+  }
+}

@@ -1,0 +1,253 @@
+/** The measurements behind admission control. `admission.ts` explains how they are used. */
+import type { LogIndex } from '../../core/ids.ts';
+
+/** Latency this far above twice the baseline indicates queueing. Queues that clear within this time are ignored. */
+const QUEUE_MS = 50;
+
+/** Responses are counted over windows of this length. Shorter windows overestimate the sustainable throughput. */
+const WINDOW_MS = 250;
+
+/**
+ * The best window of this period and of the previous one is remembered, so that a stall does not lower the estimate.
+ */
+const BEST_MS = 1000;
+
+/** Fewer pending proposals may all be in one batch, so they count as a queue only if their latency is excessive. */
+export const QUEUE_MIN = 256;
+
+/** Responses that are closer together than this belong to the same batch. */
+const BATCH_GAP_MS = 1;
+
+/** When `count` proposals arrived, and how many were pending at that time. */
+interface Arrival {
+  readonly count: number;
+  readonly sinceMs: number;
+  readonly ahead: number;
+}
+
+/**
+ * Estimates the queue delay of a new proposal as the number of pending proposals divided by the throughput (Little's
+ * law).
+ *
+ * The observed throughput equals the node's capacity only while there is a queue; otherwise it merely reflects the
+ * offered load. The estimator therefore also tracks the baseline latency of a proposal that waits for no other, and
+ * reports no delay until latencies well above that baseline show a queue. Of its recent throughput measurements it uses
+ * the highest. Underestimating the capacity would shorten the queue, which makes batches smaller and lowers the
+ * throughput further.
+ *
+ * Time without a leader or a quorum is excluded: proposals that waited for an election did not wait for each other.
+ */
+export class ThroughputEstimator {
+  readonly #stallMs: number;
+  /** The time of the last response, and the time since which at least one proposal has always been pending. */
+  #respondedMs = Number.NEGATIVE_INFINITY;
+  #busySinceMs = Number.NEGATIVE_INFINITY;
+  /** The end of the last stall. Latency is measured from here for proposals that arrived earlier. */
+  #movingSinceMs = Number.NEGATIVE_INFINITY;
+  /** The latency of a proposal that waits for no other. */
+  #baselineMs = Number.POSITIVE_INFINITY;
+  /** The time since which every response has shown queueing; `null` if the last one did not. */
+  #queueSinceMs: number | null = null;
+  /** The current and the previous window. A window ends with a batch of responses, which its time was spent on. */
+  #sinceMs = 0;
+  #responses = 0;
+  #earlierSinceMs = 0;
+  #earlierResponses = 0;
+  /** The throughput and the latency that the last completed proposal observed. */
+  #lastPerMs = 0;
+  #lastLatencyMs = 0;
+  /**
+   * The last two gaps between batches of responses. One long gap is a stall; two indicate the normal batch interval.
+   */
+  #pauseMs = 0;
+  #earlierPauseMs = 0;
+  #bestPerMs = 0;
+  #earlierBestPerMs = 0;
+  #bestSinceMs = Number.NEGATIVE_INFINITY;
+
+  /** `stallMs`: a gap between responses that is longer than this means that there was no leader or no quorum. */
+  constructor(stallMs: number) {
+    this.#stallMs = stallMs;
+  }
+
+  /** The shortest queue, as a delay, that keeps the node busy, even if it responds in infrequent large batches. */
+  get shortQueueMs(): number {
+    return Math.max(2 * this.#baselineMs + QUEUE_MS, Math.min(this.#pauseMs, this.#earlierPauseMs));
+  }
+
+  /** The latency of the last completed proposal. */
+  get lastLatencyMs(): number {
+    return this.#lastLatencyMs;
+  }
+
+  /** `count` proposals were admitted while `ahead` others were pending. */
+  onCall(nowMs: number, ahead: number, count: number): void {
+    this.#busySinceMs = ahead === 0 ? nowMs : this.#busySinceMs;
+    // Throughput from before a queue formed says nothing about how fast the queue drains.
+    if (ahead === 0 || (ahead <= QUEUE_MIN && QUEUE_MIN < ahead + count)) {
+      this.#start(nowMs);
+    }
+  }
+
+  /** A proposal completed. `isQueued` is true if a queue is waiting behind it, or if proposals are being rejected. */
+  onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
+    const pauseMs = nowMs - this.#respondedMs;
+    if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#stallMs) {
+      this.#movingSinceMs = nowMs;
+      this.#start(nowMs);
+    } else if (pauseMs >= BATCH_GAP_MS && this.#respondedMs - this.#sinceMs >= WINDOW_MS) {
+      this.#rotateWindow();
+    }
+    if (pauseMs >= BATCH_GAP_MS) {
+      this.#earlierPauseMs = this.#pauseMs;
+      this.#pauseMs = pauseMs;
+    }
+    this.#respondedMs = nowMs;
+    // Responses at the very start of a window are not counted, because the time spent on them lies before it.
+    this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : count;
+    const latencyMs = nowMs - Math.max(sinceMs, this.#movingSinceMs);
+    this.#lastLatencyMs = latencyMs;
+    this.#lastPerMs = (ahead + count) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
+    if (sinceMs >= this.#movingSinceMs) {
+      // The baseline can rise, but only to about double per sample, so that a single stall has little effect. The first
+      // proposal of a burst cannot raise it: a long queue would then look normal and permit an even longer one.
+      const isAlone = ahead === 0 && !isQueued;
+      this.#baselineMs = Math.min(latencyMs, isAlone ? 2 * this.#baselineMs + 1 : this.#baselineMs);
+    }
+    const isQueue = ahead >= QUEUE_MIN && latencyMs > 2 * this.#baselineMs + QUEUE_MS;
+    this.#queueSinceMs = isQueue || latencyMs > this.#stallMs ? (this.#queueSinceMs ?? nowMs) : null;
+  }
+
+  /** The expected delay behind `ahead` proposals; 0 if there is no queue, or if the node is stalled. */
+  expectedMs(nowMs: number, ahead: number): number {
+    const isQueue = this.#queueSinceMs !== null && nowMs - this.#queueSinceMs >= QUEUE_MS;
+    return isQueue && nowMs - this.#respondedMs <= this.#stallMs ? this.msFor(ahead) : 0;
+  }
+
+  /** The time that `count` proposals take at the best recent throughput; 0 before the first response. */
+  msFor(count: number): number {
+    const countedMs = Math.max(QUEUE_MS, this.#respondedMs - this.#earlierSinceMs);
+    const perMs = (this.#earlierResponses + this.#responses) / countedMs;
+    const bestPerMs = Math.max(perMs, this.#lastPerMs, this.#bestPerMs, this.#earlierBestPerMs);
+    return bestPerMs === 0 ? 0 : count / bestPerMs;
+  }
+
+  #start(nowMs: number): void {
+    this.#sinceMs = nowMs;
+    this.#earlierSinceMs = nowMs;
+    this.#responses = 0;
+    this.#earlierResponses = 0;
+  }
+
+  #rotateWindow(): void {
+    const endMs = this.#respondedMs;
+    const perMs = this.#responses / (endMs - this.#sinceMs);
+    if (endMs - this.#bestSinceMs > BEST_MS) {
+      this.#earlierBestPerMs = this.#bestPerMs;
+      this.#bestPerMs = 0;
+      this.#bestSinceMs = endMs;
+    }
+    this.#bestPerMs = Math.max(this.#bestPerMs, perMs);
+    this.#earlierSinceMs = this.#sinceMs;
+    this.#earlierResponses = this.#responses;
+    this.#sinceMs = endMs;
+    this.#responses = 0;
+  }
+}
+
+/**
+ * The faster of two windows of this length counts, because one may be dominated by a pause or by one expensive request.
+ */
+const APPLY_WINDOW_MS = 25;
+
+/**
+ * Measures how fast this node applies entries while it lags behind the commit index. This reveals a slow state machine
+ * sooner than response latency does, and it includes entries that were proposed on other nodes.
+ */
+export class ApplyRateEstimator {
+  /** The start of the current window, with the applied and commit indexes at that time. */
+  #sinceMs = Number.NEGATIVE_INFINITY;
+  #appliedIndex: LogIndex = 0;
+  #committedIndex: LogIndex = 0;
+  /** Entries per millisecond in the last two windows; `Infinity` for a window in which the node kept up. */
+  #perMs = Number.POSITIVE_INFINITY;
+  #earlierPerMs = Number.POSITIVE_INFINITY;
+  /** The arguments of the last call to `onApplied`. */
+  #lastAppliedIndex: LogIndex = 0;
+  #lastCommittedIndex: LogIndex = 0;
+
+  /**
+   * Estimates the time needed to apply all committed entries and the log up to `lastIndex`. Returns 0 if the node keeps
+   * up, or if it has applied nothing since `seenSinceMs`, in which case it is waiting for something else.
+   */
+  msUntil(lastIndex: LogIndex, seenSinceMs: number): number {
+    const entries = Math.max(lastIndex, this.#lastCommittedIndex) - this.#lastAppliedIndex;
+    return this.#sinceMs < seenSinceMs ? 0 : entries / Math.max(this.#perMs, this.#earlierPerMs);
+  }
+
+  onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {
+    this.#lastAppliedIndex = appliedIndex;
+    this.#lastCommittedIndex = committedIndex;
+    const isBehind = appliedIndex > this.#appliedIndex && appliedIndex < this.#committedIndex;
+    if (nowMs - this.#sinceMs >= APPLY_WINDOW_MS) {
+      this.#earlierPerMs = this.#perMs;
+      this.#perMs = isBehind ? (appliedIndex - this.#appliedIndex) / (nowMs - this.#sinceMs) : Number.POSITIVE_INFINITY;
+      this.#sinceMs = nowMs;
+      this.#appliedIndex = appliedIndex;
+      this.#committedIndex = committedIndex;
+    }
+  }
+
+  onCaughtUp(): void {
+    this.#sinceMs = Number.NEGATIVE_INFINITY;
+    this.#committedIndex = 0;
+  }
+}
+
+/** An overload ends when the queue stays below this share of its length at the last rejection for `RELIEF_MS`. */
+const SHORT_SHARE = 0.25;
+const RELIEF_MS = 200;
+
+/** An overload also ends after this many burst lengths without a rejection. */
+const QUIET_BURSTS = 4;
+
+/**
+ * Distinguishes a sustained overload from a burst, as CoDel does (RFC 8289). An overload is sustained if rejections
+ * continue for longer than `burstMs` and the queue does not stay short between them.
+ */
+export class OverloadDetector {
+  readonly #burstMs: number;
+  #firstMs = Number.NEGATIVE_INFINITY;
+  #lastMs = Number.NEGATIVE_INFINITY;
+  /** The queue length at the last rejection, and the time since which the queue has been short. */
+  #waiting = 0;
+  #shortSinceMs = Number.POSITIVE_INFINITY;
+
+  constructor(burstMs: number) {
+    this.#burstMs = burstMs;
+  }
+
+  onRejection(nowMs: number, waiting: number): void {
+    this.#firstMs = this.#isOver(nowMs) ? nowMs : this.#firstMs;
+    this.#lastMs = nowMs;
+    this.#waiting = waiting;
+    this.#shortSinceMs = waiting === 0 ? nowMs : Number.POSITIVE_INFINITY;
+  }
+
+  /** Called with the queue length whenever a proposal is admitted or completes. */
+  onChange(nowMs: number, waiting: number): void {
+    if (waiting <= SHORT_SHARE * this.#waiting) {
+      this.#shortSinceMs = Math.min(this.#shortSinceMs, nowMs);
+    } else if (!this.#isOver(nowMs)) {
+      this.#shortSinceMs = Number.POSITIVE_INFINITY;
+    }
+  }
+
+  isSustained(nowMs: number): boolean {
+    return !this.#isOver(nowMs) && this.#lastMs - this.#firstMs > this.#burstMs;
+  }
+
+  #isOver(nowMs: number): boolean {
+    return nowMs - this.#lastMs > QUIET_BURSTS * this.#burstMs || nowMs - this.#shortSinceMs > RELIEF_MS;
+  }
+}

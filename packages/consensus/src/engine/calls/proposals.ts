@@ -1,0 +1,503 @@
+/**
+ * The write path, from a call to its batch. Every proposal takes the same route:
+ *
+ * 1. It is encoded, and waits in one queue until the next step in which a leader is available. A local request with
+ *    the default codec, no session and no tracing is encoded into the node's `RequestBuffer`.
+ * 2. The step seals the queued proposals into batches. No proposal is ever delayed to fill a batch.
+ * 3. A leader appends each batch as one entry. A follower forwards it (`rpc/forward-batch.ts`).
+ * 4. The caller gets its result when this node applies the batch (`batch-tracker.ts`). The proposals of a batch that is
+ *    lost in a leader change return to the queue.
+ *
+ * Each proposal keeps its own promise, deadline, signal, log index and failure.
+ */
+
+import type { NodeConfig } from '../../base/config.ts';
+import type { TimeLimit } from '../../base/deadline.ts';
+import type { ConsensusError, NotLeaderError } from '../../base/errors.ts';
+import type { Clock, Random } from '../../base/ports/clock.ts';
+import type { TraceCarrier } from '../../base/ports/telemetry.ts';
+import { isLeaderChange } from '../../base/retry.ts';
+import {
+  BATCH_HEADER_BYTES,
+  BATCH_REQUESTS_MAX,
+  type BatchTag,
+  batchOfRanges,
+  REQUEST_PREFIX_BYTES,
+  type RequestRange,
+} from '../../codec/batch.ts';
+import { RequestBuffer } from '../../codec/request-buffer.ts';
+import { type LogId, logId, type NodeId, type Term } from '../../core/ids.ts';
+import type { Input } from '../../core/input.ts';
+import type { RaftCore } from '../../core/raft.ts';
+import type { CheckedCodec } from '../apply/checked-codec.ts';
+import type { PayloadResultMapper, ResultCodec } from '../apply/result-codec.ts';
+import { Batch, type BatchTracker } from './batch-tracker.ts';
+import { Call, type CallKind, type Calls } from './calls.ts';
+import { rejectionError } from './rejection-error.ts';
+
+/** Converts a copy of the state machine's response into the caller's result. If it throws, the call is rejected. */
+export type ResultMapper<T> = (logId: LogId, response: unknown) => T;
+
+/** Where a proposal may be appended, and what its caller waits for. */
+export interface Route {
+  /** If false, the proposal fails with `NotLeaderError` unless this node appends it. */
+  readonly mayForward: boolean;
+  /** If false, a result from the leader completes the call, even if this node has not applied the request yet. */
+  readonly waitsForApply: boolean;
+  /** If true, the result mapper receives the encoded response, to pass it on to another process. */
+  readonly isRemote?: boolean;
+  /** The context of the caller's span. */
+  readonly trace?: TraceCarrier;
+}
+
+export const LEADER_ONLY: Route = Object.freeze({ mayForward: false, waitsForApply: true });
+
+export const REQUEST: CallKind = Object.freeze({ what: 'the request', countedAs: 'request' });
+
+/** A batch of several requests is at most this large, so that small requests do not wait for a large one. */
+const BATCH_BYTES_MAX: number = 256 * 1024;
+
+/**
+ * A step stops taking proposals once they total this size. The limit keeps steps short: every byte is copied and
+ * checksummed, and no heartbeat is sent in the meantime.
+ */
+const STEP_BYTES_MAX: number = 1024 * 1024;
+
+/**
+ * No batch is sealed while this many proposals are in calls to the leader. A burst then queues on the follower instead
+ * of blocking the leader.
+ */
+const FORWARDING_MAX = 2048;
+
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+const NO_PROPOSALS: readonly Proposal[] = [];
+
+export class Proposal extends Call implements RequestRange {
+  /** Contains the payload, which begins at `start` and has `byteLength` bytes. */
+  bytes: Uint8Array = NO_BYTES;
+  start = 0;
+  /** True while the payload may be in the `RequestBuffer`. The next step copies it out, unless the call has ended. */
+  isBuffered = false;
+  readonly route: Route;
+  readonly toResult: PayloadResultMapper<unknown>;
+  /** True if this node has checked the request as leader. `decoded` is the result of that check. */
+  isChecked = false;
+  decoded: unknown;
+
+  constructor(route: Route, toResult: PayloadResultMapper<unknown>, limit: TimeLimit, nowMs: number) {
+    super(REQUEST, limit, nowMs);
+    this.route = route;
+    this.toResult = toResult;
+  }
+
+  /** Points the proposal at a copy of its payload outside the `RequestBuffer`. */
+  moveTo(bytes: Uint8Array, start: number): void {
+    this.bytes = bytes;
+    this.start = start;
+    this.isBuffered = false;
+  }
+}
+
+/** A batch of this node's proposals. */
+export class LocalBatch extends Batch {
+  readonly proposals: readonly Proposal[];
+  readonly #owner: Proposals;
+
+  constructor(owner: Proposals, tag: BatchTag, term: Term, proposals: readonly Proposal[]) {
+    super(tag, term, batchOfRanges(tag, proposals), proposals.length);
+    this.proposals = proposals;
+    this.#owner = owner;
+    let start = BATCH_HEADER_BYTES + REQUEST_PREFIX_BYTES;
+    for (const proposal of proposals) {
+      if (proposal.isBuffered) {
+        proposal.moveTo(this.payload, start);
+      }
+      start += proposal.byteLength + REQUEST_PREFIX_BYTES;
+    }
+  }
+
+  get isAwaited(): boolean {
+    return this.proposals.some(({ isWaiting }) => isWaiting);
+  }
+
+  get needsResponses(): boolean {
+    return true;
+  }
+
+  onAppended({ term, index }: LogId): void {
+    let next = index;
+    for (const proposal of this.proposals) {
+      proposal.logId = logId(term, next);
+      next += 1;
+    }
+  }
+
+  onResult(position: number, _at: LogId, response: unknown, nowMs: number): void {
+    const proposal = this.proposals[position];
+    if (proposal !== undefined) {
+      this.#owner.complete(proposal, response, nowMs);
+    }
+  }
+
+  onNotApplied(error: ConsensusError | null): void {
+    this.#owner.retryOrReject(this.proposals, error);
+  }
+
+  onUnknown(reason: string): void {
+    this.#owner.abandon(this.proposals, reason);
+  }
+}
+
+/** A batch that a follower has forwarded to this leader, while it waits for a step. */
+export interface QueuedBatch extends Batch {
+  /** Returns false if the batch must be dropped. Its call has then ended. */
+  markSubmitted(nowMs: number): boolean;
+}
+
+export interface ProposalsDeps {
+  readonly nodeId: NodeId;
+  readonly config: Pick<NodeConfig, 'maxPayloadEntries' | 'maxPayloadBytes'>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly core: Pick<RaftCore, 'isLeader' | 'leaderId' | 'term' | 'transferTarget'>;
+  readonly calls: Calls;
+  readonly batches: BatchTracker;
+  readonly codec: Pick<CheckedCodec, 'encodeInto'>;
+  readonly responses: Pick<ResultCodec, 'copy' | 'encode'>;
+  /** Returns the error that refers a caller to the leader. */
+  readonly notLeader: () => NotLeaderError;
+  /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
+  readonly check: (bytes: Uint8Array, start: number, end: number) => unknown;
+  /** Sends a batch to the leader, and resolves once it needs no further call. Never rejects. */
+  readonly forward: (batch: LocalBatch) => Promise<void>;
+  /** Requests a step. */
+  readonly onInput: () => void;
+}
+
+export class Proposals {
+  readonly #deps: ProposalsDeps;
+  readonly #startId: number;
+  readonly #buffer = new RequestBuffer();
+  #lastSequence: number;
+  /** The proposals that were made or requeued since the last step. */
+  #added: Proposal[] = [];
+  /** The proposals that wait to be sealed, in the order of their calls. May include some that have ended. */
+  #queue: Proposal[] = [];
+  /** True if `#added` holds proposals that belong before others. */
+  #hasRequeued = false;
+  readonly #fromPeers: QueuedBatch[] = [];
+  #forwardingCount = 0;
+  /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
+  #pause: { readonly term: Term; readonly error: ConsensusError } | null = null;
+
+  constructor(deps: ProposalsDeps) {
+    this.#deps = deps;
+    this.#startId = Math.floor(deps.random.next() * Number.MAX_SAFE_INTEGER);
+    // If a restarted node draws the same number, as with a seeded generator, its tags still differ from its old ones.
+    this.#lastSequence = Math.max(0, Math.floor(deps.clock.wallMs())) * 1000;
+  }
+
+  /** Proposes `payload`, which must not be modified afterwards, and resolves with the mapped response. */
+  add<T>(
+    payload: Uint8Array,
+    limit: TimeLimit,
+    toResult: PayloadResultMapper<T>,
+    route: Route = LEADER_ONLY,
+  ): Promise<T> {
+    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    proposal.bytes = payload;
+    proposal.byteLength = payload.byteLength;
+    return this.#open(proposal, limit.signal);
+  }
+
+  /**
+   * Like `add`, but encodes the request.
+   * @throws SerializationError or PayloadTooLargeError
+   */
+  addRequest<T>(request: unknown, limit: TimeLimit, toResult: ResultMapper<T>, route: Route): Promise<T> {
+    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    this.#deps.codec.encodeInto(this.#buffer, request, proposal);
+    proposal.isBuffered = true;
+    return this.#open(proposal, limit.signal);
+  }
+
+  #open<T>(proposal: Proposal, signal: AbortSignal | undefined): Promise<T> {
+    const { core, calls, onInput } = this.#deps;
+    const caller = proposal.route.waitsForApply ? 'here' : 'passing';
+    const promise = calls.promise<T>(proposal);
+    if (calls.open(proposal, signal, caller) && (!core.isLeader || this.#check(proposal))) {
+      this.#added.push(proposal);
+      onInput();
+    }
+    return promise;
+  }
+
+  /** Queues a follower's batch, which has been checked, for the next step. */
+  addFromPeer(batch: QueuedBatch): void {
+    this.#fromPeers.push(batch);
+    this.#deps.onInput();
+  }
+
+  /** The size up to which requests are combined into one batch. */
+  get maxBatchBytes(): number {
+    return Math.min(BATCH_BYTES_MAX, this.#deps.config.maxPayloadBytes);
+  }
+
+  /** True if another step would append or forward something. */
+  get needsStep(): boolean {
+    return (
+      this.#fromPeers.length > 0 ||
+      (this.#queue.length > 0 && this.#forwardingCount < FORWARDING_MAX && !this.#isBlocked)
+    );
+  }
+
+  /**
+   * Seals the batches of one step. A follower forwards them; a leader returns them as inputs for the core. These must
+   * be the first inputs of the step, so that the term cannot change before they are appended.
+   */
+  flush(nowMs: number): Input[] {
+    const inputs: Input[] = [];
+    this.#flushFromPeers(inputs, nowMs);
+    const added = this.#enqueueAdded();
+    if (this.#queue.length > 0 && !this.#isBlocked) {
+      this.#flushQueue(inputs, nowMs);
+    }
+    this.#clearBuffer(added);
+    return inputs;
+  }
+
+  #flushQueue(inputs: Input[], nowMs: number): void {
+    const { core, batches } = this.#deps;
+    let bytes = 0;
+    while (this.#queue.length > 0 && bytes < STEP_BYTES_MAX && this.#forwardingCount < FORWARDING_MAX) {
+      const batch = this.#seal(nowMs);
+      if (batch === null) {
+        continue;
+      }
+      bytes += batch.payload.byteLength;
+      if (core.isLeader) {
+        inputs.push(batches.propose(batch));
+      } else {
+        batches.add(batch);
+        void this.#forward(batch);
+      }
+    }
+  }
+
+  /** Copies the payloads of the `added` proposals that were not sealed in this step, and then reuses the buffer. */
+  #clearBuffer(added: readonly Proposal[]): void {
+    for (const proposal of added) {
+      if (proposal.isBuffered && proposal.isWaiting) {
+        const { bytes, start, byteLength } = proposal;
+        proposal.moveTo(Buffer.from(bytes.subarray(start, start + byteLength)), 0);
+      }
+    }
+    // `validate` may have proposed further requests during this step.
+    if (this.#added.length === 0) {
+      this.#buffer.clear();
+    }
+  }
+
+  /** See `RequestBuffer.release`. */
+  releaseBuffer(): void {
+    this.#buffer.release();
+  }
+
+  /** Drops the proposals that have ended, and tries a paused leader again. Call once per heartbeat interval. */
+  tick(): void {
+    this.#queue = this.#queue.filter(({ isWaiting }) => isWaiting);
+    this.#pause = null;
+    this.#deps.batches.prune();
+    if (this.needsStep) {
+      this.#deps.onInput();
+    }
+  }
+
+  /** Completes an appended proposal with the response of the state machine. */
+  complete(proposal: Proposal, response: unknown, nowMs?: number): void {
+    const { calls, responses } = this.#deps;
+    // The caller receives this object, so it must be the proposal's own.
+    const at = proposal.logId;
+    if (!proposal.isWaiting || at === null) {
+      return;
+    }
+    try {
+      const copy = proposal.route.isRemote === true ? responses.encode(at, response) : responses.copy(at, response);
+      calls.resolve(proposal.id, proposal.toResult(at, copy, proposal.bytes), nowMs);
+    } catch (error) {
+      calls.reject(proposal.id, error);
+    }
+  }
+
+  /**
+   * Handles proposals that certainly were not applied. After a leader change they return to the queue, and after any
+   * other error they fail. `cause` is `null` if they were lost with their term.
+   */
+  retryOrReject(proposals: readonly Proposal[], cause: ConsensusError | null): void {
+    const { core, calls, notLeader } = this.#deps;
+    const error = cause ?? notLeader();
+    if (!isLeaderChange(error)) {
+      for (const { id } of proposals) {
+        calls.reject(id, error);
+      }
+      return;
+    }
+    if (cause !== null) {
+      this.#pause = { term: core.term, error };
+    }
+    this.requeue(proposals, error);
+  }
+
+  /** Returns proposals that were not applied to the queue. `error` is reported if they time out there. */
+  requeue(proposals: readonly Proposal[], error: ConsensusError | null): void {
+    const { calls, notLeader, onInput } = this.#deps;
+    for (const proposal of proposals) {
+      proposal.mayHaveEffect = false;
+      proposal.logId = null;
+      proposal.isChecked = false;
+      proposal.lastError = error;
+      if (!proposal.route.mayForward) {
+        calls.reject(proposal.id, error ?? notLeader());
+      }
+      this.#added.push(proposal);
+    }
+    this.#hasRequeued = true;
+    onInput();
+  }
+
+  abandon(proposals: readonly Proposal[], reason: string): void {
+    for (const { id } of proposals) {
+      this.#deps.calls.abandon(id, reason);
+    }
+  }
+
+  get #isBlocked(): boolean {
+    const { core } = this.#deps;
+    return core.isLeader ? core.transferTarget !== null : core.leaderId === null || this.#pause?.term === core.term;
+  }
+
+  /** Returns the reason why this node cannot append: it is not the leader, or is transferring leadership. */
+  #obstacle(): ConsensusError {
+    const { nodeId, core, notLeader } = this.#deps;
+    const to = core.transferTarget;
+    return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
+  }
+
+  /** Moves the new proposals to the queue, and returns them. Those that cannot wait for another leader fail here. */
+  #enqueueAdded(): readonly Proposal[] {
+    const added = this.#added;
+    if (added.length === 0) {
+      return NO_PROPOSALS;
+    }
+    this.#added = [];
+    if (this.#isBlocked) {
+      const { core, calls } = this.#deps;
+      const obstacle = this.#obstacle();
+      for (const proposal of added) {
+        proposal.lastError = this.#pause?.term === core.term ? this.#pause.error : obstacle;
+        if (!proposal.route.mayForward) {
+          calls.reject(proposal.id, obstacle);
+        }
+      }
+    }
+    if (this.#queue.length === 0) {
+      this.#queue = added.slice();
+    } else {
+      for (const proposal of added) {
+        this.#queue.push(proposal);
+      }
+    }
+    if (this.#hasRequeued) {
+      this.#hasRequeued = false;
+      this.#queue.sort((a, b) => a.id - b.id);
+    }
+    return added;
+  }
+
+  #flushFromPeers(inputs: Input[], nowMs: number): void {
+    const { core, batches, notLeader } = this.#deps;
+    for (let bytes = 0; bytes < STEP_BYTES_MAX; ) {
+      const batch = this.#fromPeers.shift();
+      if (batch === undefined) {
+        return;
+      }
+      if (batch.term !== core.term) {
+        batch.onNotApplied(notLeader());
+      } else if (batch.markSubmitted(nowMs)) {
+        bytes += batch.payload.byteLength;
+        inputs.push(batches.propose(batch));
+      }
+    }
+  }
+
+  /** Takes the next batch from the queue. Returns `null` if all proposals that it took have ended. */
+  #seal(nowMs: number): LocalBatch | null {
+    const { nodeId, config, core } = this.#deps;
+    const countMax = Math.min(BATCH_REQUESTS_MAX, config.maxPayloadEntries);
+    let count = 0;
+    let freeBytes = this.maxBatchBytes - BATCH_HEADER_BYTES;
+    let taken = 0;
+    for (const proposal of this.#queue) {
+      // A traced request is forwarded alone, because the call carries one trace.
+      const bytes =
+        proposal.route.trace !== undefined && !core.isLeader ? Infinity : proposal.byteLength + REQUEST_PREFIX_BYTES;
+      if (count === countMax || (count > 0 && bytes > freeBytes)) {
+        break;
+      }
+      taken += 1;
+      if (this.#submit(proposal, nowMs)) {
+        count += 1;
+        freeBytes -= bytes;
+      }
+    }
+    const candidates = this.#queue.splice(0, taken);
+    if (count === 0) {
+      return null;
+    }
+    const proposals = count === taken ? candidates : candidates.filter(({ mayHaveEffect }) => mayHaveEffect);
+    this.#lastSequence += 1;
+    const tag = { nodeId, startId: this.#startId, sequence: this.#lastSequence };
+    const batch = new LocalBatch(this, tag, core.term, proposals);
+    batch.decoded = core.isLeader ? reusable(proposals.map(({ decoded }) => decoded)) : null;
+    return batch;
+  }
+
+  /** Returns false if the proposal has ended, or fails now. */
+  #submit(proposal: Proposal, nowMs: number): boolean {
+    const { core, calls, notLeader } = this.#deps;
+    if (!proposal.isWaiting) {
+      return false;
+    }
+    if (!core.isLeader && !proposal.route.mayForward) {
+      calls.reject(proposal.id, notLeader());
+      return false;
+    }
+    return (!core.isLeader || proposal.isChecked || this.#check(proposal)) && calls.markSubmitted(proposal.id, nowMs);
+  }
+
+  /** Rejects a request that must not be appended before it joins a batch, so that it fails alone. */
+  #check(proposal: Proposal): boolean {
+    try {
+      const { bytes, start, byteLength } = proposal;
+      proposal.decoded = this.#deps.check(bytes, start, start + byteLength);
+      proposal.isChecked = true;
+    } catch (error) {
+      this.#deps.calls.reject(proposal.id, error);
+    }
+    return proposal.isChecked;
+  }
+
+  async #forward(batch: LocalBatch): Promise<void> {
+    this.#forwardingCount += batch.count;
+    await this.#deps.forward(batch);
+    this.#forwardingCount -= batch.count;
+    if (this.needsStep) {
+      this.#deps.onInput();
+    }
+  }
+}
+
+/** Returns the results of `ProposalsDeps.check` for a batch if the applier may use all of them, and otherwise `null`. */
+export function reusable(decoded: unknown[]): unknown[] | null {
+  return decoded.includes(undefined) ? null : decoded;
+}

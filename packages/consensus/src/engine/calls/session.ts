@@ -1,0 +1,326 @@
+/** Client sessions: a request is applied at most once, however often it is sent (thesis §6.3). */
+
+import { abortable } from '../../base/abort.ts';
+import { type Deadline, withTimeout } from '../../base/deadline.ts';
+import type { ErrorCode } from '../../base/errors.ts';
+import { BusyError, ConsensusError, IndeterminateError, SessionExpiredError, TimeoutError } from '../../base/errors.ts';
+import type { Timers } from '../../base/ports/clock.ts';
+import { fixedPause, isLeaderChange, isTransient, retry } from '../../base/retry.ts';
+import { checkOptions, integerAtLeast, type OptionRules } from '../../base/validation.ts';
+import {
+  encodeClose,
+  encodeRegistration,
+  numberIn,
+  putSessionHeader,
+  UNACKNOWLEDGED_MAX,
+} from '../../codec/session-bytes.ts';
+import type { LogId } from '../../core/ids.ts';
+
+/** The options of `ConsensusNode.session` and `ConsensusClient.session`. */
+export interface SessionOptions {
+  /**
+   * How long the cluster retains an idle session, in ms of log time. It should exceed the timeout of requests, and must
+   * be at least 100. Default 600,000 (ten minutes).
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+/** The options that every `Session.propose` accepts. A node's session also accepts the other `ProposeOptions`. */
+export interface SessionCallOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs?: number | undefined;
+}
+
+/** Builds the caller's result from the response and the payload that was proposed. */
+export type SessionResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
+
+/** Handles a failed proposal, possibly by retrying it. */
+export type Recover<T, Options> = (
+  error: unknown,
+  payload: Uint8Array,
+  options: Options,
+  deadline: Deadline,
+) => T | Promise<T>;
+
+export interface SessionDeps<Options extends SessionCallOptions> {
+  readonly timers: Timers;
+  /** Validates the options of a call and starts its deadline. */
+  readonly deadline: (options: Options | undefined) => Deadline;
+  /** Encodes a request like `encodeForSession`. Throws if it cannot be sent at all. */
+  readonly encode: (request: unknown) => Uint8Array;
+  /** Proposes a payload. It retries only attempts that certainly were not applied. */
+  readonly send: <T>(
+    payload: Uint8Array,
+    options: Options | undefined,
+    toResult: SessionResultMapper<T>,
+    recover?: Recover<T, Options>,
+  ) => Promise<T>;
+  /** True once the node has stopped or the client is closed. */
+  readonly isStopped: () => boolean;
+  /** The error of the latest failed attempt to reach the cluster, if known. */
+  readonly lastError?: () => Error | null;
+}
+
+interface SessionCall<Options> {
+  /** Contains the request's sequence number once one is assigned. */
+  readonly payload: Uint8Array;
+  readonly options: Options | undefined;
+  readonly deadline: Deadline;
+}
+
+/** A registered session. Its requests share the two functions, so that none allocates its own closures. */
+interface Registration<Response, Options> {
+  readonly numbers: SequenceNumbers;
+  readonly toResult: SessionResultMapper<Response>;
+  readonly recover: Recover<Response, Options>;
+}
+
+/** With a shorter TTL, a session could expire before each first request and register forever. */
+const SESSION_OPTIONS: OptionRules<SessionOptions> = { ttlMs: integerAtLeast(100) };
+
+const DEFAULT_SESSION_TTL_MS = 600_000;
+
+/** The pause between retries. The first retry of a request is immediate. */
+const PAUSE_MS = 20;
+
+/** `close` is often part of a shutdown, which must not wait long for a cluster that is unreachable. */
+const CLOSE_TIMEOUT_MS = 500;
+
+/**
+ * Proposes requests that are applied at most once and return their original response, even if leaders or connections are
+ * lost (thesis §6.3). Created by `ConsensusNode.session` and `ConsensusClient.session`.
+ *
+ * Up to 4,096 requests may be in flight, in any order. The session registers with its first request, and again after it
+ * has expired.
+ */
+export class Session<Request, Response, Options extends SessionCallOptions = SessionCallOptions> {
+  readonly #deps: SessionDeps<Options>;
+  readonly #ttlMs: number;
+  #registration: Registration<Response, Options> | null = null;
+  #registering: Promise<Registration<Response, Options>> | null = null;
+  #closing: Promise<void> | null = null;
+
+  /** @internal */
+  constructor(options: SessionOptions, deps: SessionDeps<Options>) {
+    checkOptions('a session', options, SESSION_OPTIONS);
+    this.#deps = deps;
+    this.#ttlMs = options.ttlMs ?? DEFAULT_SESSION_TTL_MS;
+  }
+
+  /**
+   * Like `ConsensusNode.propose`, but retries until the deadline while the outcome is unknown.
+   * @param request - The request for the state machine.
+   * @param options - `timeoutMs` covers all attempts.
+   * @returns The state machine's response.
+   * @throws `INDETERMINATE` if the outcome is still unknown at the deadline, or when the session expires. The request
+   *   will not be applied after this session's next one.
+   * @throws `BUSY` if 4,096 requests were made since the oldest pending one, and the errors of `ConsensusNode.propose`
+   * @throws `SESSION_EXPIRED` after `close`; the request was not applied
+   */
+  propose(request: Request, options?: Options): Promise<Response> {
+    try {
+      const payload = this.#deps.encode(request);
+      this.#assertOpen();
+      return this.#registration === null
+        ? this.#registerAndSend({ payload, options, deadline: this.#deps.deadline(options) })
+        : this.#send(payload, options, this.#registration);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Ends the session, so that the cluster discards its cached responses. Await its requests first: those that are still
+   * pending may fail. Idempotent. It waits for at most 500 ms and does not fail if the cluster is unreachable; the
+   * session then expires after its `ttlMs`.
+   */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { send, isStopped } = this.#deps;
+    if (this.#registration === null || isStopped()) {
+      return;
+    }
+    // Safe: all other options are optional.
+    const options = { timeoutMs: CLOSE_TIMEOUT_MS } as Options;
+    try {
+      await send(encodeClose(this.#registration.numbers.sessionId), options, () => undefined);
+    } catch (error) {
+      if (!ConsensusError.is(error)) {
+        throw error;
+      }
+    }
+  }
+
+  #assertOpen(): void {
+    if (this.#closing !== null) {
+      throw new SessionExpiredError('this client session was closed');
+    }
+  }
+
+  async #registerAndSend(call: SessionCall<Options>): Promise<Response> {
+    this.#assertOpen();
+    const registration = this.#registration ?? (await this.#register(call.deadline));
+    return await this.#send(call.payload, restOf(call), registration);
+  }
+
+  #send(
+    payload: Uint8Array,
+    options: Options | undefined,
+    { numbers, toResult, recover }: Registration<Response, Options>,
+  ): Promise<Response> {
+    const number = numbers.assign(payload);
+    try {
+      return this.#deps.send(payload, options, toResult, recover);
+    } catch (error) {
+      numbers.release(number);
+      throw error;
+    }
+  }
+
+  /** Handles the failure of a request's first attempt. */
+  async #recover(
+    call: SessionCall<Options>,
+    registration: Registration<Response, Options>,
+    firstError: unknown,
+  ): Promise<Response> {
+    const { timers, send, isStopped } = this.#deps;
+    const { payload, deadline } = call;
+    if (codeOf(firstError) === 'SESSION_EXPIRED') {
+      this.#registration = this.#registration === registration ? null : this.#registration;
+      // The payload gets a new header, and a log may still reference the bytes that were sent.
+      return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
+    }
+    const number = numberIn(payload);
+    if (!isUnknown(firstError) || deadline.remainingMs === 0 || deadline.signal?.aborted === true || isStopped()) {
+      registration.numbers.release(number);
+      throw firstError;
+    }
+    const shouldRetry = (error: unknown): boolean =>
+      isTransient(error) && !isApplied(error) && codeOf(error) !== 'SESSION_EXPIRED' && !isStopped();
+    try {
+      return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () =>
+        send(payload, restOf(call), registration.toResult),
+      );
+    } catch (cause) {
+      registration.numbers.release(number);
+      if (isApplied(cause) || isUnknown(cause)) {
+        throw cause;
+      }
+      // This error describes only the last attempt. The first one may have been applied.
+      const reason = codeOf(cause) === 'SESSION_EXPIRED' ? 'the client session expired' : 'the retries failed';
+      throw new IndeterminateError(`${reason}, and an earlier attempt may have been applied`, { cause });
+    }
+  }
+
+  /**
+   * Concurrent calls share one registration, which has the default timeout; a call with more time starts another. A call
+   * that fails here has not sent its request, so it never fails with `INDETERMINATE`.
+   */
+  async #register(deadline: Deadline): Promise<Registration<Response, Options>> {
+    const { timers, isStopped, lastError } = this.#deps;
+    const shouldRetry = (error: unknown): boolean =>
+      !isStopped() &&
+      (isLeaderChange(error) || isUnknown(error) || codeOf(error) === 'TIMEOUT' || codeOf(error) === 'NO_CLUSTER');
+    return await withTimeout(timers, deadline.rest, async (signal) => {
+      try {
+        return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () => {
+          this.#registering ??= this.#startRegistration();
+          return abortable(this.#registering, signal);
+        });
+      } catch (error) {
+        deadline.signal?.throwIfAborted();
+        if (error !== signal.reason && !isUnknown(error)) {
+          throw error;
+        }
+        const cause = lastError?.() ?? null;
+        const outcome = `nothing was changed${cause === null ? '' : ` (${cause.message})`}`;
+        throw new TimeoutError('registering a client session', deadline.timeoutMs, outcome);
+      }
+    });
+  }
+
+  #startRegistration(): Promise<Registration<Response, Options>> {
+    const registering = this.#deps.send(encodeRegistration(this.#ttlMs), undefined, ({ index }) => {
+      const numbers = new SequenceNumbers(index);
+      const registration: Registration<Response, Options> = {
+        numbers,
+        toResult: (_logId, response, payload) => {
+          numbers.release(numberIn(payload));
+          // Safe: the state machine returns a Response for a Request.
+          return response as Response;
+        },
+        recover: (error, payload, options, deadline) =>
+          this.#recover({ payload, options, deadline }, registration, error),
+      };
+      this.#registration = registration;
+      return registration;
+    });
+    return registering.finally(() => {
+      this.#registering = null;
+    });
+  }
+}
+
+/** Assigns the sequence numbers of a session, and tracks which requests are still pending. */
+class SequenceNumbers {
+  readonly sessionId: number;
+  #last = 0;
+  /** No request up to this number is pending. The cluster discards their cached responses. */
+  #acknowledgedUpTo = 0;
+  /** The numbers above `#acknowledgedUpTo` that were released out of order. */
+  readonly #released = new Set<number>();
+
+  constructor(sessionId: number) {
+    this.sessionId = sessionId;
+  }
+
+  /**
+   * Writes the session header with the next number into `payload`, and returns that number.
+   * @throws BusyError if the number would be too far ahead of the oldest pending one
+   */
+  assign(payload: Uint8Array): number {
+    if (this.#last - this.#acknowledgedUpTo >= UNACKNOWLEDGED_MAX) {
+      const message = `this session has made ${UNACKNOWLEDGED_MAX} requests since its oldest pending one; retry later`;
+      throw new BusyError('session', message);
+    }
+    this.#last += 1;
+    putSessionHeader(payload, this.sessionId, this.#last, this.#acknowledgedUpTo);
+    return this.#last;
+  }
+
+  /** Marks a request as no longer pending. Once the cluster learns this, it will never apply that request. */
+  release(number: number): void {
+    if (number !== this.#acknowledgedUpTo + 1) {
+      this.#released.add(number);
+      return;
+    }
+    this.#acknowledgedUpTo = number;
+    while (this.#released.size > 0 && this.#released.delete(this.#acknowledgedUpTo + 1)) {
+      this.#acknowledgedUpTo += 1;
+    }
+  }
+}
+
+/** The options of a call's next attempt. */
+function restOf<Options>({ options, deadline }: SessionCall<Options>): Options {
+  // Safe: all options are optional, and only the timeout changes.
+  return { ...options, timeoutMs: deadline.rest.timeoutMs } as Options;
+}
+
+function codeOf(error: unknown): ErrorCode | null {
+  return ConsensusError.is(error) ? error.code : null;
+}
+
+/** True if the request may have been applied, or may be applied later. */
+function isUnknown(error: unknown): boolean {
+  return codeOf(error) === 'INDETERMINATE' && !(error as IndeterminateError).isApplied;
+}
+
+/** True if the request was applied, and a retry would return the same error. */
+function isApplied(error: unknown): boolean {
+  return codeOf(error) === 'APPLY_FAILED' || (codeOf(error) === 'INDETERMINATE' && !isUnknown(error));
+}

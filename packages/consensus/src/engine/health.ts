@@ -1,0 +1,117 @@
+/** Collects the reasons why a node is not ready. */
+
+import type { ConsensusConfig } from '../base/config.ts';
+import type { ConsensusError } from '../base/errors.ts';
+import type { Clock } from '../base/ports/clock.ts';
+import type { Events } from '../base/telemetry/events.ts';
+import {
+  HEALTH_WARNINGS,
+  type HealthCode,
+  type HealthReason,
+  type NodeHealth,
+} from '../base/telemetry/health-reason.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Group } from './group.ts';
+import { noClusterError } from './group.ts';
+
+export interface HealthDeps {
+  readonly nodeId: NodeId;
+  readonly clock: Clock;
+  readonly config: ConsensusConfig;
+  readonly events: Events;
+  readonly group: Group;
+  readonly stopped: () => ConsensusError | null;
+}
+
+/**
+ * Components report a problem with `state` and clear it with `withdraw`; both emit an event. Reasons that follow from
+ * the core's status, such as a missing leader, are computed on each `read` instead.
+ */
+export class Health {
+  readonly #deps: HealthDeps;
+  readonly #stated = new Map<HealthCode, HealthReason>();
+
+  constructor(deps: HealthDeps) {
+    this.#deps = deps;
+  }
+
+  /** Reports a reason until `withdraw` is called. A different message replaces the previous one for the same code. */
+  state(code: HealthCode, message: string): void {
+    if (this.#stated.get(code)?.message === message) {
+      return;
+    }
+    const reason = Object.freeze({ code, message });
+    this.#stated.set(code, reason);
+    this.#deps.events.emit({ type: 'reason-stated', reason });
+  }
+
+  withdraw(code: HealthCode): void {
+    if (this.#stated.delete(code)) {
+      this.#deps.events.emit({ type: 'reason-withdrawn', code });
+    }
+  }
+
+  read(): NodeHealth {
+    const current = this.#current();
+    // Listed last, because a stated reason may explain why the node is behind.
+    const behind = current === null && !this.#stated.has('CATCHING_UP') ? this.#notCaughtUp() : null;
+    const reasons = [current, ...this.#stated.values(), behind].filter((reason) => reason !== null);
+    return { ready: reasons.every(({ code }) => HEALTH_WARNINGS.has(code)), reasons };
+  }
+
+  /** Returns the first reason that follows from the node's status. Each implies the later ones. */
+  #current(): HealthReason | null {
+    const { nodeId, group, stopped } = this.#deps;
+    const error = stopped();
+    if (error !== null) {
+      const isFatal = error.code === 'FATAL';
+      const advice = isFatal ? 'remove the cause, then start the process again' : 'start it again to use it';
+      return { code: isFatal ? 'FATAL' : 'STOPPED', message: `${error.message}: ${advice}` };
+    }
+    const noCluster = noClusterError(group);
+    if (noCluster !== null) {
+      return { code: 'NO_CLUSTER', message: noCluster.message };
+    }
+    const { nodes } = group.status.membership.membership;
+    if (!nodes.has(nodeId)) {
+      const members = [...nodes.keys()].join(', ');
+      const advice = 'if it is being added, wait until it has caught up; if it was removed, stop its process';
+      return {
+        code: 'NOT_MEMBER',
+        message: `node ${nodeId} is not among the members it knows (${members}): ${advice}`,
+      };
+    }
+    return this.#leaderless();
+  }
+
+  /**
+   * A node must reach the commit index that its leader had when they made contact; `CatchingUp` detects later lag. A new
+   * leader's commit index may itself be out of date, so the node must also have applied an entry of its term (§8).
+   */
+  #notCaughtUp(): HealthReason | null {
+    const { nodeId, group } = this.#deps;
+    const { role, term, catchUpIndex } = group.status;
+    const { applied } = group.applyQueue;
+    const hasReached = role === 'leader' || (catchUpIndex !== null && applied.index >= catchUpIndex);
+    return hasReached && applied.term >= term ? null : { code: 'CATCHING_UP', message: catchingUpMessage(nodeId) };
+  }
+
+  /** A leader counts as live for `electionTimeoutMaxMs` after its last contact, which is when it would step down. */
+  #leaderless(): HealthReason | null {
+    const { nodeId, group, clock, config } = this.#deps;
+    const { role, leaderId, electionResetMs } = group.status;
+    const nowMs = clock.nowMs();
+    const contactMs = role === 'leader' ? (group.core.quorumContactMs(nowMs) ?? nowMs) : electionResetMs;
+    if (leaderId !== null && nowMs - contactMs <= config.electionTimeoutMaxMs) {
+      return null;
+    }
+    const advice =
+      'wait for an election; if this persists, check that a majority of the voters is running and reachable';
+    return { code: 'NO_LEADER', message: `node ${nodeId} knows no leader with a quorum: ${advice}` };
+  }
+}
+
+export function catchingUpMessage(nodeId: number): string {
+  const advice = 'wait; if this persists, its disk, its network or apply is too slow for the write rate';
+  return `node ${nodeId} is catching up with its leader: ${advice}`;
+}

@@ -1,0 +1,179 @@
+/** The identity of this node's store and cluster, and the check that a connection is meant for it. */
+
+import { hasTakenOver } from '../base/cluster-id.ts';
+import { PeerRefusedError } from '../base/errors.ts';
+import type { Random } from '../base/ports/clock.ts';
+import type { LogStore, StoreIdentity } from '../base/ports/log-store.ts';
+import {
+  type BootstrapInfo,
+  type Envelope,
+  type LocalIdentity,
+  PROTOCOL_MAX,
+  PROTOCOL_MIN,
+} from '../base/ports/network.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { Membership } from '../core/membership/membership.ts';
+
+export interface IdentityDeps {
+  readonly logStore: LogStore;
+  readonly random: Random;
+}
+
+/** A store under which a cluster knows this node, other than the one it runs with. */
+export interface EarlierStore {
+  readonly instanceId: string;
+  readonly clusterId: string;
+}
+
+export class Identity {
+  /** Set while `bootstrapIfNeeded` waits for the first membership; included in handshake responses. */
+  bootstrapInfo: BootstrapInfo | null = null;
+  readonly #logStore: LogStore;
+  readonly #onFailure: (error: unknown) => void;
+  readonly #startId: string;
+  #stored: StoreIdentity;
+  #local: LocalIdentity;
+  #earlierStore: EarlierStore | null = null;
+
+  constructor({ logStore, random }: IdentityDeps, stored: StoreIdentity, onFailure: (error: unknown) => void) {
+    this.#logStore = logStore;
+    this.#startId = random.uniqueId();
+    this.#stored = stored;
+    this.#local = { ...stored, startId: this.#startId };
+    this.#onFailure = onFailure;
+  }
+
+  /** Returns the same object until the identity changes. */
+  get local(): LocalIdentity {
+    return this.#local;
+  }
+
+  /** The store that this node had before it lost its data, if a member has named it since the process started. */
+  get earlierStore(): EarlierStore | null {
+    return this.#earlierStore;
+  }
+
+  noteEarlierStore(store: EarlierStore): void {
+    this.#earlierStore = store;
+  }
+
+  /** Sets the cluster ID unless there is one, and resolves when it is durable. A failed write stops the node. */
+  async join(clusterId: string): Promise<void> {
+    if (this.#stored.clusterId !== null) {
+      return;
+    }
+    this.#stored = { ...this.#stored, clusterId };
+    this.#local = { ...this.#stored, startId: this.#startId };
+    try {
+      await this.#logStore.saveIdentity(this.#stored);
+    } catch (error) {
+      this.#onFailure(error);
+      throw error;
+    }
+  }
+
+  /**
+   * Adopts a peer's cluster ID without waiting. The store preserves the order of writes, so any vote or entry for that
+   * peer becomes durable only after the ID.
+   */
+  adopt(clusterId: string): void {
+    // `join` has already stopped the node if it fails.
+    this.join(clusterId).catch(() => undefined);
+  }
+}
+
+/**
+ * Checks that a connection is meant for this node, store and cluster. Otherwise a wrong or reused address, or a wiped
+ * store, would let this node vote and acknowledge in place of another. A node without a cluster accepts any sender that
+ * names its store, because only a cluster to which it was added knows that instance ID.
+ * @throws PeerRefusedError
+ */
+export function checkEnvelope(envelope: Envelope, local: LocalIdentity, membership: Membership): void {
+  checkVersion(envelope);
+  const { nodeId, instanceId, clusterId } = local;
+  // Checked first: a restored node may have the ID or the address of a lost one, but never its store.
+  if (clusterId !== null && envelope.clusterId !== null && hasTakenOver(clusterId, envelope.clusterId)) {
+    throw supersededError(envelope.from, nodeId, { own: clusterId, other: envelope.clusterId });
+  }
+  if (envelope.to !== nodeId) {
+    throw new PeerRefusedError(
+      'node',
+      `this is node ${nodeId}, not node ${envelope.to}: correct the address of node ${envelope.to}`,
+    );
+  }
+  // Checked before the store: a node of another cluster also has another store, but that does not indicate data loss.
+  if (clusterId !== null && envelope.clusterId !== null && envelope.clusterId !== clusterId) {
+    throw new PeerRefusedError(
+      'cluster',
+      `node ${nodeId} belongs to cluster ${clusterId}, not to ${envelope.clusterId}: if the address of node ${nodeId} leads ` +
+        `to another cluster's node, correct it; if the member runs on the wrong data, restore its data directory, or remove ` +
+        'it from the cluster and add it as new with an empty store',
+    );
+  }
+  if (envelope.toInstanceId !== instanceId) {
+    const otherCause = `If it has its data, the address of node ${nodeId} leads to another process: correct only that`;
+    throw new PeerRefusedError(
+      'instance',
+      `${wrongInstanceMessage(nodeId, envelope.toInstanceId, instanceId)}. ${otherCause}`,
+    );
+  }
+  if (clusterId !== null && envelope.clusterId === null) {
+    throw senderWithoutClusterError(envelope, local, membership);
+  }
+}
+
+/** Returns true if a cluster addresses this node, which has no cluster, under a store that it no longer has. */
+export function isForEarlierStore(envelope: Envelope, { nodeId, instanceId, clusterId }: LocalIdentity): boolean {
+  const isOther = envelope.to === nodeId && envelope.toInstanceId !== instanceId;
+  return isOther && clusterId === null && envelope.clusterId !== null;
+}
+
+function checkVersion({ from, protocolMin, protocolMax }: Envelope): void {
+  if (protocolMin <= PROTOCOL_MAX && protocolMax >= PROTOCOL_MIN) {
+    return;
+  }
+  throw new PeerRefusedError(
+    'version',
+    `protocol version mismatch: node ${from} supports ${protocolMin}-${protocolMax}, this node ${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
+  );
+}
+
+/** The superseded cluster must find out, because both clusters may accept writes and each looks healthy on its own. */
+function supersededError(
+  from: NodeId,
+  nodeId: NodeId,
+  { own, other }: { readonly own: string; readonly other: string },
+): Error {
+  return new PeerRefusedError(
+    'superseded',
+    `cluster ${other} was superseded, but node ${from} still runs it: a recovery or restore moved its data to cluster ${own} ` +
+      `of node ${nodeId}, and each now lacks the other's writes. Stop node ${from} and remove its data before it joins ` +
+      `again; to keep its cluster instead, stop node ${nodeId} and remove it from that cluster`,
+  );
+}
+
+/**
+ * The error for a sender without a cluster: a new node, or a member that lost its data.
+ *
+ * The store of a sender that belongs to this cluster is not checked. The sender may have been removed and added again,
+ * and a node that was down meanwhile can learn that only from it. This is safe, because votes and acknowledgements are
+ * responses, and every request names the store that it is meant for.
+ */
+function senderWithoutClusterError(
+  { from, fromInstanceId }: Envelope,
+  { nodeId, clusterId }: LocalIdentity,
+  { nodes }: Membership,
+): Error {
+  const known = nodes.get(from)?.instanceId;
+  if (known !== undefined && known !== fromInstanceId) {
+    return new PeerRefusedError('instance', wrongInstanceMessage(from, known, fromInstanceId));
+  }
+  return new PeerRefusedError('cluster', `node ${from} belongs to no cluster yet, node ${nodeId} to ${clusterId}`);
+}
+
+function wrongInstanceMessage(nodeId: NodeId, expected: string, actual: string): string {
+  return (
+    `node ${nodeId} was added with store ${expected}, but runs with store ${actual}: its data was lost or replaced. ` +
+    `Remove node ${nodeId} from the cluster and add it as new, or restore its data directory`
+  );
+}

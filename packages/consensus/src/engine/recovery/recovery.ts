@@ -1,0 +1,283 @@
+/** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
+
+import { CORRUPTION_HINT } from '../../adapters/system/file-io.ts';
+import { ConsensusError, CorruptionError, fatalError } from '../../base/errors.ts';
+import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
+import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import { isError } from '../../base/realm.ts';
+import { Slices } from '../../base/slices.ts';
+import { discardLogTo } from '../../base/storage/discard-log.ts';
+import { planRecovery, type RecoveryPlan, shouldRestore } from '../../base/storage/recovery-plan.ts';
+import { checkNewStore } from '../../base/storage/store-identity.ts';
+import { bumpIndexIn } from '../../codec/session-bytes.ts';
+import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../../core/entry.ts';
+import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts';
+import type { StoredMembership } from '../../core/membership/membership.ts';
+import type { InitialState } from '../../core/state.ts';
+import type { CheckedDeps } from '../../node/runtime/runtime-deps.ts';
+import type { FoundSnapshot } from '../snapshot/snapshots.ts';
+import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
+import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
+import { type StartProgress, StartProgressReporter } from './start-progress.ts';
+
+const READ_BYTES = 4 * 1024 * 1024;
+
+export interface RecoveryDeps extends ReplayDeps {
+  readonly onStartProgress: (progress: StartProgress) => void;
+  /** The result of `logStore.open`. */
+  readonly logState: LogStoreState;
+  /** The result of `snapshotStore.open`. */
+  readonly snapshot: StoredSnapshot | null;
+}
+
+export type StartState = InitialState & FoundSnapshot;
+
+export interface OpenedStores {
+  readonly identity: StoreIdentity;
+  readonly initial: StartState;
+  /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
+  readonly onLateFailure: (listener: (error: unknown) => void) => void;
+}
+
+/**
+ * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
+ * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
+ */
+export async function openStores(deps: CheckedDeps): Promise<OpenedStores> {
+  const lateFailure = Promise.withResolvers<unknown>();
+  const { nodeId, config, logger, logStore, snapshotStore, stateMachine, random } = deps;
+  const { clusterName, storageTimeoutMs } = config;
+  const onCleanupFailure = (error: unknown): void =>
+    logger.warn({ nodeId, error }, 'failed to remove an obsolete file; the next start tries again');
+  const logState = await logStore.open({
+    nodeId,
+    clusterName,
+    newInstanceId: random.uniqueId(),
+    storageTimeoutMs,
+    onFailure: lateFailure.resolve,
+    onCleanupFailure,
+  });
+  const { identity, warning } = logState;
+  if (warning !== undefined) {
+    logger.warn({ nodeId }, warning);
+  }
+  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure });
+  const opening = stateMachine.open(identity, { storageTimeoutMs });
+  const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
+  checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
+  const initial = await loadInitialState({ ...deps, logState, snapshot }).catch((error: unknown) => {
+    // An error from the application's `apply` is fatal during the replay, as it is on a running node.
+    throw ConsensusError.is(error) ? error : fatalError(nodeId, error);
+  });
+  return { identity, initial, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
+}
+
+/**
+ * Recovers the opened stores and returns the core's initial state. Every entry that is known to be committed is applied.
+ * @throws CorruptionError if the snapshot is corrupt, or the stores contradict each other
+ */
+export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> {
+  const { logStore, logState, stateMachine } = deps;
+  const reporter = new StartProgressReporter(deps);
+  const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
+  if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
+    await restore(deps, deps.snapshot, reporter);
+  }
+  const plan = await createPlan(deps);
+  throwIfProblem(deps, plan);
+
+  const replayed = await replay(deps, plan.committed, reporter);
+  let newest = replayed.snapshot ?? deps.snapshot;
+  let { lastPurged: purged, lastLogId: last } = logState;
+  if (plan.bumpTo !== null) {
+    newest = await bumpState(deps, plan.bumpTo, newest);
+  }
+  if (plan.bumpTo !== null || plan.discardLog) {
+    purged = plan.bumpTo ?? plan.applied;
+    await discardLogTo(logStore, purged);
+    last = purged;
+  }
+
+  // A snapshot is useless if the log does not continue from it.
+  const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
+  const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
+  const tail = await scanTail(deps, lastApplied.index + 1, last.index);
+  return {
+    hardState: logState.hardState,
+    boundaries: await findBoundaries(logStore, purged, last),
+    purged,
+    last,
+    committed: logState.committed,
+    applied: lastApplied,
+    snapshot: snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId,
+    snapshotBytes: snapshot?.sizeBytes ?? 0,
+    replayedBytes: plan.bumpTo === null ? replayed.logBytes : 0,
+    membership,
+    logMemberships: tail.memberships,
+    lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),
+  };
+}
+
+async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: StartProgressReporter): Promise<void> {
+  const reader = await deps.snapshotStore.latest();
+  if (reader === null) {
+    throw new CorruptionError(`snapshot ${snapshot.meta.id} was found at startup, but cannot be opened`);
+  }
+  async function* withProgress(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+    let done = 0;
+    for await (const chunk of chunks) {
+      yield chunk;
+      done += chunk.byteLength;
+      reporter.report({ step: 'restore', done, total: snapshot.sizeBytes });
+    }
+  }
+  try {
+    await restoreWithTimeout(deps, snapshot, withProgress(reader.chunks(0)));
+  } catch (error) {
+    const corruption = corruptionIn(error);
+    throw corruption === null ? error : new CorruptionError(`${corruption.message}: ${CORRUPTION_HINT}`, error);
+  } finally {
+    await reader.close();
+  }
+}
+
+/** Follows `cause`, because a state machine may wrap the store's error in its own. */
+function corruptionIn(error: unknown): Error | null {
+  if (!isError(error)) {
+    return null;
+  }
+  return ConsensusError.is(error) && error.code === 'CORRUPTION' ? error : corruptionIn(error.cause);
+}
+
+/** Reads the three entries that the plan depends on. */
+async function createPlan(deps: RecoveryDeps): Promise<RecoveryPlan> {
+  const { snapshot, logStore, logState, stateMachine } = deps;
+  const { hardState, lastPurged, lastLogId, committed } = logState;
+  const entryAt = async (index: LogIndex): Promise<Entry | null> =>
+    index > lastPurged.index && index <= lastLogId.index ? await readEntry(logStore, index) : null;
+  const applied = stateMachine.applied().lastApplied;
+  const committedEntry = committed.index > applied.index ? await entryAt(committed.index) : null;
+  const appliedEntry = await entryAt(applied.index);
+  const lastEntry = await entryAt(lastLogId.index);
+  return planRecovery({
+    hardState,
+    lastPurged,
+    lastLogId,
+    committed,
+    hasCommittedEntry: committedEntry?.logId.term === committed.term,
+    applied,
+    entryAtApplied: appliedEntry === null ? null : lastLogIdOf(appliedEntry),
+    snapshot: snapshot?.meta.lastLogId ?? null,
+    isStateDurable: stateMachine.isDurable,
+    bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry),
+  });
+}
+
+function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }: RecoveryPlan): void {
+  if (problem === undefined) {
+    return;
+  }
+  const corrupt = problem.type === 'gap' ? (snapshotStore.listCorrupt?.() ?? []) : [];
+  const files = corrupt.map((file) => `${file.location} (${file.problem})`).join(', ');
+  const details = files === '' ? '' : `; corrupt snapshots: ${files}`;
+  throw new CorruptionError(`${problem.message}${details}: ${problem.remedy}`);
+}
+
+/**
+ * Completes `restoreBackup` or `recoverQuorum`: moves the state to the index that the recovery chose, and makes it durable
+ * there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
+ *
+ * ```text
+ *   after the recovery   ... 41 request | 42 membership | 43 recovery { bumpIndex: N }
+ *   applied              ... 41         | 42            | 43                           | N blank
+ *   after the start      snapshot at N, empty log; the next entry is N + 1
+ * ```
+ *
+ * The offline tools cannot do this themselves, because it requires the application's state machine. The recovery entry
+ * stays last in the log until the caller purges it, so the next start completes a bump that was interrupted at any point.
+ */
+async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot | null): Promise<StoredSnapshot | null> {
+  const { logStore, logState, stateMachine } = deps;
+  if (!isSameLogId(stateMachine.applied().lastApplied, to)) {
+    const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
+    await stateMachine.apply([{ entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null }], null);
+  }
+  return newest !== null && isSameLogId(newest.meta.lastLogId, to) ? newest : await buildSnapshot(deps);
+}
+
+/** Collects the memberships and the latest timestamp of the entries that are not applied yet. */
+async function scanTail(
+  { logStore, clock, timers }: RecoveryDeps,
+  fromIndex: LogIndex,
+  lastIndex: LogIndex,
+): Promise<{ memberships: readonly StoredMembership[]; lastTimeMs: number }> {
+  const memberships: StoredMembership[] = [];
+  let lastTimeMs = 0;
+  const slices = new Slices(clock, timers);
+  let index = fromIndex;
+  while (index <= lastIndex) {
+    if (slices.isOver) {
+      await slices.yield();
+    }
+    const entries = await logStore.read(index, lastIndex + 1, READ_BYTES);
+    if (entries.length === 0) {
+      throw missingEntry(index);
+    }
+    for (const entry of entries) {
+      if (!contains(entry, index)) {
+        throw missingEntry(index);
+      }
+      index = lastIndexOf(entry) + 1;
+      if (entry.membership !== null) {
+        memberships.push({ logId: entry.logId, membership: entry.membership });
+      }
+      lastTimeMs = Math.max(lastTimeMs, entry.timeMs);
+    }
+  }
+  return { memberships, lastTimeMs };
+}
+
+/** Finds the first entry of each term by binary search, which works because terms never decrease along the log. */
+export async function findBoundaries(logStore: LogStore, purged: LogId, last: LogId): Promise<readonly LogId[]> {
+  const boundaries: LogId[] = [];
+  const search = async (from: LogId, to: LogId): Promise<void> => {
+    if (boundaries.at(-1)?.term !== from.term) {
+      boundaries.push(from);
+    }
+    if (from.term === to.term) {
+      return;
+    }
+    if (from.index + 1 === to.index) {
+      boundaries.push(to);
+      return;
+    }
+    const middle = await readLogId(logStore, Math.floor((from.index + to.index) / 2));
+    await search(from, middle);
+    await search(middle, to);
+  };
+  if (last.index > purged.index) {
+    await search(await readLogId(logStore, purged.index + 1), last);
+  }
+  return boundaries;
+}
+
+async function readLogId(logStore: LogStore, index: LogIndex): Promise<LogId> {
+  return logId((await readEntry(logStore, index)).logId.term, index);
+}
+
+/** Returns the entry that contains `index`. */
+async function readEntry(logStore: LogStore, index: LogIndex): Promise<Entry> {
+  const [entry] = await logStore.read(index, index + 1, 1);
+  if (entry === undefined || !contains(entry, index)) {
+    throw missingEntry(index);
+  }
+  return entry;
+}
+
+function contains(entry: Entry, index: LogIndex): boolean {
+  return entry.logId.index <= index && index <= lastIndexOf(entry);
+}
+
+function missingEntry(index: LogIndex): CorruptionError {
+  return new CorruptionError(`the log store did not return entry ${index}, although it is within the log's bounds`);
+}

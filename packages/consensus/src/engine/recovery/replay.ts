@@ -1,0 +1,174 @@
+/**
+ * Applies the committed entries at startup. It uses the same `Applier` and `SnapshotBuilder` classes as a running node,
+ * but separate instances: those of a running node report to the core, which is created from the result of the replay.
+ */
+
+import type { ConsensusConfig } from '../../base/config.ts';
+import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { Logger } from '../../base/ports/telemetry.ts';
+import { isError } from '../../base/realm.ts';
+import { entryBytes } from '../../core/entry.ts';
+import { type LogId, NO_LOG_ID, type NodeId } from '../../core/ids.ts';
+import { Applier } from '../apply/applier.ts';
+import { ApplyQueue } from '../apply/apply-queue.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+import { SnapshotBuilder } from '../snapshot/snapshot-builder.ts';
+import { failStop, StoreLock } from '../snapshot/store-access.ts';
+import type { StartProgressReporter } from './start-progress.ts';
+
+/**
+ * A supervisor may kill a node that takes too long to start. With an in-memory state, every attempt would then replay the
+ * same entries, and none would finish. So a long replay builds a snapshot at this interval, as a checkpoint.
+ */
+const CHECKPOINT_INTERVAL_MS = 10_000;
+
+/** The interval is at least this many times the duration of the last checkpoint, so most of the time goes to applying. */
+const CHECKPOINT_COST_FACTOR = 4;
+
+export interface ReplayDeps {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly logStore: LogStore;
+  readonly snapshotStore: SnapshotStore;
+  readonly stateMachine: ReplicatedState;
+  readonly codec: Codec<unknown, unknown>;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+export interface ReplayResult {
+  /** The newest checkpoint; `null` if none was built. */
+  readonly snapshot: StoredSnapshot | null;
+  /** The size of the replayed entries; 0 if there is a checkpoint. */
+  readonly logBytes: number;
+}
+
+/** Applies the entries after the last applied one, up to and including `upTo`, which must be durable in the log. */
+export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgressReporter): Promise<ReplayResult> {
+  const { logStore, stateMachine, clock, timers } = deps;
+  const first = stateMachine.applied().lastApplied;
+  if (upTo.index <= first.index) {
+    return { snapshot: null, logBytes: 0 };
+  }
+  let logBytes = 0;
+  const failures: unknown[] = [];
+  const checkpoints = new Checkpoints(deps, (error) => {
+    failures.push(error);
+    applier.hold();
+  });
+  const read: LogStore['read'] = async (fromIndex, toIndex, maxBytes) => {
+    const entries = await logStore.read(fromIndex, toIndex, maxBytes);
+    logBytes += entries.reduce((sum, entry) => sum + entryBytes(entry), 0);
+    return entries;
+  };
+  const applier = new Applier(
+    {
+      stateMachine,
+      clock,
+      timers,
+      logStore: { read },
+      cache: { borrow: () => null },
+      codec: deps.codec,
+      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: checkpoints.building }),
+      claim: () => null,
+      onRequestFailed: () => undefined,
+      onApplied: ({ index }) =>
+        reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index }),
+      onEntryEnd: () => checkpoints.buildIfDue(),
+      onFailure: (error) => failures.push(error),
+    },
+    new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
+  );
+  applier.commit(upTo.index);
+  await applier.whenIdle();
+  await checkpoints.stop();
+  if (failures.length > 0) {
+    throw failures[0];
+  }
+  const snapshot = checkpoints.newest;
+  return { snapshot, logBytes: snapshot === null ? logBytes : 0 };
+}
+
+/** Builds a snapshot of the current state while nothing is being applied. */
+export function buildSnapshot(deps: ReplayDeps): Promise<StoredSnapshot | null> {
+  // A failure of the store also rejects the returned promise.
+  return createBuilder(deps, () => undefined).build();
+}
+
+/** Builds snapshots during a long replay. */
+class Checkpoints {
+  newest: StoredSnapshot | null = null;
+  /** The build in progress. The replay pauses for it: no caller is waiting for an entry yet, and it finishes sooner. */
+  building: Promise<void> | null = null;
+  readonly #deps: ReplayDeps;
+  readonly #builder: SnapshotBuilder;
+  #dueMs: number;
+
+  constructor(deps: ReplayDeps, onStoreFailure: (error: unknown) => void) {
+    const { config, stateMachine, clock } = deps;
+    this.#deps = deps;
+    this.#builder = createBuilder(deps, onStoreFailure);
+    const isEnabled = config.snapshotLogsSinceLast > 0 || config.snapshotLogBytesSinceLast > 0;
+    this.#dueMs =
+      isEnabled && !stateMachine.isDurable ? clock.nowMs() + CHECKPOINT_INTERVAL_MS : Number.POSITIVE_INFINITY;
+  }
+
+  /** Must be called between two entries. After a failed build, no further one is attempted. */
+  buildIfDue(): void {
+    const { clock, logger, nodeId } = this.#deps;
+    const startedMs = clock.nowMs();
+    if (startedMs < this.#dueMs) {
+      return;
+    }
+    this.#dueMs = Number.POSITIVE_INFINITY;
+    this.building = this.#builder.build().then(
+      (snapshot) => {
+        this.building = null;
+        this.newest = snapshot ?? this.newest;
+        const nowMs = clock.nowMs();
+        this.#dueMs = nowMs + Math.max(CHECKPOINT_INTERVAL_MS, CHECKPOINT_COST_FACTOR * (nowMs - startedMs));
+      },
+      (error: unknown) => {
+        this.building = null;
+        const cause = isError(error) ? error.message : String(error);
+        logger.warn({ nodeId, error }, `cannot build a snapshot during startup: ${cause}`);
+      },
+    );
+  }
+
+  /** Abandons the build in progress, if there is one. */
+  async stop(): Promise<void> {
+    await this.#builder.stop();
+    await this.building;
+  }
+}
+
+/** Returns a builder that builds only on request. */
+function createBuilder(deps: ReplayDeps, onStoreFailure: (error: unknown) => void): SnapshotBuilder {
+  const { stateMachine, snapshotStore, clock, timers, random } = deps;
+  return new SnapshotBuilder(
+    {
+      stateMachine,
+      snapshotStore: failStop(snapshotStore, onStoreFailure),
+      clock,
+      timers,
+      random,
+      policy: { logsSinceLast: 0, logBytesSinceLast: 0, isLogDurable: false },
+      logBytes: () => 0,
+      backoffMinMs: 0,
+      whenAtEntryEnd: () => null,
+      whenDurable: async () => undefined,
+      lock: new StoreLock(),
+      isStateWrong: () => false,
+      onBuilt: () => undefined,
+      onFailed: () => undefined,
+    },
+    NO_LOG_ID,
+    0,
+  );
+}

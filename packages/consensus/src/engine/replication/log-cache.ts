@@ -1,0 +1,150 @@
+/**
+ * The newest log entries, held in memory for the replicators, the applier and the log reader.
+ *
+ * The cache owns the pooled buffers of the entries that a follower receives. `releaseTo` is the only place that reuses
+ * one, and only if all of the following hold:
+ *
+ * - The entry is durable, and the log store has declared that it keeps no entries (`LogStore.copiesEntries`).
+ * - The entry is applied, so no caller of `borrow` still uses it.
+ * - `slice` never returned it.
+ *
+ * All other entries are left to the garbage collector, including all that this node has sent to a peer.
+ */
+import type { ByteBudget } from '../../base/byte-budget.ts';
+import { EntryList } from '../../base/entry-list.ts';
+import { releaseEntry, shareEntry } from '../../codec/record.ts';
+import { type Entry, entryBytes, lastIndexOf } from '../../core/entry.ts';
+import type { LogIndex } from '../../core/ids.ts';
+
+/** The memory that an entry's objects use in addition to its encoded size. */
+const OBJECTS_BYTES = 208;
+
+/**
+ * This much, but at most half of the cache, is retained even when no component is known to need it, for the log reader
+ * and for the followers of a new leader. Retaining more lengthens garbage collection pauses, because surviving objects
+ * are copied twice.
+ */
+const TAIL_BYTES = 256 * 1024;
+
+/** The same for a replica of a host, of which there may be thousands. */
+const REPLICA_TAIL_BYTES = 4096;
+
+export class LogCache {
+  readonly #budget: ByteBudget | undefined;
+  readonly #maxBytes: number;
+  readonly #mayReuse: boolean;
+  #entries = new EntryList();
+  #lastIndex: LogIndex;
+  #bytes = 0;
+
+  /**
+   * @param mayReuse `LogStore.copiesEntries` of the node's log store.
+   * @param budget Shared by the caches of a host's replicas. The cache is then also limited to its share.
+   */
+  constructor(lastIndex: LogIndex, maxBytes: number, mayReuse: boolean = false, budget?: ByteBudget) {
+    this.#budget = budget;
+    this.#mayReuse = mayReuse;
+    this.#lastIndex = lastIndex;
+    this.#maxBytes = maxBytes;
+  }
+
+  get firstIndex(): LogIndex {
+    return this.#entries.first?.logId.index ?? this.#lastIndex + 1;
+  }
+
+  get lastIndex(): LogIndex {
+    return this.#lastIndex;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  append(entries: readonly Entry[]): void {
+    for (const entry of entries) {
+      this.#entries.push(entry);
+      this.#lastIndex = lastIndexOf(entry);
+      this.#add(memoryBytes(entry));
+    }
+  }
+
+  /** @throws RangeError if `fromIndex` lies within a cached entry */
+  truncate(fromIndex: LogIndex): void {
+    this.#lastIndex = Math.min(this.#lastIndex, fromIndex - 1);
+    for (const entry of this.#entries.removeFrom(fromIndex)) {
+      if (entry.logId.index < fromIndex) {
+        throw new RangeError(`cannot truncate from ${fromIndex}, within the entry at ${entry.logId.index}`);
+      }
+      this.#add(-memoryBytes(entry));
+    }
+  }
+
+  /** Empties the cache. The next entry to be appended contains `lastIndex + 1`. */
+  reset(lastIndex: LogIndex): void {
+    this.#entries = new EntryList();
+    this.#lastIndex = lastIndex;
+    this.#add(-this.#bytes);
+  }
+
+  /**
+   * Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. The caller
+   * may keep them, because their buffers will never be reused.
+   */
+  slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
+    const entries = this.borrow(fromIndex, toIndex);
+    entries?.forEach(shareEntry);
+    return entries;
+  }
+
+  /** Like `slice`, but once an entry is applied, its buffer may be reused as soon as the caller returns or awaits. */
+  borrow(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
+    if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
+      return null;
+    }
+    return this.#entries.slice(fromIndex, toIndex);
+  }
+
+  /**
+   * Evicts entries up to `index`, oldest first, while the cache exceeds its limit. A component that still needs them,
+   * such as a slow state machine, reads them from the log store.
+   */
+  evictTo(index: LogIndex): void {
+    this.#evict(index, Math.min(this.#maxBytes, this.#budget?.shareOf(this.#bytes) ?? this.#maxBytes));
+  }
+
+  /**
+   * Evicts entries up to `index`, except for a short tail, and reuses their buffers. They must be durable and applied,
+   * and should have been sent to the peers.
+   */
+  releaseTo(index: LogIndex): void {
+    const tailBytes = this.#budget === undefined ? TAIL_BYTES : REPLICA_TAIL_BYTES;
+    this.#evict(index, Math.min(tailBytes, this.#maxBytes / 2), this.#mayReuse);
+  }
+
+  /** Evicts all entries that end at or before `index`, which were purged from the log. */
+  purgeTo(index: LogIndex): void {
+    this.#evict(index, 0);
+  }
+
+  #add(bytes: number): void {
+    this.#bytes += bytes;
+    this.#budget?.add(bytes);
+  }
+
+  #evict(index: LogIndex, maxBytes: number, isReleased: boolean = false): void {
+    while (this.#bytes > maxBytes) {
+      const entry = this.#entries.shiftUpTo(index);
+      if (entry === undefined) {
+        return;
+      }
+      this.#add(-memoryBytes(entry));
+      if (isReleased) {
+        releaseEntry(entry);
+      }
+    }
+  }
+}
+
+function memoryBytes(entry: Entry): number {
+  return entryBytes(entry) + OBJECTS_BYTES;
+}

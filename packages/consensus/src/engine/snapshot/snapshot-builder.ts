@@ -1,0 +1,293 @@
+/** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
+
+import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
+import type { SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { AppliedState, ContentChecksum, StateSnapshot } from '../../base/ports/state-machine.ts';
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { SnapshotMeta } from '../../core/message.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+import { type EndedInterval, type SnapshotPolicy, shouldSnapshot } from './snapshot-policy.ts';
+import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
+
+type CapturedState = StateSnapshot & { readonly applied: AppliedState };
+
+export interface SnapshotBuilderDeps {
+  readonly stateMachine: Pick<ReplicatedState, 'applied' | 'verify'> & { snapshot(): Promise<CapturedState> };
+  readonly snapshotStore: WritableSnapshotStore;
+  readonly lock: StoreLock;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly policy: SnapshotPolicy;
+  /** The minimum time between a failed build and the next attempt. */
+  readonly backoffMinMs: number;
+  /** Returns the size of the entries after `afterIndex`, up to and including `index`. */
+  readonly logBytes: (afterIndex: LogIndex, index: LogIndex) => number;
+  /** See `Applier.whenAtEntryEnd`. */
+  readonly whenAtEntryEnd: () => Promise<void> | null;
+  /** Resolves when all entries up to `index` are applied and durable in this node's log. */
+  readonly whenDurable: (index: LogIndex) => Promise<void>;
+  /** True if this node's state has diverged from the majority's. No snapshot of it is published. */
+  readonly isStateWrong: () => boolean;
+  /**
+   * `checksum` covers the content of the state; it is `null` if the state machine does not compute one. `isCommon` is
+   * true if the snapshot ends an interval, so that other nodes build one at the same index.
+   */
+  readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean) => void;
+  /** Called when a build starts during which nothing can be applied. See `StateSnapshot.pauseReason`. */
+  readonly onPausing?: (reason: string) => void;
+  /** Called for each failed build, except for those started by `build`, whose caller gets the error. */
+  readonly onFailed: (error: unknown) => void;
+}
+
+/** A build may read the whole state before it fails, so the backoff is at least this many times as long as it took. */
+const BACKOFF_FACTOR = 4;
+
+/** The size of a long range of entries is extrapolated from this many, because the core knows only recent sizes. */
+const SAMPLED_ENTRIES = 10_000;
+
+export class SnapshotBuilder {
+  readonly #deps: SnapshotBuilderDeps;
+  /** The last index and the size of the newest usable snapshot. The index is 0 if there is none. */
+  #snapshotIndex: LogIndex;
+  #snapshotBytes: number;
+  /** The applied index at which a snapshot was last due. The size trigger measures the log from here. */
+  #dueIndex: LogIndex;
+  /** The applied index and the log time at which the interval trigger was last evaluated. */
+  #intervalIndex: LogIndex;
+  #intervalTimeMs: number | null = null;
+  /** The last index of the latest applied entry that contains a multiple of `logsSinceLast`. */
+  #commonIndex: LogIndex = 0;
+  /** True from the moment a snapshot is due until an attempt to build it ends without an error. */
+  #isDue = false;
+  #backoff: { readonly error: unknown; readonly untilMs: number } | null = null;
+  #building: Promise<StoredSnapshot | null> | null = null;
+  #barrier: Promise<void> | null = null;
+  #isStopped = false;
+
+  /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot. */
+  constructor(deps: SnapshotBuilderDeps, lastSnapshot: LogId, lastBytes: number) {
+    this.#deps = deps;
+    this.#snapshotIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
+    this.#snapshotBytes = lastBytes;
+    this.#dueIndex = lastSnapshot.index;
+    this.#intervalIndex = lastSnapshot.index;
+  }
+
+  /**
+   * The index that ends the current interval. The applier stops at the end of the entry that contains it, so that all
+   * nodes capture the same state.
+   */
+  get nextIndex(): LogIndex {
+    const { policy, isStateWrong } = this.#deps;
+    if (policy.logsSinceLast === 0 || this.#building !== null || isStateWrong()) {
+      return Number.POSITIVE_INFINITY;
+    }
+    const index = Math.max(this.#snapshotIndex, this.#intervalIndex);
+    return (Math.floor(index / policy.logsSinceLast) + 1) * policy.logsSinceLast;
+  }
+
+  /** Pending while the state is being captured. Nothing may be applied until it resolves. */
+  get barrier(): Promise<void> | null {
+    return this.#barrier;
+  }
+
+  get isBuilding(): boolean {
+    return this.#building !== null;
+  }
+
+  /** Starts a snapshot if one is due after the entry from `firstIndex` to `appliedIndex`. */
+  onApplied(appliedIndex: LogIndex, firstIndex: LogIndex = appliedIndex): void {
+    const { policy, logBytes, isStateWrong } = this.#deps;
+    if (appliedIndex % policy.logsSinceLast <= appliedIndex - firstIndex) {
+      this.#commonIndex = appliedIndex;
+    }
+    if (this.#building !== null || isStateWrong()) {
+      return;
+    }
+    const isTriggered = shouldSnapshot(policy, {
+      snapshotBytes: this.#snapshotBytes,
+      logBytes: logBytes(this.#dueIndex, appliedIndex),
+      interval: appliedIndex < this.nextIndex ? null : this.#endInterval(appliedIndex),
+    });
+    if (isTriggered) {
+      this.#dueIndex = appliedIndex;
+      this.#isDue = true;
+    }
+    if (this.#isDue && !this.#isBackingOff) {
+      // A failure is reported through `onFailed`.
+      this.buildWithBackoff().catch(() => undefined);
+    }
+  }
+
+  /** A snapshot from the leader has replaced the state. */
+  onInstalled(index: LogIndex, sizeBytes: number): void {
+    this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
+    this.#snapshotBytes = sizeBytes;
+    this.#dueIndex = Math.max(this.#dueIndex, index);
+    this.#isDue = false;
+  }
+
+  /**
+   * Builds a snapshot now, or joins the build in progress. Resolves with `null` if nothing was applied since the last
+   * snapshot, or if a snapshot from the leader takes precedence.
+   * @throws the state machine's error, after which the node continues with its log; or the store's, which stops the
+   * node
+   */
+  build(): Promise<StoredSnapshot | null> {
+    this.#building ??= this.#build()
+      .then((snapshot) => {
+        this.#isDue = false;
+        this.#backoff = null;
+        return snapshot;
+      })
+      .finally(() => {
+        this.#building = null;
+      });
+    return this.#building;
+  }
+
+  /**
+   * Like `build`, for callers that retry on their own, such as a peer that needs a snapshot and is sent one after every
+   * heartbeat. During the backoff after a failure, rejects with that failure instead of trying again.
+   */
+  async buildWithBackoff(): Promise<StoredSnapshot | null> {
+    if (this.#building !== null) {
+      return await this.#building;
+    }
+    if (this.#isBackingOff) {
+      throw this.#backoff?.error;
+    }
+    const { clock, backoffMinMs } = this.#deps;
+    const startedMs = clock.nowMs();
+    try {
+      return await this.build();
+    } catch (error) {
+      const nowMs = clock.nowMs();
+      this.#backoff = { error, untilMs: nowMs + Math.max(backoffMinMs, BACKOFF_FACTOR * (nowMs - startedMs)) };
+      if (!this.#isStopped) {
+        this.#deps.onFailed(error);
+      }
+      throw error;
+    }
+  }
+
+  /** Replaces a stored snapshot that is unusable, even if nothing was applied since it was built. */
+  rebuild(): Promise<StoredSnapshot | null> {
+    if (this.#building === null) {
+      this.#snapshotIndex = 0;
+    }
+    return this.buildWithBackoff();
+  }
+
+  /** Abandons the build in progress at its next chunk, and resolves when it has ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.allSettled([this.#building]);
+  }
+
+  get #isBackingOff(): boolean {
+    return this.#backoff !== null && this.#deps.clock.nowMs() < this.#backoff.untilMs;
+  }
+
+  #endInterval(appliedIndex: LogIndex): EndedInterval {
+    const { policy, stateMachine } = this.#deps;
+    const previousTimeMs = this.#intervalTimeMs;
+    const timeMs = stateMachine.applied().lastTimeMs;
+    this.#intervalIndex = appliedIndex;
+    this.#intervalTimeMs = timeMs;
+    const bytes = this.#estimateBytes(policy.logsSinceLast, appliedIndex);
+    return { number: Math.floor(appliedIndex / policy.logsSinceLast), bytes, timeMs, previousTimeMs };
+  }
+
+  /** Estimates the size of the given number of entries that end at `lastIndex`. */
+  #estimateBytes(entries: number, lastIndex: LogIndex): number {
+    const sampled = Math.min(entries, SAMPLED_ENTRIES);
+    return (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries;
+  }
+
+  async #build(): Promise<StoredSnapshot | null> {
+    const { whenAtEntryEnd } = this.#deps;
+    for (let pending = whenAtEntryEnd(); pending !== null && !this.#isStopped; pending = whenAtEntryEnd()) {
+      await pending;
+    }
+    if (this.#isStopped) {
+      return null;
+    }
+    const commonIndex = this.#commonIndex;
+    const view = await this.#capture();
+    try {
+      const { index } = view.applied.lastApplied;
+      return this.#isStopped || index <= this.#snapshotIndex ? null : await this.#store(view, index === commonIndex);
+    } finally {
+      await view.close();
+    }
+  }
+
+  /** Pauses the applier, because the state machine could otherwise capture a later state, within an entry. */
+  #capture(): Promise<CapturedState> {
+    const view = this.#deps.stateMachine.snapshot();
+    const lift = (): void => {
+      this.#barrier = null;
+    };
+    this.#barrier = view.then(lift, lift);
+    return view;
+  }
+
+  async #store(view: CapturedState, isCommon: boolean): Promise<StoredSnapshot | null> {
+    const lease = this.#deps.lock.tryAcquire();
+    if (lease === null) {
+      return null;
+    }
+    if (view.pauseReason !== undefined) {
+      this.#deps.onPausing?.(view.pauseReason);
+    }
+    const meta = this.#meta(view.applied);
+    const writer = await this.#deps.snapshotStore.create(meta, view.codecId);
+    try {
+      return await this.#write(view, meta, writer, isCommon);
+    } catch (error) {
+      // A snapshot from the leader has taken over the store, which is not a failure.
+      if (lease.isRevoked()) {
+        return null;
+      }
+      throw error;
+    } finally {
+      await writer.close({ keep: false });
+    }
+  }
+
+  async #write(
+    view: CapturedState,
+    meta: SnapshotMeta,
+    writer: SnapshotWriter,
+    isCommon: boolean,
+  ): Promise<StoredSnapshot | null> {
+    const { stateMachine, timers, whenDurable, isStateWrong, onBuilt } = this.#deps;
+    const { index } = meta.lastLogId;
+    for await (const chunk of view.chunks()) {
+      await writer.write(chunk);
+      // Lets heartbeats and requests through between two chunks.
+      await new Promise<void>((resolve) => timers.scheduleImmediate(resolve));
+      if (this.#isStopped) {
+        return null;
+      }
+    }
+    // The snapshot is about to replace the log, so the stored bytes must be readable.
+    await stateMachine.verify?.(meta, view.codecId, writer.chunks());
+    await whenDurable(index);
+    if (this.#isStopped || isStateWrong()) {
+      return null;
+    }
+    const snapshot = await writer.publish();
+    this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
+    this.#snapshotBytes = snapshot.sizeBytes;
+    onBuilt(snapshot, view.checksum?.() ?? null, isCommon);
+    return snapshot;
+  }
+
+  #meta({ lastApplied, lastTimeMs, membership }: AppliedState): SnapshotMeta {
+    const id = `${lastApplied.term}-${lastApplied.index}-${this.#deps.random.uniqueId()}`;
+    return { id, lastLogId: lastApplied, lastTimeMs, membership };
+  }
+}

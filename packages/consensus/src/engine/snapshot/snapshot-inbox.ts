@@ -1,0 +1,164 @@
+/** Serializes incoming snapshot chunks: one transfer at a time, and its chunks in order of arrival. */
+
+import { BusyError } from '../../base/errors.ts';
+import type { Timers } from '../../base/ports/clock.ts';
+import type { SnapshotHeader } from '../../base/ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { Message } from '../../core/message.ts';
+
+/** The destination of one snapshot's bytes. */
+export interface SnapshotSink {
+  /** The number of bytes that an earlier attempt has already stored. */
+  readonly offsetBytes: number;
+  write(bytes: Uint8Array): Promise<void>;
+  /** Verifies and installs the complete snapshot, and resolves with the response for the sender. */
+  finish(): Promise<Message>;
+  /** Retains the bytes received so far for another attempt. Has no effect once `finish` has been called. */
+  abort(): Promise<void>;
+}
+
+/** Either a sink for the snapshot, or the response to a leader that need not send it. */
+export type SnapshotReception =
+  | { readonly accept: true; readonly sink: SnapshotSink }
+  | { readonly accept: false; readonly response: Message };
+
+export interface SnapshotInboxDeps {
+  readonly timers: Timers;
+  readonly receive: (from: NodeId, header: SnapshotHeader) => Promise<SnapshotReception>;
+}
+
+interface Incoming {
+  readonly from: NodeId;
+  readonly header: SnapshotHeader;
+  readonly sink: SnapshotSink;
+  offsetBytes: number;
+  /** The result of `sink.finish`; `null` until all bytes have arrived. */
+  outcome: Promise<Message> | null;
+}
+
+/**
+ * The maximum number of queued chunks. It exceeds what the old and the new leader have in flight during a leader
+ * change.
+ */
+const WAITING_MAX = 16;
+
+/** The maximum total size of the queued chunks. A single chunk may exceed it. */
+const WAITING_BYTES_MAX = 32 * 1024 * 1024;
+
+export class SnapshotInbox {
+  readonly #deps: SnapshotInboxDeps;
+  #incoming: Incoming | null = null;
+  /** Resolves when all queued chunks have been processed. */
+  #tail: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+  #waitingBytes = 0;
+
+  constructor(deps: SnapshotInboxDeps) {
+    this.#deps = deps;
+  }
+
+  /** True while a chunk is being processed. */
+  get isBusy(): boolean {
+    return this.#waiting > 0;
+  }
+
+  async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
+    const { byteLength } = chunk.bytes;
+    const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
+    if (this.#waiting === WAITING_MAX || isFull) {
+      const what = `${this.#waiting} snapshot chunks (${this.#waitingBytes} bytes) are waiting to be written`;
+      throw new BusyError('snapshot-chunks', `${what}; retry later`);
+    }
+    this.#waiting += 1;
+    this.#waitingBytes += byteLength;
+    const taken = this.#tail.then(() => this.#take(from, chunk));
+    this.#tail = taken.catch(() => undefined);
+    try {
+      const incoming = await taken;
+      if ('type' in incoming) {
+        return { type: 'snapshot-settled', message: incoming };
+      }
+      const arrived = { type: 'snapshot-arrived', offsetBytes: incoming.offsetBytes } as const;
+      // The sender aborts after `timeoutMs` without a response, so a long installation must respond before it has
+      // finished.
+      return incoming.outcome === null ? arrived : await this.#outcomeOr(arrived, incoming.outcome, timeoutMs / 2);
+    } finally {
+      this.#waiting -= 1;
+      this.#waitingBytes -= byteLength;
+    }
+  }
+
+  /** Aborts a transfer that is still streaming. An installation continues. */
+  async stop(): Promise<void> {
+    await this.#incoming?.sink.abort();
+  }
+
+  /** Ignores a chunk at an unexpected offset. The response tells the sender which offset is expected. */
+  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
+    const incoming = this.#find(from, header) ?? (await this.#begin(from, header));
+    if ('type' in incoming || incoming.outcome !== null) {
+      return incoming;
+    }
+    if (bytes.byteLength === 0) {
+      if (incoming.offsetBytes === header.snapshot.sizeBytes) {
+        this.#finish(incoming);
+      }
+    } else if (offsetBytes === incoming.offsetBytes) {
+      await this.#write(incoming, bytes);
+    }
+    return incoming;
+  }
+
+  #find(from: NodeId, { purpose, offer: { term, epoch, meta } }: SnapshotHeader): Incoming | null {
+    const { offer } = this.#incoming?.header ?? {};
+    const isSame = offer?.term === term && offer.epoch === epoch && offer.meta.id === meta.id;
+    return isSame && this.#incoming?.from === from && this.#incoming.header.purpose === purpose ? this.#incoming : null;
+  }
+
+  async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {
+    // The new transfer may be the same snapshot from another sender, and two writers would interleave its bytes.
+    if (this.#incoming?.outcome === null) {
+      await this.#drop(this.#incoming);
+    }
+    const reception = await this.#deps.receive(from, header);
+    if (!reception.accept) {
+      return reception.response;
+    }
+    const { sink } = reception;
+    this.#incoming = { from, header, sink, offsetBytes: sink.offsetBytes, outcome: null };
+    return this.#incoming;
+  }
+
+  async #write(incoming: Incoming, bytes: Uint8Array): Promise<void> {
+    try {
+      await incoming.sink.write(bytes);
+      incoming.offsetBytes += bytes.byteLength;
+    } catch (error) {
+      await this.#drop(incoming);
+      throw error;
+    }
+  }
+
+  #finish(incoming: Incoming): void {
+    const forget = (): void => {
+      if (this.#incoming === incoming) {
+        this.#incoming = null;
+      }
+    };
+    incoming.outcome = incoming.sink.finish();
+    incoming.outcome.then(forget, forget);
+  }
+
+  async #drop(incoming: Incoming): Promise<void> {
+    this.#incoming = null;
+    await incoming.sink.abort();
+  }
+
+  #outcomeOr(arrived: SnapshotResponse, outcome: Promise<Message>, afterMs: number): Promise<SnapshotResponse> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#deps.timers.setTimer(afterMs, () => resolve(arrived));
+      outcome.then((message) => resolve({ type: 'snapshot-settled', message }), reject).finally(() => timer.cancel());
+    });
+  }
+}

@@ -1,0 +1,347 @@
+/**
+ * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
+ * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
+ */
+
+import { SnapshotError } from '../../base/errors.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import { isError } from '../../base/realm.ts';
+import { discardLogTo } from '../../base/storage/discard-log.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
+import type { InstallSnapshotEffect, SnapshotDecision } from '../../core/effect.ts';
+import type { LogId, NodeId } from '../../core/ids.ts';
+import type { Input } from '../../core/input.ts';
+import { checkMembership } from '../../core/membership/plan.ts';
+import type { Message } from '../../core/message.ts';
+import type { Applier } from '../apply/applier.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+import type { CallKind, Calls } from '../calls/calls.ts';
+import type { LogCache } from '../replication/log-cache.ts';
+import { restoreWithTimeout, type StorageTimeoutDeps } from '../storage-timeout.ts';
+import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
+import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
+
+export interface SnapshotReceiverDeps extends StorageTimeoutDeps {
+  readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
+  readonly snapshotStore: WritableSnapshotStore;
+  readonly lock: StoreLock;
+  readonly logStore: LogStore;
+  readonly cache: LogCache;
+  readonly applier: Applier;
+  readonly calls: Calls;
+  readonly post: (input: Input) => void;
+  /** Resolves with the number of bytes of disk space that a snapshot may use. */
+  readonly availableBytes: () => Promise<number>;
+  /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
+  readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
+  readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
+  /** True if this node's state has diverged and its log continues from `lastLogId`. */
+  readonly mayRepair: (lastLogId: LogId) => boolean;
+  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => void;
+}
+
+/** A transfer that this node has accepted. */
+interface Transfer {
+  readonly from: NodeId;
+  readonly header: SnapshotHeader;
+  readonly writer: SnapshotWriter;
+  readonly lease: StoreLease;
+}
+
+const DECISION: CallKind = Object.freeze({ what: 'the decision on a snapshot' });
+
+const UPGRADE_HINT = 'run the same release and state machine as the leader';
+
+export class SnapshotReceiver {
+  readonly #deps: SnapshotReceiverDeps;
+  readonly #inbox: SnapshotInbox;
+  /** A complete and verified transfer that is waiting for the core's decision. */
+  #received: Transfer | null = null;
+  /** The leader keeps offering a snapshot that was rejected. Remembering it avoids transferring it again. */
+  #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
+  #isStopped = false;
+
+  constructor(deps: SnapshotReceiverDeps) {
+    this.#deps = deps;
+    this.#inbox = new SnapshotInbox({ timers: deps.timers, receive: (from, header) => this.receive(from, header) });
+  }
+
+  /** True while a chunk is being written or a snapshot installed. */
+  get isBusy(): boolean {
+    return this.#inbox.isBusy || this.#received !== null;
+  }
+
+  /** Handles the next chunk of a snapshot from a peer. */
+  async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
+    return await this.#inbox.take(from, chunk, timeoutMs);
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#inbox.stop();
+  }
+
+  /**
+   * Decides whether to accept a transfer, before any data is sent. The core rejects stale leaders and stale snapshots.
+   */
+  async receive(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
+    const { purpose, offer } = header;
+    if (purpose === 'repair') {
+      this.#requireRepairable(offer.meta.lastLogId);
+      return { accept: true, sink: await this.#begin(from, header, (transfer) => this.#repair(transfer)) };
+    }
+    const decision = await this.#callCore<SnapshotDecision>((replyId) => ({
+      type: 'snapshot-offered',
+      from,
+      offer,
+      replyId,
+    }));
+    if (!decision.accept) {
+      return decision;
+    }
+    return { accept: true, sink: await this.#begin(from, header, (transfer) => this.#submit(transfer)) };
+  }
+
+  /** Called as soon as the core decides to install a snapshot: no further entry of the old log may be applied. */
+  prepare({ meta, discardLog }: InstallSnapshotEffect): void {
+    const { applier, cache } = this.#deps;
+    applier.hold();
+    if (discardLog) {
+      cache.reset(meta.lastLogId.index);
+    }
+  }
+
+  /** Replaces the state and the log. Called by the persister once all earlier writes are durable. */
+  async install({ meta, discardLog }: InstallSnapshotEffect): Promise<void> {
+    const transfer = this.#received;
+    if (transfer?.header.offer.meta.id !== meta.id) {
+      throw new SnapshotError(`cannot install snapshot ${meta.id}: it has not been received`);
+    }
+    this.#received = null;
+    const { logStore, applier, onInstalled } = this.#deps;
+    await applier.whenIdle();
+    const snapshot = await this.#restoreAndPublish(transfer);
+    await (discardLog ? discardLogTo(logStore, meta.lastLogId) : logStore.purge(meta.lastLogId));
+    onInstalled(snapshot, transfer.from);
+    transfer.lease.unpin();
+    applier.resume(meta.lastLogId);
+  }
+
+  async #begin(
+    from: NodeId,
+    header: SnapshotHeader,
+    finish: (transfer: Transfer) => Promise<Message>,
+  ): Promise<SnapshotSink> {
+    this.#requireReadable(header);
+    const lease = this.#deps.lock.tryAcquire();
+    if (lease === null) {
+      throw new SnapshotError('another snapshot is being installed; retry later');
+    }
+    const writer = await this.#deps.snapshotStore.create(header.offer.meta, header.snapshot.codecId);
+    try {
+      await this.#requireSpace(header, writer);
+    } catch (error) {
+      await writer.close({ keep: true });
+      throw error;
+    }
+    return createSink({ from, header, writer, lease }, finish);
+  }
+
+  /** Passes a complete snapshot to the core, and resolves with the core's response to the leader. */
+  async #submit(transfer: Transfer): Promise<Message> {
+    await this.#pinAndVerify(transfer);
+    const {
+      from,
+      header: { offer },
+    } = transfer;
+    this.#received = transfer;
+    const response = await this.#callCore<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
+    // The core responded without installing the snapshot, so it no longer needs it.
+    if (this.#received === transfer) {
+      this.#received = null;
+      await discard(transfer);
+    }
+    return response;
+  }
+
+  /** Replaces only the state, without involving the core. Later entries are then applied again from this node's log. */
+  async #repair(transfer: Transfer): Promise<Message> {
+    await this.#pinAndVerify(transfer);
+    const { term, epoch, meta } = transfer.header.offer;
+    const { applier, onRepaired } = this.#deps;
+    try {
+      this.#requireRepairable(meta.lastLogId);
+    } catch (error) {
+      await discard(transfer);
+      throw error;
+    }
+    applier.hold();
+    await applier.whenIdle();
+    let applied = applier.queue.applied;
+    try {
+      const snapshot = await this.#restoreAndPublish(transfer);
+      applied = meta.lastLogId;
+      onRepaired(snapshot, transfer.from);
+    } finally {
+      transfer.lease.unpin();
+      applier.resume(applied);
+    }
+    return { type: 'snapshot-response', term, epoch, matchIndex: 0 };
+  }
+
+  /**
+   * An in-memory state is restored before the snapshot is published, so that a snapshot that cannot be restored leaves
+   * the stored one intact. A durable state is restored afterwards: if the node crashes in between, the next start finds
+   * a state that is older than the snapshot and restores it again.
+   */
+  async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
+    const { stateMachine } = this.#deps;
+    const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
+    if (!stateMachine.isDurable) {
+      await restoreWithTimeout(this.#deps, source, writer.chunks());
+    }
+    const snapshot = await writer.publish();
+    if (stateMachine.isDurable) {
+      await restoreWithTimeout(this.#deps, source, writer.chunks());
+    }
+    await writer.close({ keep: false });
+    return snapshot;
+  }
+
+  /** Resolves with the core's response, without a timeout. Rejects if the node stops. */
+  #callCore<T>(makeInput: (replyId: number) => Input): Promise<T> {
+    const { calls, post } = this.#deps;
+    return calls.wait<T>(DECISION, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
+  }
+
+  #requireRepairable(lastLogId: LogId): void {
+    if (!this.#deps.mayRepair(lastLogId)) {
+      throw new SnapshotError(
+        `this node cannot use a state as of entry ${lastLogId.term}:${lastLogId.index} for a repair`,
+      );
+    }
+  }
+
+  /** Checks the header before anything is written. */
+  #requireReadable(header: SnapshotHeader): void {
+    if (this.#unreadable?.id === header.offer.meta.id) {
+      throw this.#unreadable.error;
+    }
+    const problem = headerProblem(header, this.#deps.stateMachine.snapshotFormats);
+    if (problem !== null) {
+      throw this.#rejectPermanently(header, problem);
+    }
+  }
+
+  /** Checks the free space before any data is sent, because a full disk stops the node. */
+  async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
+    const neededBytes = header.snapshot.sizeBytes - offsetBytes;
+    const availableBytes = await this.#deps.availableBytes();
+    if (neededBytes > availableBytes) {
+      const problem = `it needs ${neededBytes} bytes, but only ${Math.max(0, availableBytes)} are available`;
+      throw this.#reject(header, `${problem}; free up disk space`);
+    }
+  }
+
+  /** Checks a complete transfer before anything relies on it. On success, the caller must unpin the lease. */
+  async #pinAndVerify(transfer: Transfer): Promise<void> {
+    const { header, writer, lease } = transfer;
+    const { meta } = header.offer;
+    const problem = transferProblem(transfer);
+    if (problem !== null) {
+      await discard(transfer);
+      throw new SnapshotError(`snapshot ${meta.id} ${problem}`);
+    }
+    lease.pin();
+    try {
+      await this.#deps.stateMachine.verify?.(meta, header.snapshot.codecId, writer.chunks());
+    } catch (cause) {
+      const message = isError(cause) ? cause.message : String(cause);
+      // A stop closes the store and the state machine, so the failure says nothing about the snapshot.
+      const error = this.#isStopped
+        ? new SnapshotError(`snapshot ${meta.id} was not verified: the node is stopping`, cause)
+        : this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
+      await discard(transfer);
+      throw error;
+    }
+  }
+
+  #rejectPermanently(header: SnapshotHeader, problem: string, cause?: unknown): SnapshotError {
+    const error = this.#reject(header, problem, cause);
+    this.#unreadable = { id: header.offer.meta.id, error };
+    return error;
+  }
+
+  #reject(header: SnapshotHeader, problem: string, cause?: unknown): SnapshotError {
+    const error = new SnapshotError(`snapshot ${header.offer.meta.id} was rejected: ${problem}`, cause);
+    this.#deps.onRejected(header, error);
+    return error;
+  }
+}
+
+function createSink(transfer: Transfer, finish: (transfer: Transfer) => Promise<Message>): SnapshotSink {
+  const { writer, header } = transfer;
+  const { sizeBytes } = header.snapshot;
+  const { id } = header.offer.meta;
+  let state: 'streaming' | 'finishing' | 'aborted' = 'streaming';
+  return {
+    offsetBytes: writer.offsetBytes,
+    write: async (chunk) => {
+      if (state !== 'streaming') {
+        throw new SnapshotError(`the transfer of snapshot ${id} has already ended`);
+      }
+      if (writer.offsetBytes + chunk.byteLength > sizeBytes) {
+        throw new SnapshotError(`snapshot ${id} exceeds its announced size of ${sizeBytes} bytes`);
+      }
+      await writer.write(chunk);
+    },
+    finish: async () => {
+      // The last chunk and the abort can arrive together, and a closed writer cannot be installed.
+      if (state === 'aborted') {
+        throw new SnapshotError(`the transfer of snapshot ${id} was aborted`);
+      }
+      state = 'finishing';
+      return await finish(transfer);
+    },
+    // Once all bytes have arrived, losing the connection does not affect the installation.
+    abort: async () => {
+      if (state !== 'finishing') {
+        state = 'aborted';
+        await writer.close({ keep: true });
+      }
+    },
+  };
+}
+
+async function discard({ writer, lease }: Transfer): Promise<void> {
+  try {
+    await writer.close({ keep: false });
+  } finally {
+    lease.unpin();
+  }
+}
+
+function headerProblem(
+  { offer: { meta }, snapshot }: SnapshotHeader,
+  formats: readonly string[] | undefined,
+): string | null {
+  if (formats?.includes(snapshot.codecId) === false) {
+    return `it is in format '${snapshot.codecId}', and this node reads '${formats.join("', '")}'; ${UPGRADE_HINT}`;
+  }
+  if (snapshot.meta.id !== meta.id) {
+    return `its header also gives the ID ${snapshot.meta.id}`;
+  }
+  const rejection = checkMembership(meta.membership.membership);
+  return rejection === null ? null : `its membership is invalid (${rejection.code})`;
+}
+
+function transferProblem({ writer, header: { snapshot }, lease }: Transfer): string | null {
+  if (lease.isRevoked()) {
+    return 'was preempted by another snapshot during its transfer';
+  }
+  if (writer.offsetBytes === snapshot.sizeBytes && writer.checksum === snapshot.checksum) {
+    return null;
+  }
+  return `is corrupt: received ${writer.offsetBytes} of ${snapshot.sizeBytes} bytes, with checksum ${writer.checksum} instead of ${snapshot.checksum}`;
+}

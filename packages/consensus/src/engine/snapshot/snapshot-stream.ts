@@ -1,0 +1,115 @@
+/**
+ * The sender's side of a resumable snapshot transfer. The receiver responds to each chunk with `snapshot-arrived` and
+ * the number of bytes that it has, or with the final result, `snapshot-settled`. The sender uses an empty chunk to
+ * query the receiver's state, so that an interrupted transfer continues where it stopped:
+ *
+ * ```text
+ *   sender               receiver
+ *   empty chunk      ->  arrived: 0, or the offset of an earlier attempt    or settled: declined
+ *   chunk, chunk ... ->  arrived: the bytes received so far
+ *   empty chunk      ->  arrived: all bytes, still installing               or settled: installed
+ * ```
+ */
+
+import { SnapshotError } from '../../base/errors.ts';
+import type { SnapshotHeader } from '../../base/ports/snapshot-store.ts';
+import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
+
+export interface SnapshotStreamOptions {
+  readonly header: SnapshotHeader;
+  /** Reads the snapshot from the given offset. */
+  readonly chunks: (fromOffset: number) => AsyncIterable<Uint8Array>;
+  readonly maxChunkBytes: number;
+  readonly send: (chunk: SnapshotChunk) => Promise<SnapshotResponse>;
+}
+
+/** The send window. It covers the latency to a distant peer while using little of that peer's memory. */
+export const CHUNKS_IN_FLIGHT_MAX = 4;
+
+const EMPTY = new Uint8Array(0);
+
+/** Resolves with the receiver's final response. */
+export async function streamSnapshot(options: SnapshotStreamOptions): Promise<SnapshotSettled['message']> {
+  const { header, send } = options;
+  let response = await send({ header, offsetBytes: 0, bytes: EMPTY });
+  while (response.type === 'snapshot-arrived') {
+    const { offsetBytes } = response;
+    const isComplete = offsetBytes === header.snapshot.sizeBytes;
+    response = isComplete ? await send({ header, offsetBytes, bytes: EMPTY }) : await sendFrom(options, offsetBytes);
+  }
+  return response.message;
+}
+
+type SnapshotSettled = Extract<SnapshotResponse, { type: 'snapshot-settled' }>;
+
+interface SentChunk {
+  readonly endOffset: number;
+  readonly response: Promise<SnapshotResponse>;
+}
+
+/**
+ * Sends the snapshot from `fromOffset` to its end. Whenever the send window is full, it awaits the oldest response, and
+ * returns that response early unless it acknowledges its chunk. Otherwise it returns the response to the last chunk,
+ * without checking the others that are still in flight.
+ */
+async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
+  const { header, chunks, maxChunkBytes, send } = options;
+  const inFlight: SentChunk[] = [];
+  let offsetBytes = fromOffset;
+  for await (const bytes of rechunk(chunks(fromOffset), maxChunkBytes)) {
+    const response = send({ header, offsetBytes, bytes });
+    // Some responses are never awaited. Their failures must not become unhandled rejections.
+    response.catch(() => undefined);
+    offsetBytes += bytes.byteLength;
+    inFlight.push({ response, endOffset: offsetBytes });
+    const oldest = inFlight.length < CHUNKS_IN_FLIGHT_MAX ? undefined : inFlight.shift();
+    if (oldest !== undefined && !isAcknowledged(await oldest.response, oldest)) {
+      return await oldest.response;
+    }
+  }
+  const last = inFlight.at(-1);
+  if (last === undefined || offsetBytes !== header.snapshot.sizeBytes) {
+    throw new SnapshotError(
+      `snapshot ${header.offer.meta.id} ends after ${offsetBytes} of ${header.snapshot.sizeBytes} bytes`,
+    );
+  }
+  return await last.response;
+}
+
+function isAcknowledged(response: SnapshotResponse, { endOffset }: SentChunk): boolean {
+  return response.type === 'snapshot-arrived' && response.offsetBytes >= endOffset;
+}
+
+/**
+ * Regroups the bytes into chunks of `maxBytes`; only the last one may be smaller. The store's chunks may be small, and
+ * a round trip for each would dominate the transfer time.
+ */
+async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
+  let parts: Uint8Array[] = [];
+  let bytes = 0;
+  try {
+    for await (const chunk of chunks) {
+      for (let offset = 0; offset < chunk.byteLength; ) {
+        const part = chunk.subarray(offset, offset + maxBytes - bytes);
+        parts.push(part);
+        offset += part.byteLength;
+        bytes += part.byteLength;
+        if (bytes < maxBytes) {
+          continue;
+        }
+        yield parts.length === 1 ? part : Buffer.concat(parts, bytes);
+        parts = [];
+        bytes = 0;
+      }
+    }
+  } catch (error) {
+    // Send the bytes that were read before the failure, so that the next attempt resumes after them.
+    if (bytes > 0) {
+      yield Buffer.concat(parts, bytes);
+    }
+    throw error;
+  }
+  if (bytes > 0) {
+    yield Buffer.concat(parts, bytes);
+  }
+}

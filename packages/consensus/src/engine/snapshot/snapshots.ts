@@ -1,0 +1,238 @@
+/** Connects the snapshot builder, sender and receiver to the group, and reports their outcomes as events and health. */
+
+import type { ConsensusConfig } from '../../base/config.ts';
+import type { SnapshotError } from '../../base/errors.ts';
+import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { PeerConnection } from '../../base/ports/network.ts';
+import type { SnapshotHeader, SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { ContentChecksum } from '../../base/ports/state-machine.ts';
+import { isError } from '../../base/realm.ts';
+import type { Events } from '../../base/telemetry/events.ts';
+import { StateCheck } from '../../cluster/state-check.ts';
+import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import type { InitialState } from '../../core/state.ts';
+import type { Applier } from '../apply/applier.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+import type { Group } from '../group.ts';
+import type { Health } from '../health.ts';
+import type { LogCache } from '../replication/log-cache.ts';
+import { SnapshotBuilder } from './snapshot-builder.ts';
+import { SnapshotReceiver } from './snapshot-receiver.ts';
+import { SnapshotSender } from './snapshot-sender.ts';
+import { failStop, StoreLock } from './store-access.ts';
+
+export interface SnapshotsDeps {
+  readonly nodeId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly events: Events;
+  readonly health: Health;
+  readonly fail: (error: unknown) => void;
+  readonly group: Group;
+  readonly stateMachine: ReplicatedState;
+  readonly snapshotStore: SnapshotStore;
+  readonly logStore: LogStore;
+  readonly cache: LogCache;
+  readonly applier: Applier;
+  readonly connection: (peer: NodeId) => PeerConnection | null;
+  /** Called when the state checksum that this node reports to its leader has changed. */
+  readonly onChecksumChange: () => void;
+}
+
+/** The snapshot and the applied position that the node started with. */
+export interface FoundSnapshot extends Pick<InitialState, 'snapshot' | 'applied'> {
+  /** The size of the newest snapshot; 0 if there is none. */
+  readonly snapshotBytes: number;
+  /** The size of the entries after that snapshot that were applied during startup. */
+  readonly replayedBytes: number;
+}
+
+export class Snapshots {
+  readonly builder: SnapshotBuilder;
+  readonly sender: SnapshotSender;
+  readonly receiver: SnapshotReceiver;
+  readonly stateCheck: StateCheck;
+  readonly #deps: SnapshotsDeps;
+  /** The number of consecutive failed builds. */
+  #failures = 0;
+  /** The last index of a snapshot that this node needs but had to reject. */
+  #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
+
+  constructor(deps: SnapshotsDeps, found: FoundSnapshot) {
+    const { nodeId, events, health, group, stateMachine, snapshotStore, onChecksumChange } = deps;
+    const lock = new StoreLock();
+    this.#deps = deps;
+    this.builder = this.#createBuilder(lock, found);
+    this.receiver = this.#createReceiver(lock);
+    this.sender = this.#createSender();
+    this.stateCheck = new StateCheck({
+      nodeId,
+      events,
+      health,
+      group,
+      stateMachine,
+      snapshotStore,
+      sendState: (to) => this.sender.sendState(to, group.status.term),
+      onChange: onChecksumChange,
+    });
+  }
+
+  /** True while a snapshot is being built, sent or received. */
+  get isBusy(): boolean {
+    return this.builder.isBuilding || this.sender.isSending || this.receiver.isBusy;
+  }
+
+  /** Called at the end of an entry. See `SnapshotBuilder.onApplied`. */
+  onApplied(index: LogIndex, firstIndex: LogIndex): void {
+    this.builder.onApplied(index, firstIndex);
+    this.#clearRejection(index);
+  }
+
+  async stop(): Promise<void> {
+    this.sender.abortAll('the node is stopping');
+    await Promise.allSettled([this.receiver.stop(), this.builder.stop()]);
+  }
+
+  #createBuilder(lock: StoreLock, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot): SnapshotBuilder {
+    const { config, clock, timers, random, fail, group, stateMachine, snapshotStore, logStore } = this.#deps;
+    return new SnapshotBuilder(
+      {
+        stateMachine,
+        lock,
+        clock,
+        timers,
+        random,
+        snapshotStore: failStop(snapshotStore, fail),
+        policy: {
+          logsSinceLast: config.snapshotLogsSinceLast,
+          logBytesSinceLast: config.snapshotLogBytesSinceLast,
+          isLogDurable: logStore.isDurable,
+        },
+        backoffMinMs: config.electionTimeoutMaxMs,
+        // The core knows only the sizes of entries that were appended after it started.
+        logBytes: (afterIndex, index) =>
+          (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
+        whenAtEntryEnd: () => this.#deps.applier.whenAtEntryEnd(),
+        whenDurable: (index) => group.whenDurable(index),
+        isStateWrong: () => group.applyQueue.isStateWrong,
+        onBuilt: (built, checksum, isCommon) => this.#onBuilt(built, checksum, isCommon),
+        onPausing: (reason) => this.#deps.events.emit({ type: 'snapshot-pauses-writes', reason }),
+        onFailed: (error) => this.#onBuildFailed(error),
+      },
+      snapshot,
+      snapshotBytes,
+    );
+  }
+
+  #createSender(): SnapshotSender {
+    const { config, clock, timers, group, snapshotStore, connection } = this.#deps;
+    return new SnapshotSender({
+      config,
+      clock,
+      timers,
+      snapshotStore,
+      connection,
+      post: (input) => group.post(input),
+      rebuild: () => this.builder.rebuild(),
+      purgedIndex: () => group.status.purged.index,
+      isStateWrong: () => group.applyQueue.isStateWrong,
+      onFailed: (peer, error) => this.#emitFailure(peer, error),
+    });
+  }
+
+  #createReceiver(lock: StoreLock): SnapshotReceiver {
+    const { config, timers, fail, group, stateMachine, snapshotStore, logStore, cache, applier } = this.#deps;
+    return new SnapshotReceiver({
+      config,
+      timers,
+      stateMachine,
+      lock,
+      logStore,
+      cache,
+      applier,
+      snapshotStore: failStop(snapshotStore, fail),
+      calls: group.calls,
+      post: (input) => group.post(input),
+      availableBytes: () => this.#availableBytes(),
+      onRejected: (header, error) => this.#onRejected(header, error),
+      onInstalled: (snapshot, from) => this.#onReplaced(snapshot, from),
+      mayRepair: (lastLogId) => this.#mayRepair(lastLogId),
+      onRepaired: (snapshot, from) => {
+        // The log is unchanged, so the core treats the snapshot as one that was built locally.
+        group.post({ type: 'snapshot-built', meta: snapshot.meta });
+        this.#onReplaced(snapshot, from);
+      },
+    });
+  }
+
+  async #availableBytes(): Promise<number> {
+    const { snapshotStore, config } = this.#deps;
+    return ((await snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
+  }
+
+  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean): void {
+    const { events, group } = this.#deps;
+    const { lastLogId } = meta;
+    group.post({ type: 'snapshot-built', meta });
+    this.#clearFailures();
+    events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
+    if (checksum !== null && isCommon) {
+      this.stateCheck.onBuilt({ at: lastLogId, ...checksum });
+    }
+  }
+
+  /** The log must contain the entries after `lastLogId`, even once it is purged up to the newest snapshot. */
+  #mayRepair(lastLogId: LogId): boolean {
+    const { group } = this.#deps;
+    const isWithin =
+      lastLogId.index >= group.status.snapshot.index && lastLogId.index <= group.applyQueue.applied.index;
+    return group.applyQueue.isStateWrong && isWithin && group.core.hasEntry(lastLogId);
+  }
+
+  #onReplaced({ meta, sizeBytes }: StoredSnapshot, from: NodeId): void {
+    this.builder.onInstalled(meta.lastLogId.index, sizeBytes);
+    this.#clearRejection(meta.lastLogId.index);
+    this.stateCheck.onReplaced();
+    this.#clearFailures();
+    this.#deps.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
+  }
+
+  /** The leader offers a snapshot only when it no longer has the entries that this node needs. */
+  #onRejected({ offer: { meta } }: SnapshotHeader, error: SnapshotError): void {
+    const { health, nodeId } = this.#deps;
+    this.#rejectedIndex = meta.lastLogId.index;
+    health.state('SNAPSHOT_REFUSED', `node ${nodeId} cannot catch up: ${error.message}`);
+  }
+
+  #clearRejection(appliedIndex: LogIndex): void {
+    if (appliedIndex >= this.#rejectedIndex) {
+      this.#rejectedIndex = Number.POSITIVE_INFINITY;
+      this.#deps.health.withdraw('SNAPSHOT_REFUSED');
+    }
+  }
+
+  /** One failure may be transient. Repeated failures block compaction, so they are reported as a health warning. */
+  #onBuildFailed(error: unknown): void {
+    const { health, nodeId } = this.#deps;
+    this.#emitFailure(null, error);
+    this.#failures += 1;
+    if (this.#failures >= 2) {
+      const cause = isError(error) ? error.message : String(error);
+      const advice = 'fix the cause before the disk is full; peers that need a snapshot cannot catch up until then';
+      health.state('SNAPSHOTS_FAIL', `node ${nodeId} cannot build snapshots (${cause}); ${advice}`);
+    }
+  }
+
+  #clearFailures(): void {
+    this.#failures = 0;
+    this.#deps.health.withdraw('SNAPSHOTS_FAIL');
+  }
+
+  #emitFailure(peer: NodeId | null, cause: unknown): void {
+    const error = isError(cause) ? cause : new Error(String(cause));
+    this.#deps.events.emit({ type: 'snapshot-failed', peer, error });
+  }
+}

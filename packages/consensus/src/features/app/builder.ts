@@ -1,0 +1,157 @@
+/** `appBuilder` and `App`: the definition of an application. It refers to no node, so it can be run any number of times. */
+
+import type { DeepReadonly, Synchronous } from '../../base/ports/apply-function.ts';
+import {
+  checkOptions,
+  FUNCTION,
+  type OptionRules,
+  POSITIVE,
+  required,
+  rule,
+  SYNC_FUNCTION,
+} from '../../base/validation.ts';
+import type { ConsensusNode } from '../../node/consensus-node.ts';
+import type { AppHost, AppInstance, NodeApp } from '../../node/node-app.ts';
+import { attach } from './attach.ts';
+import type { AppCalls } from './calls.ts';
+import { Executor } from './executor.ts';
+import type { Command, CommandOptions, CommandTaking, Effect, EffectOptions, Query, QueryOptions } from './handlers.ts';
+import { memoryStore } from './memory-store.ts';
+import type { OperatorApi } from './operator-api.ts';
+import { type AppDefinition, Registry } from './registry.ts';
+import { Replica } from './replica.ts';
+import { SCHEMA } from './schema.ts';
+import type { AppLogic, AppStore } from './tables.ts';
+
+/** The members that `startNode({ app })` adds to the node. */
+export interface AppApi<Commands, Queries> extends AppCalls<Commands, Queries>, OperatorApi {}
+
+/** The type of the node that runs an application: `AppNode<typeof app>`. */
+export type AppNode<Of> =
+  Of extends NodeApp<infer View, infer Api> ? ConsensusNode<unknown, unknown, View> & Api : never;
+
+/** An application, for the option `app` of `startNode`. Clients need only its type. */
+export interface App<View, Commands, Queries> extends NodeApp<View, AppApi<Commands, Queries>> {
+  /** Never set at run time. `ConsensusClient.app` takes its result type from here. */
+  readonly calls?: AppCalls<Commands, Queries>;
+  /** Returns this application with another kind of storage. `lmdbApp` of `zlayer-consensus-lmdb` calls it. */
+  storedIn(open: (logic: AppLogic) => AppStore<View>): NodeApp<View, AppApi<Commands, Queries>>;
+}
+
+/** The functions that define an application. Commands receive `State`, and queries `View`. They can be destructured. */
+export interface AppBuilder<State, View> {
+  /** Defines a command. Without a schema, annotate the second parameter of `run` to give the input a type. */
+  readonly command: <Returned, Input = void, Given = Input>(
+    options: CommandOptions<State, Given, Input, Synchronous<Returned>>,
+  ) => NoInfer<Command<State, Given, Input, Returned>>;
+  /** Defines a query. */
+  readonly query: <Result, Input = void, Given = Input>(
+    options: QueryOptions<DeepReadonly<View>, Given, Input, Synchronous<Result>>,
+  ) => NoInfer<Query<DeepReadonly<View>, Given, Input, Result>>;
+  /** Defines an effect, which commands can emit. */
+  // The compiler checks `onResult` against the defaults before it infers from `run`, and `never` passes that check.
+  readonly effect: <Result = never, Input = never>(
+    options: EffectOptions<State, Input, Result>,
+  ) => NoInfer<Effect<State, [Input] extends [never] ? undefined : Input, Result>>;
+  /** Names the commands, queries and effects. The log and the timers refer to these names, so keep them stable. */
+  readonly define: <
+    Commands extends Readonly<Record<string, CommandTaking<never, State>>>,
+    Queries extends Readonly<Record<string, { readonly kind: 'query' }>> = Record<never, never>,
+  >(
+    definition: AppDefinition<State, Commands, Queries>,
+  ) => App<View, Commands, Queries>;
+}
+
+const COMMAND: OptionRules<CommandOptions<unknown, unknown, unknown, unknown>> = {
+  input: SCHEMA,
+  run: required(SYNC_FUNCTION),
+  nextTime: SYNC_FUNCTION,
+  sinceVersion: POSITIVE,
+};
+const QUERY: OptionRules<QueryOptions<unknown, unknown, unknown, unknown>> = {
+  input: SCHEMA,
+  run: required(SYNC_FUNCTION),
+};
+const IS_COMMAND = rule<unknown>('the result of command()', (value) => Object(value).kind === 'command');
+const EFFECT: OptionRules<EffectOptions<unknown, unknown, unknown>> = {
+  run: required(FUNCTION),
+  onResult: IS_COMMAND,
+  onDead: IS_COMMAND,
+  concurrency: POSITIVE,
+  timeoutMs: POSITIVE,
+  maxAttempts: POSITIVE,
+  backoffMs: POSITIVE,
+  maxBackoffMs: POSITIVE,
+};
+
+/**
+ * Begins the definition of an application: a state machine of named, typed commands and queries, with durable timers
+ * and effects. See docs/guide/applications.md.
+ *
+ * ```ts
+ * const { command, query, define } = appBuilder(() => new Map<string, number>());
+ * const add = command({ run: (totals, name: string) => totals.set(name, (totals.get(name) ?? 0) + 1).size });
+ * const total = query({ run: (totals, name: string) => totals.get(name) ?? 0 });
+ * const app = define({ commands: { add }, queries: { total } });
+ * const counter = await startNode({ id: 1, address: '127.0.0.1:9000', peers: ['127.0.0.1:9000'], app });
+ * await counter.commands.add('visits');
+ * ```
+ *
+ * @param initialState - Creates the in-memory state: a new object, `Map`, `Set` or array of plain data. Omit it for a
+ * state in LMDB, and pass the types: `appBuilder<StateTransaction, StateReadTransaction>()`.
+ * @returns The functions that define the parts. Each throws a `TypeError` for an invalid argument.
+ */
+export function appBuilder<State extends object, View = State>(initialState?: () => State): AppBuilder<State, View> {
+  checkOptions('appBuilder', { initialState }, { initialState: SYNC_FUNCTION });
+  const builder = {
+    command: definerOf('command', COMMAND),
+    query: definerOf('query', QUERY),
+    effect: definerOf('effect', EFFECT),
+    define: (definition: AppDefinition<never, object, object>) => appOf(new Registry(definition), initialState),
+  };
+  // Safe: the type parameters only relate the handlers to their callers, and the names are checked at run time.
+  return builder as unknown as AppBuilder<State, View>;
+}
+
+function definerOf<Options extends object>(kind: string, rules: OptionRules<Options>): (options: Options) => object {
+  return (options) => {
+    checkOptions(kind, options, rules);
+    return Object.freeze({ ...options, kind });
+  };
+}
+
+function appOf(registry: Registry, initialState: (() => unknown) | undefined): object {
+  return {
+    instantiate(host: AppHost = {}) {
+      if (initialState === undefined) {
+        throw new TypeError('this application has no initial state: pass one to appBuilder, or use lmdbApp');
+      }
+      return instantiate(registry, new Executor(registry, host, true), (logic) =>
+        memoryStore(initialState, logic, host),
+      );
+    },
+    storedIn(open: (logic: AppLogic) => AppStore<unknown>) {
+      if (initialState !== undefined) {
+        throw new TypeError('this application has an in-memory state: call appBuilder without an initial state');
+      }
+      return { instantiate: (host: AppHost = {}) => instantiate(registry, new Executor(registry, host, false), open) };
+    },
+  };
+}
+
+function instantiate(
+  registry: Registry,
+  executor: Executor,
+  open: (logic: AppLogic) => AppStore<unknown>,
+): AppInstance<unknown, unknown> {
+  const store = open({
+    apply: (transaction, request, context) => executor.apply(transaction, request, context),
+    validate: (request) => executor.validate(request),
+    versions: registry.versions,
+  });
+  return {
+    stateMachine: store.stateMachine,
+    attach: (node) =>
+      Object.assign(node, attach(node, new Replica({ runtime: node.raft.runtime, registry, executor, store }))),
+  };
+}

@@ -1,0 +1,70 @@
+/** The types with which nodes and clients call an application, and the client's side of those calls. */
+
+import type { CallOptions } from '../../base/deadline.ts';
+import type { ReadOptions } from '../../node/reader.ts';
+import type { Command, Query } from './handlers.ts';
+import { type CommandResult, resultOf } from './result.ts';
+
+/** The options of a command call. */
+export interface CommandCallOptions extends CallOptions {
+  /**
+   * Deduplicates calls across all nodes: a repeated call gets the outcome of the first call of this command with the
+   * same key, for as long as that is retained (`keyRetentionMs`, `maxKeys`). The input must be the same. At most 512
+   * bytes.
+   */
+  readonly idempotencyKey?: string | undefined;
+}
+
+/** A function that calls a command or a query. The input may be omitted if it may be `undefined`. */
+export type CallFunction<Given, Options, Result> = undefined extends Given
+  ? (input?: Given, options?: Options) => Promise<Result>
+  : (input: Given, options?: Options) => Promise<Result>;
+
+/** A typed function for each command and each query of an application. */
+export interface AppCalls<Commands, Queries> {
+  /**
+   * Each function replicates its command, and resolves with the result. It rejects with `INVALID_REQUEST` if the input
+   * does not match the schema, with `BUSY` if the command would exceed a limit, and with the errors of `propose`.
+   */
+  readonly commands: {
+    readonly [Name in keyof Commands]: Commands[Name] extends Command<infer _S, infer Given, infer _I, infer Returned>
+      ? CallFunction<Given, CommandCallOptions, CommandResult<Returned>>
+      : never;
+  };
+  /** Each function runs its query, by default linearizably. It rejects with `INVALID_REQUEST` and the errors of `read`. */
+  readonly queries: {
+    readonly [Name in keyof Queries]: Queries[Name] extends Query<infer _V, infer Given, infer _I, infer Result>
+      ? CallFunction<Given, ReadOptions, Result>
+      : never;
+  };
+}
+
+interface RemoteCalls {
+  propose(request: unknown, options?: CallOptions): Promise<unknown>;
+  query(query: unknown, options?: ReadOptions): Promise<unknown>;
+}
+
+/** Returns the calls of an application whose definition is unknown here. The nodes check names and inputs. */
+export function remoteCalls(client: RemoteCalls): object {
+  const commands = byName((command) => async (input: unknown, options: CommandCallOptions = {}) => {
+    const { idempotencyKey, ...rest } = options;
+    return resultOf(await client.propose({ command, input, idempotencyKey }, rest));
+  });
+  const queries = byName((query) => (input: unknown, options?: ReadOptions) => client.query({ query, input }, options));
+  return { commands, queries };
+}
+
+/** JavaScript looks these up on any object, for example in `await`, so they cannot name a command or query. */
+export function isReservedName(name: string): boolean {
+  return name === 'then' || name === 'toJSON' || name in Object.prototype;
+}
+
+function byName(create: (name: string) => unknown): object {
+  return new Proxy(
+    {},
+    {
+      get: (target, name) =>
+        typeof name === 'string' && !isReservedName(name) ? create(name) : Reflect.get(target, name),
+    },
+  );
+}

@@ -1,0 +1,154 @@
+/** The context of a command. It collects timers and effects, which are written only if the command succeeds. */
+
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
+import { checkOptions, type OptionRules, POSITIVE, rule } from '../../base/validation.ts';
+import type { LogId } from '../../core/ids.ts';
+import type { CommandContext, CommandTaking, EffectTaking, When } from './handlers.ts';
+import { type DeterministicRandom, seededRandom } from './random.ts';
+import type { Registry } from './registry.ts';
+import {
+  checkedTime,
+  checkKey,
+  type EffectRow,
+  effectTable,
+  type Packed,
+  pack,
+  TIMERS,
+  type TimerRow,
+} from './tables.ts';
+
+/** A row to put, or to remove if `row` is `null`. */
+export interface Write {
+  readonly table: string;
+  readonly key: string;
+  readonly row: TimerRow | EffectRow | null;
+}
+
+/** The maximum encoded size of the input of a timer or an effect. */
+const INPUT_BYTES_MAX = 1024 * 1024;
+
+type AnyWhen = { readonly [Name in 'atMs' | 'afterMs' | 'everyMs']?: number | undefined } & {
+  readonly recurring?: true;
+};
+
+const WHEN: OptionRules<AnyWhen> = {
+  atMs: true,
+  afterMs: true,
+  everyMs: POSITIVE,
+  recurring: rule('true', (value) => value === true),
+};
+
+export class Context implements CommandContext {
+  readonly logId: LogId;
+  readonly timeMs: number;
+  readonly version: number;
+  readonly timer: CommandContext['timer'];
+  readonly #registry: Registry;
+  #writes: Write[] | null = null;
+  #random: DeterministicRandom | null = null;
+  #isClosed = false;
+
+  constructor(registry: Registry, { logId, timeMs, version }: ApplyContext, timer: CommandContext['timer']) {
+    this.logId = logId;
+    this.timeMs = timeMs;
+    this.version = version;
+    this.timer = timer;
+    this.#registry = registry;
+  }
+
+  // These are getters, so that a command can destructure its context, and pays only for the functions that it uses.
+
+  get random(): CommandContext['random'] {
+    return this.#seeded().random;
+  }
+
+  get uuid(): CommandContext['uuid'] {
+    return this.#seeded().uuid;
+  }
+
+  get schedule(): CommandContext['schedule'] {
+    return (key, command, input, when) => this.#schedule(key, command, input, when);
+  }
+
+  get cancel(): CommandContext['cancel'] {
+    return (key) => {
+      checkKey('the key of a timer', key);
+      this.#add({ table: TIMERS, key, row: null });
+    };
+  }
+
+  get emit(): CommandContext['emit'] {
+    return (effect, input) => this.#emit(effect, input);
+  }
+
+  /** Ends the command. Returns its writes in order, or `null` if it has none. */
+  close(): readonly Write[] | null {
+    this.#isClosed = true;
+    return this.#writes;
+  }
+
+  #seeded(): DeterministicRandom {
+    this.#random ??= seededRandom(this);
+    return this.#random;
+  }
+
+  #schedule(key: string, handler: CommandTaking<never>, input: unknown, when: When): void {
+    checkKey('the key of a timer', key);
+    const command = this.#registry.nameOf('command', handler);
+    const { atMs, repeat } = timesOf(when, this.timeMs);
+    if (repeat === 'next-time' && this.#registry.allCommands.get(command)?.nextTime === undefined) {
+      throw new TypeError(`the command '${command}' needs a nextTime function to be scheduled with 'recurring'`);
+    }
+    const dueMs = atMs ?? this.timeMs;
+    const row = { key, dueMs, id: this.logId.index, command, input: packInput(input), atMs, repeat, error: null };
+    this.#add({ table: TIMERS, key, row });
+  }
+
+  #emit(handler: EffectTaking<never>, input: unknown): string {
+    const table = effectTable('pending', this.#registry.nameOf('effect', handler));
+    const id = this.logId.index;
+    // The time distinguishes clusters. The padding makes effects with the same time start in the order of emission.
+    const key = `${this.timeMs.toString(16)}-${hex(id, 14)}-${hex(this.#writes?.length ?? 0, 6)}`;
+    this.#add({ table, key, row: { key, dueMs: this.timeMs, id, input: packInput(input), failures: 0, error: null } });
+    return key;
+  }
+
+  #add(write: Write): void {
+    if (this.#isClosed) {
+      throw new TypeError('the context of a command can be used only until the command returns');
+    }
+    this.#writes ??= [];
+    this.#writes.push(write);
+  }
+}
+
+function timesOf(when: AnyWhen, nowMs: number): Pick<TimerRow, 'atMs' | 'repeat'> {
+  checkOptions('schedule', when, WHEN);
+  const { atMs, afterMs, everyMs, recurring } = when;
+  const starts = [atMs, afterMs, recurring].filter((value) => value !== undefined).length;
+  if (everyMs === undefined ? starts !== 1 : starts > 1 || recurring === true) {
+    throw new TypeError(
+      'schedule takes one of atMs, afterMs and recurring, or everyMs with an optional atMs or afterMs',
+    );
+  }
+  if (recurring === true) {
+    return { atMs: null, repeat: 'next-time' };
+  }
+  const firstMs =
+    atMs === undefined ? nowMs + checkedTime('the delay', afterMs === undefined ? everyMs : afterMs) : atMs;
+  return { atMs: checkedTime('the time of a timer', firstMs), repeat: everyMs ?? null };
+}
+
+function packInput(input: unknown): Packed {
+  const packed = pack(input);
+  if (packed.length > INPUT_BYTES_MAX) {
+    throw new RangeError(
+      `the input has ${packed.length} bytes, more than ${INPUT_BYTES_MAX}: keep the data in the state`,
+    );
+  }
+  return packed;
+}
+
+function hex(value: number, digits: number): string {
+  return value.toString(16).padStart(digits, '0');
+}

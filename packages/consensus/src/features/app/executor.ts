@@ -1,0 +1,267 @@
+/** The `apply` function of an application: runs commands, and keeps the tables of timers and effects. It has no I/O. */
+
+import { types } from 'node:util';
+import { StorageError } from '../../base/errors.ts';
+import { type ApplyContext, FailedRequest } from '../../base/ports/apply-function.ts';
+import type { AppHost } from '../../node/node-app.ts';
+import { Context, type Write } from './context.ts';
+import type { CommandContext } from './handlers.ts';
+import { runOnce } from './idempotency.ts';
+import type { Registry } from './registry.ts';
+import { type CommandRequest, SYSTEM_REQUESTS, type SystemRequest } from './requests.ts';
+import { type AppResponse, isRejected, isRejection, responseOf } from './result.ts';
+import {
+  type AppTransaction,
+  EFFECT_STAGES,
+  effectTable,
+  emittedEffects,
+  TIMERS,
+  type TimerRow,
+  unpack,
+} from './tables.ts';
+
+type System<Name> = SystemRequest & { readonly system: Name };
+type Outcome = AppResponse | FailedRequest;
+type Run = (state: unknown, call: CommandRequest, context: Context) => AppResponse;
+
+/** A timer that the leader cannot fire is tried again after this time. */
+const POSTPONE_MS = 10_000;
+
+export class Executor {
+  /** Called during `apply` when timers or effects may have changed. It must not read or change the state. */
+  onChange: () => void = () => undefined;
+  /** The commands that have added a timer or an effect since this process started. Only they are subject to the limits. */
+  readonly addsTimers: Set<string> = new Set();
+  readonly addsEffects: Set<string> = new Set();
+  readonly #registry: Registry;
+  readonly #run: Run;
+
+  constructor(registry: Registry, { guard }: AppHost, isInMemory: boolean) {
+    this.#registry = registry;
+    const run: Run = (state, call, context) => this.#callHandler(state, call, context);
+    this.#run = guard?.wrap(run, { isInMemory, isRejected }) ?? run;
+  }
+
+  /** Keeps a request out of the log if this leader could not apply it, as when a follower runs a newer release. */
+  validate(request: unknown): void {
+    const { system, command = null } = Object(request);
+    if ('system' in Object(request) && !SYSTEM_REQUESTS.has(system)) {
+      throw new TypeError(`the leader has no system request '${String(system)}'`);
+    }
+    if (system === undefined ? !this.#registry.commands.has(command) : !this.#isKnown(command)) {
+      throw new TypeError(`the leader has no command '${String(command)}'`);
+    }
+  }
+
+  apply(transaction: AppTransaction, given: unknown, context: ApplyContext): unknown {
+    // Safe: nodes build the requests, including those of clients.
+    const request = given as CommandRequest | SystemRequest;
+    if ('system' in request) {
+      this.onChange();
+      return this.#applySystem(transaction, request, context);
+    }
+    return request.idempotency === undefined
+      ? this.#execute(transaction, request, context, null)
+      : this.#executeOnce(transaction, request, request.idempotency, context);
+  }
+
+  #isKnown(command: string | null): boolean {
+    return command === null || this.#registry.allCommands.has(command);
+  }
+
+  #executeOnce(
+    transaction: AppTransaction,
+    request: CommandRequest,
+    idempotency: NonNullable<CommandRequest['idempotency']>,
+    context: ApplyContext,
+  ): unknown {
+    return runOnce(transaction, idempotency, context, () => this.#execute(transaction, request, context, null));
+  }
+
+  /** If the command throws, the request's other changes remain, such as the removal of the timer that fired. */
+  #execute(
+    transaction: AppTransaction,
+    call: CommandRequest,
+    at: ApplyContext,
+    timer: CommandContext['timer'],
+  ): Outcome {
+    const context = new Context(this.#registry, at, timer);
+    const { state } = transaction;
+    let response: AppResponse;
+    try {
+      response =
+        transaction.attempt === undefined
+          ? this.#run(state, call, context)
+          : transaction.attempt(() => this.#run(state, call, context), isRejected);
+    } catch (thrown) {
+      context.close();
+      const error = isRejection(thrown) ? new TypeError('a command must return a rejection, not throw it') : thrown;
+      return new FailedRequest(error, { isUndone: transaction.attempt !== undefined });
+    }
+    const writes = context.close();
+    if (writes !== null && !isRejected(response)) {
+      this.#write(transaction, call.command, writes, timer?.key);
+    }
+    return response;
+  }
+
+  /** @throws StorageError, which stops the node, if continuing could make its state differ from the others' */
+  #callHandler(state: unknown, { command, input }: CommandRequest, context: Context): AppResponse {
+    const handler = this.#registry.allCommands.get(command);
+    if (handler === undefined) {
+      const what = `entry ${context.logId.index} runs the command '${command}', which this release does not define`;
+      throw new StorageError(`${what}; start a release that does`);
+    }
+    const returned = handler.run(state, input, context);
+    if (typeof returned === 'object' && types.isPromise(returned)) {
+      // The promise is never awaited, and an unhandled rejection would terminate the process.
+      returned.catch(() => undefined);
+      throw new StorageError(`the command '${command}' returned a promise, and must be synchronous: use an effect`);
+    }
+    return responseOf(returned);
+  }
+
+  #write(transaction: AppTransaction, command: string, writes: readonly Write[], firedKey: string | undefined): void {
+    for (const { table, key, row } of writes) {
+      if (row === null) {
+        transaction.remove(table, key);
+        continue;
+      }
+      if (table !== TIMERS) {
+        this.addsEffects.add(command);
+      } else if (key !== firedKey && transaction.get(TIMERS, key) === undefined) {
+        this.addsTimers.add(command);
+      }
+      transaction.put(table, row);
+    }
+    this.onChange();
+  }
+
+  #applySystem(transaction: AppTransaction, request: SystemRequest, context: ApplyContext): Outcome {
+    switch (request.system) {
+      case 'fire':
+        return this.#fire(transaction, request, context);
+      case 'postpone':
+        return postpone(transaction, request, context);
+      case 'cancel':
+        return transaction.remove(TIMERS, request.key);
+      case 'succeed':
+        return this.#succeed(transaction, request, context);
+      case 'fail':
+        return this.#fail(transaction, request, context);
+      case 'retry':
+      case 'discard':
+        return resolveDeadLetter(transaction, request, context);
+      default:
+        throw new StorageError(`entry ${context.logId.index} was written by a newer release of zlayer-consensus`);
+    }
+  }
+
+  /** If the timer is not yet due in log time, responds with the remaining time in ms. */
+  #fire(transaction: AppTransaction, { key, id, nextMs }: System<'fire'>, context: ApplyContext): Outcome {
+    const timer = transaction.get(TIMERS, key);
+    if (timer === undefined || timer.id !== id) {
+      return undefined;
+    }
+    if (context.timeMs < timer.dueMs) {
+      return timer.dueMs - context.timeMs;
+    }
+    const followingMs = typeof timer.repeat === 'number' ? nextInterval(timer, timer.repeat, context.timeMs) : nextMs;
+    if (followingMs === null) {
+      transaction.remove(TIMERS, key);
+    } else {
+      transaction.put(TIMERS, {
+        ...timer,
+        dueMs: followingMs,
+        id: context.logId.index,
+        atMs: followingMs,
+        error: null,
+      });
+    }
+    const { command, input, atMs } = timer;
+    return atMs === null
+      ? undefined
+      : this.#follow(transaction, { command, input: unpack(input) }, context, { key, atMs });
+  }
+
+  /** Any attempt may report the success, even one that a former leader started. Only the first report counts. */
+  #succeed(transaction: AppTransaction, request: System<'succeed'>, context: ApplyContext): Outcome {
+    const { effect, key, command, result } = request;
+    for (const table of EFFECT_STAGES.map((stage) => effectTable(stage, effect))) {
+      const row = transaction.get(table, key);
+      if (row !== undefined) {
+        transaction.remove(table, key);
+        const input = { input: unpack(row.input), result };
+        return command === null ? undefined : this.#follow(transaction, { command, input }, context, null);
+      }
+    }
+    return undefined;
+  }
+
+  #fail(transaction: AppTransaction, request: System<'fail'>, context: ApplyContext): Outcome {
+    const { effect, key, id, command, error, retryAfterMs } = request;
+    const [pending, failing] = [effectTable('pending', effect), effectTable('failing', effect)];
+    const row = transaction.get(pending, key) ?? transaction.get(failing, key);
+    if (row === undefined || row.id !== id) {
+      return undefined;
+    }
+    transaction.remove(row.failures === 0 ? pending : failing, key);
+    const dueMs = context.timeMs + (retryAfterMs ?? 0);
+    const failed = { ...row, dueMs, id: context.logId.index, failures: row.failures + 1, error };
+    transaction.put(retryAfterMs === null ? effectTable('dead', effect) : failing, failed);
+    return command === null
+      ? undefined
+      : this.#follow(transaction, { command, input: { input: unpack(row.input), error, key } }, context, null);
+  }
+
+  /** Runs the command of a timer or an effect. It has no caller, so only a failure is passed on, to be logged. */
+  #follow(
+    transaction: AppTransaction,
+    call: CommandRequest,
+    at: ApplyContext,
+    timer: CommandContext['timer'],
+  ): Outcome {
+    const outcome = this.#execute(transaction, call, at, timer);
+    return outcome instanceof FailedRequest ? outcome : undefined;
+  }
+}
+
+/** Returns the first occurrence after `nowMs`. Occurrences keep their phase, however late the timer fires. */
+function nextInterval({ atMs, dueMs }: TimerRow, everyMs: number, nowMs: number): number {
+  return nowMs + everyMs - ((nowMs - (atMs ?? dueMs)) % everyMs);
+}
+
+function postpone(
+  transaction: AppTransaction,
+  { key, id, error }: System<'postpone'>,
+  context: ApplyContext,
+): undefined {
+  const timer = transaction.get(TIMERS, key);
+  if (timer?.id === id) {
+    transaction.put(TIMERS, { ...timer, dueMs: context.timeMs + POSTPONE_MS, id: context.logId.index, error });
+  }
+}
+
+/** Returns false if there is no such dead letter. */
+function resolveDeadLetter(
+  transaction: AppTransaction,
+  { system, key }: System<'retry' | 'discard'>,
+  { logId, timeMs }: ApplyContext,
+): boolean {
+  for (const effect of emittedEffects(transaction)) {
+    const row = transaction.get(effectTable('dead', effect), key);
+    if (row !== undefined && system === 'retry') {
+      transaction.put(effectTable('pending', effect), {
+        ...row,
+        dueMs: timeMs,
+        id: logId.index,
+        failures: 0,
+        error: null,
+      });
+    }
+    if (row !== undefined) {
+      return transaction.remove(effectTable('dead', effect), key);
+    }
+  }
+  return false;
+}

@@ -1,0 +1,134 @@
+/** The types of the parts that an application defines: commands, queries and effects. */
+
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
+import type { DeterministicRandom } from './random.ts';
+import type { Schema } from './schema.ts';
+
+/** A change of the state. Its callers pass `Given`, and `run` receives `Input`. */
+export interface CommandOptions<State, Given, Input, Returned> {
+  /** Parses the input once, on the node that proposes the command. The result must be plain data. */
+  readonly input?: Schema<Given, Input> | undefined;
+  /**
+   * Changes the state, on every node. It must be synchronous and deterministic, like `apply`. It returns plain data, or
+   * the result of `reject`.
+   */
+  readonly run: (state: State, input: Input, context: CommandContext) => Returned;
+  /**
+   * For timers that are scheduled with `{ recurring: true }`: returns the first occurrence after `afterMs`, as a `Date`
+   * or in ms since 1970, or nothing to end the timer. Only the leader calls it, so it need not be deterministic.
+   */
+  readonly nextTime?: ((input: Input, afterMs: number) => Date | number | null | undefined) | undefined;
+  /** Calls fail with `BUSY` until the cluster has reached this request version; see `versions`. Default 1. */
+  readonly sinceVersion?: number | undefined;
+}
+
+/** A command, as `AppBuilder.command` returns it. */
+export interface Command<State, Given, Input, Returned> extends CommandOptions<State, Given, Input, Returned> {
+  readonly kind: 'command';
+}
+
+/** Any command whose `run` accepts `Input` and `State`. */
+export interface CommandTaking<Input, State = never> {
+  readonly kind: 'command';
+  readonly run: (state: State, input: Input, context: CommandContext) => unknown;
+}
+
+/** A read of the state. Its callers pass `Given`, and `run` receives `Input`. */
+export interface QueryOptions<View, Given, Input, Result> {
+  /** Parses the input, on the node that answers the query. */
+  readonly input?: Schema<Given, Input> | undefined;
+  /** Computes the result. It must be synchronous, and must not change the state. */
+  readonly run: (state: View, input: Input) => Result;
+}
+
+/** A query, as `AppBuilder.query` returns it. */
+export interface Query<View, Given, Input, Result> extends QueryOptions<View, Given, Input, Result> {
+  readonly kind: 'query';
+}
+
+/** Work outside the state, such as an HTTP request. The leader runs it after commit, at least once. */
+export interface EffectOptions<State, Input, Result> {
+  /** Does the work. If it throws or times out, it is retried. */
+  readonly run: (input: Input, context: EffectContext) => Result | Promise<Result>;
+  /** A command that receives the result, which must then be plain data. It runs once, even if `run` was retried. */
+  readonly onResult?: CommandTaking<NoInfer<{ input: Input; result: Result }>, State> | undefined;
+  /** A command that runs when the effect becomes a dead letter. `error` is the message of the last failure. */
+  readonly onDead?: CommandTaking<NoInfer<{ input: Input; error: string; key: string }>, State> | undefined;
+  /** The maximum number of these effects that run at once. Default 16. */
+  readonly concurrency?: number | undefined;
+  /** After this time an attempt counts as failed, and its signal aborts. Default 30,000. */
+  readonly timeoutMs?: number | undefined;
+  /** After this many failed attempts the effect becomes a dead letter. Default 20. */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * The delay before the first retry. It doubles after each failure, and jitter shortens it by up to half. Default
+   * 1,000.
+   */
+  readonly backoffMs?: number | undefined;
+  /** The longest pause between two attempts. Default 300,000. */
+  readonly maxBackoffMs?: number | undefined;
+}
+
+/** An effect, as `AppBuilder.effect` returns it. */
+export interface Effect<State, Input, Result> extends EffectOptions<State, Input, Result> {
+  readonly kind: 'effect';
+}
+
+/** Any effect whose `run` accepts `Input`. */
+export interface EffectTaking<Input> {
+  readonly kind: 'effect';
+  readonly run: (input: Input, context: EffectContext) => unknown;
+}
+
+/** The second argument of an effect's `run`. */
+export interface EffectContext {
+  /** Identifies this effect, and is the same in every attempt on every node. Pass it on as an idempotency key. */
+  readonly key: string;
+  /** Aborts after `timeoutMs`, and when this node loses its leadership or stops. */
+  readonly signal: AbortSignal;
+  /** One more than the number of recorded failures. An attempt that a leader change interrupted is not counted. */
+  readonly attempt: number;
+}
+
+/**
+ * When a timer fires, in log time (`timeMs`). A time in the past fires at once. A recurring timer fires once for all
+ * occurrences that it missed in an outage.
+ *
+ * - `atMs`: at this time, in ms since 1970.
+ * - `afterMs`: this long after the current command.
+ * - `everyMs`: repeatedly at this interval. It first fires at `atMs` or `afterMs`, by default after one interval.
+ * - `recurring`: at the times that the command's `nextTime` returns.
+ */
+export type When =
+  | { readonly atMs: number; readonly everyMs?: number | undefined }
+  | { readonly afterMs: number; readonly everyMs?: number | undefined }
+  | { readonly everyMs: number }
+  | { readonly recurring: true };
+
+/**
+ * The third argument of a command's `run`, valid until `run` returns. Timers and effects are stored atomically with the
+ * command, and discarded if it rejects or throws. Their inputs are copied at once, and are not parsed by a schema.
+ */
+export interface CommandContext extends ApplyContext, DeterministicRandom {
+  /** The timer that fired this command, and the time for which it was scheduled; otherwise `null`. */
+  readonly timer: { readonly key: string; readonly atMs: number } | null;
+  /**
+   * Schedules a command. It replaces any timer with the same key.
+   * @param key - A non-empty string of at most 512 bytes.
+   * @param command - One of the application's `commands` or `internalCommands`.
+   * @param input - Plain data of at most 1 MiB.
+   * @param when - The time or recurrence.
+   * @throws TypeError, RangeError or SerializationError for an invalid argument
+   */
+  schedule<Input>(key: string, command: CommandTaking<Input>, input: NoInfer<Input>, when: When): void;
+  /** Cancels the timer with this key, if there is one. */
+  cancel(key: string): void;
+  /**
+   * Emits an effect.
+   * @param effect - One of the application's `effects`.
+   * @param input - Plain data of at most 1 MiB.
+   * @returns The effect's key.
+   * @throws TypeError, RangeError or SerializationError for an invalid argument
+   */
+  emit<Input>(effect: EffectTaking<Input>, input: NoInfer<Input>): string;
+}

@@ -1,0 +1,46 @@
+/** The HTTP status for a result or an error. */
+
+import { ConsensusError, type ErrorCode } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
+
+/** Any other code maps to 503 if a retry is safe, and otherwise to 500. */
+const STATUSES: { readonly [Code in ErrorCode]?: number } = {
+  INVALID_REQUEST: 400,
+  SERIALIZATION: 400,
+  UNAUTHENTICATED: 401,
+  PERMISSION_DENIED: 403,
+  NO_GROUP: 404,
+  MEMBERSHIP: 409,
+  CHANGE_IN_PROGRESS: 409,
+  ALREADY_INITIALIZED: 409,
+  COMPACTED: 410,
+  PAYLOAD_TOO_LARGE: 413,
+  NO_CLUSTER: 503,
+  INDETERMINATE: 504,
+  NO_SPACE: 507,
+};
+
+/**
+ * Returns the HTTP status for the result of a command, or for anything that a call has thrown.
+ *
+ * | outcome | status |
+ * |---|---|
+ * | `{ ok: true }` | 200 |
+ * | a business error, or `{ ok: false }` with one | its `status`, by default 422 |
+ * | a `ConsensusError` | 4xx for a bad request; 503 or 507 if a retry is safe; 504 for `INDETERMINATE`; else 500 |
+ * | any other error | its `status` or `statusCode`, as web frameworks set them, by default 500 |
+ *
+ * @param outcome - A result or an error.
+ */
+export function httpStatus(outcome: unknown): number {
+  if (ConsensusError.is(outcome)) {
+    return STATUSES[outcome.code] ?? (outcome.retry === 'safe' ? 503 : 500);
+  }
+  const { ok, error, code, status, statusCode } = Object(outcome);
+  const isData = !isError(outcome);
+  if (isData && typeof ok === 'boolean' && code === undefined) {
+    return ok ? 200 : httpStatus(error);
+  }
+  const stated = [status, statusCode].find((value) => Number.isInteger(value) && value >= 400 && value <= 599);
+  return stated ?? (isData && typeof code === 'string' ? 422 : 500);
+}

@@ -1,0 +1,32 @@
+/**
+ * Replicated services from typed commands and queries, with durable timers and effects. Begin with `appBuilder`.
+ *
+ * @module zlayer-consensus/app
+ */
+
+export type { AppHost, AppInstance, AppOptions, NodeApp } from '../../node/node-app.ts';
+export type { App, AppApi, AppBuilder, AppNode } from './builder.ts';
+export { appBuilder } from './builder.ts';
+export type { AppCalls, CallFunction, CommandCallOptions } from './calls.ts';
+export type {
+  Command,
+  CommandContext,
+  CommandOptions,
+  CommandTaking,
+  Effect,
+  EffectContext,
+  EffectOptions,
+  EffectTaking,
+  Query,
+  QueryOptions,
+  When,
+} from './handlers.ts';
+export { httpStatus } from './http-status.ts';
+export type { DeadLetter, ListOptions, OperatorApi, PendingTimer } from './operator-api.ts';
+export type { DeterministicRandom } from './random.ts';
+export { seededRandom } from './random.ts';
+export type { AppDefinition, AppLimits } from './registry.ts';
+export type { BusinessError, CommandResult, Rejection } from './result.ts';
+export { reject } from './result.ts';
+export type { Schema, SchemaResult } from './schema.ts';
+export type { AppLogic, AppStore, AppTransaction, ReadTables, Row, TableName, Tables } from './tables.ts';

@@ -1,0 +1,130 @@
+/**
+ * Stores an application in a `MemStateMachine`. Each table is a `Map` beside the application's state, so snapshots
+ * preserve it by copy-on-write. The time order is not part of a snapshot; it is rebuilt after a restore.
+ */
+
+import { types } from 'node:util';
+import { MemStateMachine } from '../../adapters/storage/memory/mem-state-machine.ts';
+import { runGuarded } from '../../adapters/storage/memory/query-guard.ts';
+import { SnapshotError } from '../../base/errors.ts';
+import type { StateMachine } from '../../base/ports/state-machine.ts';
+import { Slices } from '../../base/slices.ts';
+import { systemClock, systemTimers } from '../../base/system/system-ports.ts';
+import type { AppHost } from '../../node/node-app.ts';
+import { RowIndex } from './row-index.ts';
+import type { AppLogic, AppStore, AppTransaction, Row, TableName } from './tables.ts';
+
+interface Root<State> {
+  readonly state: State;
+  readonly tables: Map<string, Map<string, Row>>;
+}
+
+/** The number of rows that are indexed between two readings of the clock. */
+const ROWS_PER_CHECK = 256;
+
+export function memoryStore<State>(initialState: () => State, logic: AppLogic, host: AppHost): AppStore<State> {
+  const { clock = systemClock, timers = systemTimers, guardsQueries = process.env['NODE_ENV'] !== 'production' } = host;
+  const machine = new MemStateMachine<Root<State>, unknown, unknown>({
+    initialState: () => ({ state: initialState(), tables: new Map() }),
+    apply: (_root, request, context) => logic.apply(current, request, context),
+    versions: logic.versions,
+    clock,
+    timers,
+  });
+  let current: MemoryTables<State> = new MemoryTables(machine.state);
+  const stateMachine: StateMachine<unknown, unknown, State> = {
+    isDurable: false,
+    versions: machine.versions,
+    snapshotFormat: machine.snapshotFormat,
+    validate: logic.validate,
+    isValidateReadOnly: true,
+    open: async () => {
+      await machine.open();
+      current = new MemoryTables(machine.state);
+    },
+    apply: (commands) => machine.apply(commands),
+    read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
+    snapshot: (applied) => machine.snapshot(applied),
+    restore: async (meta, codecId, chunks) => {
+      await machine.restore(meta, codecId, chunks);
+      if (!types.isMap(Object(machine.state).tables)) {
+        throw new SnapshotError('the snapshot was built by a node with a plain apply function, not by an application');
+      }
+      const restored = new MemoryTables(machine.state);
+      await restored.buildIndexes(new Slices(clock, timers));
+      current = restored;
+    },
+    close: () => machine.close(),
+  };
+  return { stateMachine, readTables: (read) => read(current) };
+}
+
+/** Every access starts at the root, as copy-on-write requires. The indexes refer only to rows, which are immutable. */
+class MemoryTables<State> implements AppTransaction {
+  readonly #root: Root<State>;
+  readonly #indexes = new Map<string, RowIndex>();
+
+  constructor(root: Root<State>) {
+    this.#root = root;
+  }
+
+  get state(): State {
+    return this.#root.state;
+  }
+
+  async buildIndexes(slices: Slices): Promise<void> {
+    let count = 0;
+    for (const [name, rows] of this.#root.tables) {
+      const index = this.#index(name);
+      for (const row of rows.values()) {
+        index.add(row);
+        count += 1;
+        if (count % ROWS_PER_CHECK === 0 && slices.isOver) {
+          await slices.yield();
+        }
+      }
+    }
+  }
+
+  names(): Iterable<string> {
+    return this.#root.tables.keys();
+  }
+
+  size(table: string): number {
+    return this.#root.tables.get(table)?.size ?? 0;
+  }
+
+  get<Of extends Row>(table: TableName<Of>, key: string): Of | undefined {
+    // Safe: `put` accepts only this type of row for the table.
+    return this.#root.tables.get(table)?.get(key) as Of | undefined;
+  }
+
+  earliest(table: string): Iterable<Row> {
+    return this.#indexes.get(table) ?? [];
+  }
+
+  put<Of extends Row>(table: TableName<Of>, row: Of): void {
+    const { tables } = this.#root;
+    const rows = tables.get(table) ?? new Map<string, Row>();
+    tables.set(table, rows);
+    this.remove(table, row.key);
+    rows.set(row.key, row);
+    this.#index(table).add(row);
+  }
+
+  remove(table: string, key: string): boolean {
+    const rows = this.#root.tables.get(table);
+    const row = rows?.get(key);
+    if (row !== undefined) {
+      rows?.delete(key);
+      this.#index(table).remove(row);
+    }
+    return row !== undefined;
+  }
+
+  #index(table: string): RowIndex {
+    const index = this.#indexes.get(table) ?? new RowIndex();
+    this.#indexes.set(table, index);
+    return index;
+  }
+}

@@ -1,0 +1,122 @@
+/** The methods with which an operator inspects and repairs timers and dead letters. */
+
+import type { CallOptions } from '../../base/deadline.ts';
+import { POSITIVE } from '../../base/validation.ts';
+import type { ConsensusNode } from '../../node/consensus-node.ts';
+import type { ReadOptions } from '../../node/reader.ts';
+import {
+  type AppStore,
+  checkKey,
+  effectTable,
+  emittedEffects,
+  type ReadTables,
+  type Row,
+  type TableName,
+  TIMERS,
+  type TimerRow,
+  unpack,
+} from './tables.ts';
+
+/** A timer that has not fired yet, or that recurs. */
+export interface PendingTimer {
+  readonly key: string;
+  readonly command: string;
+  readonly input: unknown;
+  /** The next occurrence, in ms since 1970; `null` until the leader has called `nextTime`. */
+  readonly atMs: number | null;
+  /** Why the leader has postponed the timer; otherwise `null`. */
+  readonly error: string | null;
+}
+
+/** An effect that has used up its attempts. */
+export interface DeadLetter {
+  readonly key: string;
+  readonly effect: string;
+  readonly input: unknown;
+  readonly attempts: number;
+  /** The message of the last failure, and its time in ms since 1970. */
+  readonly error: string;
+  readonly failedAtMs: number;
+}
+
+/** The options of a listing. */
+export interface ListOptions extends ReadOptions {
+  /** The maximum number of items. Default 100. */
+  readonly limit?: number | undefined;
+}
+
+/** Timers and dead letters. The methods work on every node, and fail like `read` or `propose`. */
+export interface OperatorApi {
+  readonly timers: {
+    /** Lists the pending timers, the next one first. */
+    list(options?: ListOptions): Promise<PendingTimer[]>;
+    /** Returns the timer with this key, or `null`. */
+    get(key: string, options?: ReadOptions): Promise<PendingTimer | null>;
+    /** Cancels a timer. Resolves with `false` if there is none with this key. */
+    cancel(key: string, options?: CallOptions): Promise<boolean>;
+  };
+  readonly deadLetters: {
+    /** Lists the dead letters, the oldest first. */
+    list(options?: ListOptions): Promise<DeadLetter[]>;
+    /** Runs the effect again, with the same key and a reset attempt count. Resolves with `false` if it is not dead. */
+    retry(key: string, options?: CallOptions): Promise<boolean>;
+    /** Deletes a dead letter. Resolves with `false` if there is none with this key. */
+    discard(key: string, options?: CallOptions): Promise<boolean>;
+  };
+}
+
+export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppStore<unknown>): OperatorApi {
+  const change = (system: 'cancel' | 'retry' | 'discard') => async (key: string, options?: CallOptions) => {
+    checkKey('the key', key);
+    return (await node.propose({ system, key }, options)) === true;
+  };
+  const list =
+    <Item>(read: (tables: ReadTables, limit: number) => Item[]) =>
+    async ({ limit = 100, ...options }: ListOptions = {}) => {
+      if (!POSITIVE.accepts(limit)) {
+        throw new RangeError(`limit must be ${POSITIVE.expected}`);
+      }
+      return await node.read(() => store.readTables((tables) => read(tables, limit)), options);
+    };
+  return {
+    timers: {
+      list: list((tables, limit) => firstRows(tables, TIMERS, limit).map(pendingTimer)),
+      get: async (key, options) => {
+        checkKey('the key', key);
+        const row = await node.read(() => store.readTables((tables) => tables.get(TIMERS, key)), options);
+        return row === undefined ? null : pendingTimer(row);
+      },
+      cancel: change('cancel'),
+    },
+    deadLetters: { list: list(deadLetters), retry: change('retry'), discard: change('discard') },
+  };
+}
+
+function pendingTimer({ key, command, input, atMs, error }: TimerRow): PendingTimer {
+  return { key, command, input: unpack(input), atMs, error };
+}
+
+function deadLetters(tables: ReadTables, limit: number): DeadLetter[] {
+  return emittedEffects(tables)
+    .flatMap((effect) => firstRows(tables, effectTable('dead', effect), limit).map((row) => ({ effect, ...row })))
+    .sort((a, b) => a.dueMs - b.dueMs)
+    .slice(0, limit)
+    .map(({ key, effect, input, failures, error, dueMs }) => ({
+      key,
+      effect,
+      input: unpack(input),
+      attempts: failures,
+      error: error ?? '',
+      failedAtMs: dueMs,
+    }));
+}
+
+function firstRows<Of extends Row>(tables: ReadTables, table: TableName<Of>, limit: number): Of[] {
+  const keys: string[] = [];
+  for (const { key } of tables.earliest(table)) {
+    if (keys.push(key) === limit) {
+      break;
+    }
+  }
+  return keys.flatMap((key) => tables.get(table, key) ?? []);
+}

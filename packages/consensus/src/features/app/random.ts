@@ -1,0 +1,32 @@
+/** Random numbers and IDs that are the same on every node. The algorithms must never change, or replicas diverge. */
+
+import { createHash } from 'node:crypto';
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
+
+/** Deterministic randomness. Anyone who knows a request's log position can predict it, so never use it for secrets. */
+export interface DeterministicRandom {
+  /** Returns a number in [0, 1), like `Math.random`. */
+  random(): number;
+  /** Returns an ID in the format of a version 4 UUID. */
+  uuid(): string;
+}
+
+/**
+ * Returns a generator that is seeded with the position and time of a request, for a plain `apply`. A command has the
+ * same methods on its context. Call it once per request: each generator starts with the same values.
+ *
+ * @param context - The third argument of `apply`.
+ */
+export function seededRandom({ logId, timeMs }: ApplyContext): DeterministicRandom {
+  let count = 0;
+  const next = (): Buffer => {
+    count += 1;
+    return createHash('sha256').update(`${logId.term}:${logId.index}:${timeMs}:${count}`).digest();
+  };
+  return {
+    random: () => next().readUIntBE(0, 6) / 2 ** 48,
+    uuid: () => next().toString('hex').replace(UUID_DIGITS, '$1-$2-4$3-8$4-$5'),
+  };
+}
+
+const UUID_DIGITS = /^(.{8})(.{4})(.{3})(.{3})(.{12}).*$/;

@@ -1,0 +1,120 @@
+/** A validated definition of an application: its handlers by name, and its limits. */
+
+import { describeValue } from '../../base/errors.ts';
+import type { RequestVersions } from '../../base/ports/state-machine.ts';
+import { checkOptions, type OptionRules, POSITIVE } from '../../base/validation.ts';
+import { isReservedName } from './calls.ts';
+import type { Command, CommandTaking, Effect, EffectTaking, Query } from './handlers.ts';
+
+/** Limits on what an application stores besides its state. They may differ between nodes. */
+export interface AppLimits {
+  /** At this many pending timers, commands that add timers fail with `BUSY`. Default 2,000,000. */
+  readonly maxTimers?: number | undefined;
+  /** At this many effects, including dead letters, commands that emit effects fail with `BUSY`. Default 1,000,000. */
+  readonly maxEffects?: number | undefined;
+  /** How long an idempotency key is retained, in ms. Default 86,400,000 (one day). */
+  readonly keyRetentionMs?: number | undefined;
+  /** Beyond this many idempotency keys, those that expire first are dropped. Default 100,000. */
+  readonly maxKeys?: number | undefined;
+}
+
+/** The argument of `AppBuilder.define`. A name has at most 64 letters, digits, `_`, `.` and `-`. */
+export interface AppDefinition<State, Commands, Queries> extends AppLimits {
+  /** The commands that nodes and clients can call. Timers and effects can use them too. */
+  readonly commands: Commands;
+  /** The commands that only timers and effects can use. */
+  readonly internalCommands?: Readonly<Record<string, CommandTaking<never, State>>> | undefined;
+  readonly queries?: Queries | undefined;
+  readonly effects?: Readonly<Record<string, EffectTaking<never>>> | undefined;
+  /** The range of request versions that this release supports, as for `startNode`. Default: version 1 only. */
+  readonly versions?: RequestVersions | undefined;
+}
+
+export type AnyCommand = Command<unknown, unknown, unknown, unknown>;
+export type AnyQuery = Query<unknown, unknown, unknown, unknown>;
+export type AnyEffect = Effect<unknown, unknown, unknown>;
+type AnyDefinition = AppDefinition<never, object, object>;
+
+const DEFINITION: OptionRules<AnyDefinition> = {
+  commands: true,
+  internalCommands: true,
+  queries: true,
+  effects: true,
+  versions: true,
+  maxTimers: POSITIVE,
+  maxEffects: POSITIVE,
+  keyRetentionMs: POSITIVE,
+  maxKeys: POSITIVE,
+};
+
+export class Registry {
+  /** Without the internal commands. */
+  readonly commands: ReadonlyMap<string, AnyCommand>;
+  readonly allCommands: ReadonlyMap<string, AnyCommand>;
+  readonly queries: ReadonlyMap<string, AnyQuery>;
+  readonly effects: ReadonlyMap<string, AnyEffect>;
+  readonly versions: RequestVersions | undefined;
+  readonly limits: { readonly [Name in keyof AppLimits]-?: number };
+  readonly #names = new Map<unknown, string>();
+
+  /** @throws TypeError */
+  constructor(definition: AnyDefinition) {
+    checkOptions('define', definition, DEFINITION);
+    const {
+      maxTimers = 2_000_000,
+      maxEffects = 1_000_000,
+      keyRetentionMs = 86_400_000,
+      maxKeys = 100_000,
+    } = definition;
+    this.limits = { maxTimers, maxEffects, keyRetentionMs, maxKeys };
+    this.versions = definition.versions;
+    this.commands = this.#register('command', definition.commands);
+    this.queries = this.#register('query', definition.queries);
+    this.effects = this.#register('effect', definition.effects);
+    const internal = this.#register<AnyCommand>('command', definition.internalCommands);
+    const repeated = [...internal.keys()].find((name) => this.commands.has(name));
+    if (repeated !== undefined) {
+      throw new TypeError(`'${repeated}' is in both commands and internalCommands`);
+    }
+    this.allCommands = new Map([...this.commands, ...internal]);
+    for (const command of [...this.effects.values()].flatMap(({ onResult, onDead }) => [onResult, onDead])) {
+      this.nameOrNull(command);
+    }
+    for (const [name, { sinceVersion = 1 }] of this.allCommands) {
+      if (sinceVersion > (this.versions?.max ?? 1)) {
+        throw new TypeError(`the command '${name}' has sinceVersion ${sinceVersion}, which is above versions.max`);
+      }
+    }
+  }
+
+  /** @throws TypeError unless `handler` is of this kind and was passed to `define` */
+  nameOf(kind: 'command' | 'effect', handler: unknown): string {
+    const name = this.#names.get(handler);
+    if (name === undefined || Object(handler).kind !== kind) {
+      const lists = kind === 'command' ? 'commands or internalCommands' : 'effects';
+      throw new TypeError(`this ${kind} is not part of the application: add it to ${lists} in define`);
+    }
+    return name;
+  }
+
+  /** Returns the name of an optional command. */
+  nameOrNull(command: unknown): string | null {
+    return command === undefined ? null : this.nameOf('command', command);
+  }
+
+  #register<Handler>(kind: string, handlers: object = {}): ReadonlyMap<string, Handler> {
+    for (const [name, handler] of Object.entries(handlers)) {
+      if (!/^[\w.-]{1,64}$/.test(name) || isReservedName(name)) {
+        throw new TypeError(`'${name}' is not a valid ${kind} name: it is reserved, too long or has other characters`);
+      }
+      if (Object(handler).kind !== kind) {
+        throw new TypeError(`'${name}' must be the result of ${kind}(), not ${describeValue(handler)}`);
+      }
+      if (this.#names.has(handler)) {
+        throw new TypeError(`'${name}' and '${this.#names.get(handler)}' are the same ${kind}: it must have one name`);
+      }
+      this.#names.set(handler, name);
+    }
+    return new Map(Object.entries(handlers));
+  }
+}

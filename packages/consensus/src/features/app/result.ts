@@ -1,0 +1,103 @@
+/** The result of a command: as `run` returns it, as the state machine responds, and as the caller receives it. */
+
+import { ApplyFailedError, IndeterminateError, InvalidRequestError, type ThrownError } from '../../base/errors.ts';
+import type { LogId } from '../../core/ids.ts';
+
+/** A business error: plain data with a `code`, and any other fields. */
+export interface BusinessError {
+  readonly code: string;
+  /** The status that `httpStatus` returns for this error, from 400 to 599. Default 422. */
+  readonly status?: number;
+}
+
+/** The value that a command returns in order to reject; see `reject`. */
+export interface Rejection<Reason extends BusinessError = BusinessError> {
+  readonly [Symbol.toStringTag]: 'Rejection';
+  readonly error: Reason;
+}
+
+/**
+ * Creates the value that a command returns to reject its input. The caller receives `{ ok: false, error }`, and the
+ * command's timers and effects are discarded. An in-memory state has no rollback, so reject before changing it.
+ *
+ * @param error - Plain data with a `code`.
+ * @returns The rejection, which must be returned and not thrown.
+ */
+export function reject<const Reason extends BusinessError>(error: Reason): Rejection<Reason> {
+  if (typeof Object(error).code !== 'string') {
+    throw new TypeError("reject takes an object with a string 'code'");
+  }
+  return { [Symbol.toStringTag]: 'Rejection', error };
+}
+
+export function isRejection(value: unknown): value is Rejection {
+  return typeof value === 'object' && value !== null && Reflect.get(value, Symbol.toStringTag) === 'Rejection';
+}
+
+/**
+ * What the caller of a command receives, given the type that its `run` returns. If the command never rejects, `value`
+ * can be used without checking `ok`.
+ */
+export type CommandResult<Returned> =
+  | ([Exclude<Returned, Rejection>] extends [never]
+      ? never
+      : { readonly ok: true; readonly value: Exclude<Returned, Rejection> })
+  | (Returned extends Rejection<infer Reason> ? { readonly ok: false; readonly error: Reason } : never);
+
+/** A primitive value is its own response, because the node passes those to callers without encoding them. */
+export type AppResponse =
+  | string
+  | number
+  | bigint
+  | boolean
+  | null
+  | undefined
+  | { readonly value: unknown }
+  | { readonly error: BusinessError }
+  | RepeatedFailure;
+
+/** The response to a repeated idempotency key if it is not a result. */
+type RepeatedFailure =
+  | { readonly failure: 'key-reused' }
+  | { readonly failure: 'not-retained'; readonly logId: LogId }
+  | { readonly failure: 'threw'; readonly logId: LogId; readonly isUndone: boolean; readonly thrown: ThrownError };
+
+export function responseOf(returned: unknown): AppResponse {
+  if (typeof returned !== 'object' || returned === null) {
+    // Safe: a function or symbol fails when the response is encoded.
+    return returned as AppResponse;
+  }
+  return isRejection(returned) ? { error: returned.error } : { value: returned };
+}
+
+export function isRejected(response: unknown): boolean {
+  return typeof response === 'object' && response !== null && 'error' in response;
+}
+
+/** @throws the error of the first call with the same idempotency key, if its outcome was not a result */
+export function resultOf(given: unknown): CommandResult<unknown> | CommandResult<Rejection> {
+  // Safe: the state machine of an application responds with nothing else.
+  const response = given as AppResponse;
+  if (typeof response !== 'object' || response === null) {
+    return { ok: true, value: response };
+  }
+  if ('failure' in response) {
+    throw errorOf(response);
+  }
+  return 'error' in response ? { ok: false, error: response.error } : { ok: true, value: response.value };
+}
+
+function errorOf(response: RepeatedFailure): Error {
+  switch (response.failure) {
+    case 'key-reused': {
+      const message = 'this idempotency key was already used with a different input';
+      return new InvalidRequestError({ name: 'IdempotencyError', message, fields: {} });
+    }
+    case 'not-retained': {
+      const reason = 'a command with this idempotency key was applied, but its result could not be retained';
+      return new IndeterminateError(reason, { logId: response.logId, isApplied: true });
+    }
+    case 'threw':
+      return new ApplyFailedError(response.logId, response.isUndone, response.thrown);
+  }
+}

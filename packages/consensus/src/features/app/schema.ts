@@ -1,0 +1,73 @@
+/** Input schemas, in the Standard Schema format (https://standardschema.dev) of zod, valibot and ArkType. */
+
+import { InvalidRequestError } from '../../base/errors.ts';
+import { thrownOf } from '../../base/ports/apply-function.ts';
+import { type Rule, rule } from '../../base/validation.ts';
+
+/** A Standard Schema that accepts `Given` and parses it to `Input`. */
+export interface Schema<Given, Input> {
+  readonly '~standard': {
+    readonly version: 1;
+    readonly validate: (value: unknown) => SchemaResult<Input> | Promise<SchemaResult<Input>>;
+    readonly types?: { readonly input: Given; readonly output: Input } | undefined;
+  };
+}
+
+/** The parsed value, or the reasons why it is invalid. */
+export type SchemaResult<Input> =
+  | { readonly value: Input; readonly issues?: undefined }
+  | {
+      readonly issues: readonly {
+        readonly message: string;
+        readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+      }[];
+    };
+
+export const SCHEMA: Rule<Schema<unknown, unknown>> = rule(
+  'a Standard Schema, such as one of zod, valibot or ArkType',
+  (value) => typeof Object(value)['~standard']?.validate === 'function',
+);
+
+/** An error reports at most this many issues. */
+const ISSUES_MAX = 10;
+
+/**
+ * Parses `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous.
+ * @param name - The command or query, for the error.
+ * @throws InvalidRequestError with `thrown.fields.issues`, a list of `{ path, message }`
+ */
+export function parseThen<T>(
+  name: string,
+  schema: Schema<unknown, unknown>,
+  given: unknown,
+  next: (input: unknown) => T | Promise<T>,
+): T | Promise<T> {
+  let result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>;
+  try {
+    result = schema['~standard'].validate(given);
+  } catch (error) {
+    throwInvalid(error);
+  }
+  return 'then' in result
+    ? result.then((ready) => next(parsedValue(name, ready)), throwInvalid)
+    : next(parsedValue(name, result));
+}
+
+function throwInvalid(error: unknown): never {
+  throw new InvalidRequestError(thrownOf(error));
+}
+
+function parsedValue(name: string, result: SchemaResult<unknown>): unknown {
+  if (result.issues === undefined) {
+    return result.value;
+  }
+  const issues = Array.from(result.issues.slice(0, ISSUES_MAX), ({ message, path = [] }) => ({
+    path: Array.from(path, (part) => String(typeof part === 'object' ? part.key : part))
+      .join('.')
+      .toWellFormed(),
+    message: message.toWellFormed(),
+  }));
+  const reasons = issues.map(({ path, message }) => (path === '' ? message : `${path}: ${message}`));
+  const message = `the input of '${name}' does not match its schema: ${reasons.join('; ')}`;
+  throw new InvalidRequestError({ name: 'ValidationError', message, fields: { issues } });
+}

@@ -1,0 +1,150 @@
+/**
+ * The replicated state that the library keeps for an application: timers, effects and idempotency keys. All are rows in
+ * tables that are ordered by time. Rows are replaced but never modified, and contain only primitive values, so a snapshot
+ * does not have to copy them.
+ */
+
+import { describeValue } from '../../base/errors.ts';
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
+import type { RequestVersions, StateMachine } from '../../base/ports/state-machine.ts';
+import { ValueCodec } from '../../codec/value/msgpack-codec.ts';
+import type { LogIndex } from '../../core/ids.ts';
+
+/** A row of a table. Rows are ordered by `dueMs`, and then by `key`. */
+export interface Row {
+  readonly key: string;
+  readonly dueMs: number;
+}
+
+/** The name of a table, with the type of its rows. */
+export type TableName<Of extends Row> = string & { readonly row?: Of };
+
+/** Read access to the tables. A table that was never written is empty. */
+export interface ReadTables {
+  /** Returns the names of all tables that have had a row. */
+  names(): Iterable<string>;
+  /** Returns the number of rows. */
+  size(table: string): number;
+  /** Returns the row with this key. */
+  get<Of extends Row>(table: TableName<Of>, key: string): Of | undefined;
+  /** Iterates over the keys and times, earliest first. The table must not change meanwhile. */
+  earliest(table: string): Iterable<Row>;
+}
+
+/** Read and write access to the tables. */
+export interface Tables extends ReadTables {
+  /** Inserts or replaces a row. */
+  put<Of extends Row>(table: TableName<Of>, row: Of): void;
+  /** Removes a row, and returns whether it existed. */
+  remove(table: string, key: string): boolean;
+}
+
+/** The state and the tables that one request may change. */
+export interface AppTransaction extends Tables {
+  /** The first argument of a command's `run`. */
+  readonly state: unknown;
+  /** Calls `run`, and rolls its changes back if it throws or if `isUndone` holds for its result. Absent in memory. */
+  attempt?<T>(run: () => T, isUndone: (result: T) => boolean): T;
+}
+
+/** The logic that a store's state machine executes. */
+export interface AppLogic {
+  readonly apply: (transaction: AppTransaction, request: unknown, context: ApplyContext) => unknown;
+  readonly validate: (request: unknown) => void;
+  readonly versions: RequestVersions | undefined;
+}
+
+/** The storage of one replica of an application. */
+export interface AppStore<View> {
+  readonly stateMachine: StateMachine<unknown, unknown, View>;
+  /** Reads the tables synchronously. */
+  readTables<T>(read: (tables: ReadTables) => T): T;
+}
+
+/** Its `dueMs` is when the leader must act: `atMs`, unless that is unknown or the timer was postponed. */
+export interface TimerRow extends Row {
+  /** The index of the request that wrote the row. A request that the leader made for an older row has no effect. */
+  readonly id: LogIndex;
+  readonly command: string;
+  readonly input: Packed;
+  /** The next occurrence; `null` until the leader has called `nextTime` for the first one. */
+  readonly atMs: number | null;
+  /** An interval in ms, `'next-time'` for the command's `nextTime`, or `null` for a timer that fires once. */
+  readonly repeat: number | 'next-time' | null;
+  /** Why the timer was postponed. */
+  readonly error: string | null;
+}
+
+/** Its `dueMs` is the time of the next attempt or, for a dead letter, of the last failure. */
+export interface EffectRow extends Row {
+  /** See `TimerRow.id`. */
+  readonly id: LogIndex;
+  readonly input: Packed;
+  readonly failures: number;
+  readonly error: string | null;
+}
+
+/** An idempotency key, which expires at `dueMs`. */
+export interface KeyRow extends Row {
+  readonly fingerprint: string;
+  readonly response: Packed;
+}
+
+export const TIMERS: TableName<TimerRow> = 'timers';
+export const KEYS: TableName<KeyRow> = 'keys';
+
+export const EFFECT_STAGES = ['pending', 'failing', 'dead'] as const;
+
+/** Each effect has its own tables, so that the backlog of one does not delay the others. */
+export function effectTable(stage: (typeof EFFECT_STAGES)[number], effect: string): TableName<EffectRow> {
+  return `${stage}/${effect}`;
+}
+
+/** Returns the names of the effects that have ever been emitted, including those that this release does not define. */
+export function emittedEffects(tables: ReadTables): string[] {
+  const prefix = effectTable('pending', '');
+  return [...tables.names()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
+}
+
+export function firstRow(tables: ReadTables, table: string): Row | undefined {
+  const [first] = tables.earliest(table);
+  return first;
+}
+
+/** An encoded value, with one character per byte. A string takes far less memory than a `Uint8Array`. */
+export type Packed = string;
+
+const values = new ValueCodec('value');
+
+/** @throws SerializationError unless `value` is plain data */
+export function pack(value: unknown): Packed {
+  const { buffer, byteOffset, byteLength } = values.encode(value);
+  return Buffer.from(buffer, byteOffset, byteLength).toString('latin1');
+}
+
+export function unpack(packed: Packed): unknown {
+  return values.decode(Buffer.from(packed, 'latin1'));
+}
+
+/** Keeps the keys of all tables within the limit of LMDB. */
+const APP_KEY_BYTES_MAX = 512;
+
+/** @throws TypeError whose message refers to the value as `name` */
+export function checkKey(name: string, key: unknown): asserts key is string {
+  if (typeof key !== 'string' || key === '' || !key.isWellFormed() || Buffer.byteLength(key) > APP_KEY_BYTES_MAX) {
+    const shown = describeValue(typeof key === 'string' ? key.slice(0, 40) : key);
+    throw new TypeError(`${name} must be a well-formed string of 1 to ${APP_KEY_BYTES_MAX} bytes, not ${shown}`);
+  }
+}
+
+/** The latest time that a `Date` can represent. */
+const TIME_MAX_MS = 8.64e15;
+
+/** Rounds a time up to whole milliseconds. @throws RangeError whose message refers to the value as `name` */
+export function checkedTime(name: string, timeMs: unknown): number {
+  if (typeof timeMs !== 'number' || !(Math.abs(timeMs) <= TIME_MAX_MS)) {
+    throw new RangeError(`${name} must be a number of milliseconds that a Date can hold, not ${describeValue(timeMs)}`);
+  }
+  // Adding 0 turns -0 into 0.
+  return Math.ceil(timeMs) + 0;
+}

@@ -1,0 +1,121 @@
+/**
+ * Proposes a request for each timer that is due. The request names the version of the row that the leader has read, so
+ * a timer fires once even if two leaders propose it, and not at all if it was cancelled or replaced in between.
+ */
+
+import { types } from 'node:util';
+import { ConsensusError } from '../../base/errors.ts';
+import { thrownOf } from '../../base/ports/apply-function.ts';
+import { isLeaderChange, sleep } from '../../base/retry.ts';
+import { Proposer } from '../../node/proposer.ts';
+import type { Replica } from './replica.ts';
+import type { SystemRequest } from './requests.ts';
+import { checkedTime, type ReadTables, TIMERS, type TimerRow, unpack } from './tables.ts';
+
+/** Further timers that are due wait until some of these are applied. */
+const FIRING_TIMERS_MAX = 1024;
+
+const ON_LEADER = Object.freeze({ forward: false });
+
+export class TimerRunner {
+  readonly #replica: Replica;
+  readonly #proposer: Proposer;
+  readonly #wake: () => void;
+  /** The keys of the timers with a request in flight. */
+  readonly #firing = new Set<string>();
+
+  constructor(replica: Replica, wake: () => void) {
+    this.#replica = replica;
+    this.#proposer = new Proposer(replica.runtime);
+    this.#wake = wake;
+  }
+
+  /** Fires the timers that are due. Returns the time of the next one, or `Infinity` if `wake` will be called first. */
+  poll(nowMs: number): number {
+    const due: TimerRow[] = [];
+    const nextMs = this.#replica.store.readTables((tables) => this.#collect(tables, nowMs, due));
+    for (const timer of due) {
+      this.#fire(timer, nowMs).catch((error: unknown) => this.#replica.runtime.fail(error));
+    }
+    return nextMs;
+  }
+
+  #collect(tables: ReadTables, nowMs: number, due: TimerRow[]): number {
+    for (const { key, dueMs } of tables.earliest(TIMERS)) {
+      if (dueMs > nowMs) {
+        return dueMs;
+      }
+      if (this.#firing.size + due.length >= FIRING_TIMERS_MAX) {
+        break;
+      }
+      const timer = this.#firing.has(key) ? undefined : tables.get(TIMERS, key);
+      if (timer !== undefined) {
+        due.push(timer);
+      }
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
+  async #fire(timer: TimerRow, nowMs: number): Promise<void> {
+    const { timers, config, stopSignal } = this.#replica.runtime.context;
+    this.#firing.add(timer.key);
+    const pauseMs = await this.#propose(this.#requestFor(timer, nowMs));
+    if (pauseMs > 0) {
+      await sleep(timers, Math.min(pauseMs, config.heartbeatIntervalMs), stopSignal);
+    }
+    this.#firing.delete(timer.key);
+    this.#wake();
+  }
+
+  /** Resolves with the time to wait before the timer is tried again, if it is still due. */
+  async #propose(request: SystemRequest): Promise<number> {
+    const { events, stopSignal } = this.#replica.runtime.context;
+    try {
+      stopSignal.throwIfAborted();
+      return await this.#proposer.propose(request, ON_LEADER, (_at, early) => Number(early ?? 0));
+    } catch (error) {
+      stopSignal.throwIfAborted();
+      // If the command threw, the timer has fired, and every node has emitted `request-failed`.
+      if (ConsensusError.is(error) && error.code === 'APPLY_FAILED') {
+        return 0;
+      }
+      if (!isLeaderChange(error)) {
+        events.emit({ type: 'timer-delayed', key: request.key, error });
+      }
+      return Number.POSITIVE_INFINITY;
+    }
+  }
+
+  /** A timer that this leader cannot fire is postponed, so that it does not block the others. */
+  #requestFor(timer: TimerRow, nowMs: number): SystemRequest {
+    const { key, id } = timer;
+    try {
+      return { system: 'fire', key, id, nextMs: this.#nextTime(timer, nowMs) };
+    } catch (error) {
+      this.#replica.runtime.context.events.emit({ type: 'timer-delayed', key, error });
+      return { system: 'postpone', key, id, error: thrownOf(error).message };
+    }
+  }
+
+  /** Checks that the timer can fire, and returns its next occurrence if the command's `nextTime` defines that. */
+  #nextTime({ command, input, atMs, dueMs, repeat }: TimerRow, nowMs: number): number | null {
+    const handler = this.#replica.registry.allCommands.get(command);
+    if (handler === undefined || (repeat === 'next-time' && handler.nextTime === undefined)) {
+      throw new TypeError(`the leader has no command '${command}'${handler === undefined ? '' : ' with a nextTime'}`);
+    }
+    if (atMs !== null) {
+      this.#replica.admit(command, handler, true);
+    }
+    // The first occurrence is computed from the time of scheduling, so that an outage cannot skip it.
+    const afterMs = atMs === null ? dueMs : nowMs;
+    const next = repeat === 'next-time' ? handler.nextTime?.(unpack(input), afterMs) : null;
+    if (next === null || next === undefined) {
+      return null;
+    }
+    const nextMs = checkedTime(`the nextTime of '${command}'`, types.isDate(next) ? next.getTime() : next);
+    if (nextMs <= afterMs) {
+      throw new RangeError(`the nextTime of '${command}' must be after ${afterMs}, not ${nextMs}`);
+    }
+    return nextMs;
+  }
+}

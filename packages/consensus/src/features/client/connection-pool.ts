@@ -1,0 +1,121 @@
+/** The connections of a client to the nodes of its cluster. */
+
+import { hasTakenOver } from '../../base/cluster-id.ts';
+import { withTimeout } from '../../base/deadline.ts';
+import { NoClusterError, PeerRefusedError, ProtocolError, UnreachableError } from '../../base/errors.ts';
+import {
+  clientId,
+  type HandshakeResponse,
+  type InboundHandler,
+  type LocalIdentity,
+  type PeerConnection,
+  type PeerEvents,
+} from '../../base/ports/network.ts';
+import type { ClientDeps } from './options.ts';
+
+export interface ConnectionPoolDeps extends Pick<ClientDeps, 'network' | 'random' | 'timers' | 'clusterName'> {
+  /** Called with the member addresses from each handshake. */
+  readonly onMembers: (addresses: readonly string[]) => void;
+}
+
+/** A client sends no Raft messages, and each of its calls reports its own failure. */
+const NO_EVENTS: PeerEvents = { onMessage: () => undefined, onUnreachable: () => undefined };
+
+const HANDSHAKE_TIMEOUT_MS = 5000;
+
+/** A node that stays silent for this long is considered stopped or partitioned. */
+const IDLE_TIMEOUT_MS = 2000;
+
+export class ConnectionPool {
+  readonly #deps: ConnectionPoolDeps;
+  readonly #connections = new Map<string, Promise<PeerConnection>>();
+  readonly #closing = new AbortController();
+  #opening: Promise<void> | null = null;
+  /** Its `clusterId` comes from the first handshake. */
+  #identity: LocalIdentity;
+
+  constructor(deps: ConnectionPoolDeps) {
+    const { random, clusterName } = deps;
+    this.#deps = deps;
+    const instanceId = `client-${random.uniqueId()}`;
+    this.#identity = { nodeId: clientId(random.next()), instanceId, startId: instanceId, clusterId: null, clusterName };
+  }
+
+  /**
+   * Returns the connection to an address, opening it if necessary.
+   * @throws UnreachableError, UnauthenticatedError, PeerRefusedError, NoClusterError
+   */
+  get(address: string): Promise<PeerConnection> {
+    const known = this.#connections.get(address);
+    if (known !== undefined) {
+      return known;
+    }
+    const connecting = this.#connect(address);
+    this.#connections.set(address, connecting);
+    connecting.catch(() => this.drop(address, connecting));
+    return connecting;
+  }
+
+  /** Closes a connection that `get` returned, unless it has been replaced. Its pending calls fail. */
+  drop(address: string, connecting: Promise<PeerConnection>): void {
+    if (this.#connections.get(address) === connecting) {
+      this.#connections.delete(address);
+      connecting.then(
+        (connection) => connection.close(),
+        () => undefined,
+      );
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(new UnreachableError('the cluster', 'the client was closed'));
+    for (const [address, connecting] of this.#connections) {
+      this.drop(address, connecting);
+    }
+    await this.#deps.network.close();
+  }
+
+  async #connect(address: string): Promise<PeerConnection> {
+    const { network, timers, onMembers } = this.#deps;
+    this.#opening ??= network.open(this.#inbound(), { rpcTimeoutMs: IDLE_TIMEOUT_MS });
+    await this.#opening;
+    const limit = { signal: this.#closing.signal, timeoutMs: HANDSHAKE_TIMEOUT_MS };
+    const response = await withTimeout(timers, limit, (signal) =>
+      network.handshake(address, { signal }).catch((error: unknown) => {
+        const hasTimedOut = error === signal.reason && !limit.signal.aborted;
+        throw hasTimedOut ? new UnreachableError(address, `no handshake response within ${limit.timeoutMs} ms`) : error;
+      }),
+    );
+    this.#checkCluster(address, response);
+    onMembers(response.addresses);
+    return network.connect({ nodeId: response.nodeId, instanceId: response.instanceId, addr: address }, NO_EVENTS);
+  }
+
+  /** The client stays with the first cluster that it reaches, or its successor: an address may be reused by another. */
+  #checkCluster(address: string, { nodeId, clusterId }: HandshakeResponse): void {
+    const own = this.#identity.clusterId;
+    if (clusterId === null) {
+      throw new NoClusterError(nodeId);
+    }
+    if (own !== null && own !== clusterId && !hasTakenOver(clusterId, own)) {
+      throw new PeerRefusedError('cluster', `${address} belongs to cluster ${clusterId}, but this client uses ${own}`);
+    }
+    this.#identity = own === clusterId ? this.#identity : { ...this.#identity, clusterId };
+  }
+
+  /** A client has an identity, but accepts no inbound traffic. */
+  #inbound(): InboundHandler {
+    const reject = (): never => {
+      throw new ProtocolError('this is a client, not a node');
+    };
+    return {
+      identity: () => this.#identity,
+      handshakeResponse: reject,
+      callBack: async () => reject(),
+      admit: reject,
+      receive: () => undefined,
+      request: async () => reject(),
+      undeliverable: reject,
+    };
+  }
+}

@@ -1,0 +1,290 @@
+/** Makes a client's remote calls, and fails over to other nodes until one responds or the deadline passes. */
+
+import { abortable } from '../../base/abort.ts';
+import { type Deadline, withTimeout } from '../../base/deadline.ts';
+import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../../base/errors.ts';
+import type { PeerRequest, PeerResponse } from '../../base/ports/network.ts';
+import { isError } from '../../base/realm.ts';
+import { isIdentityMismatch, isLeaderChange, retry, sleep } from '../../base/retry.ts';
+import {
+  callError,
+  encodeRequest,
+  isNewMemberError,
+  METHODS,
+  type MethodName,
+  type Reply,
+  type RequestOf,
+  unwrapResponse,
+} from '../../codec/rpc/methods.ts';
+import { ConnectionPool } from './connection-pool.ts';
+import { NodeSelector } from './node-selector.ts';
+import type { ClientDeps } from './options.ts';
+
+export interface ClientCall<Name extends MethodName> {
+  readonly method: Name;
+  readonly request: RequestOf<Name>;
+  /** Wraps the encoded request in another one that has the same response, such as a call to a group. */
+  readonly wrap?: (request: PeerRequest) => PeerRequest;
+  /** If set, only this node is called. */
+  readonly address?: string | undefined;
+  /** See `ClientCallOptions.isLongPoll`. */
+  readonly isLongPoll?: boolean | undefined;
+  /** False if a partitioned node responds too, so that a response does not show that the node is current. */
+  readonly provesFreshness?: boolean;
+  /** For reads: true for a reply that is accepted only if no other node has a better one. */
+  readonly isLastResort?: (reply: Reply<Name>) => boolean;
+}
+
+/** How current a watch is. It retries indefinitely, so an outage does not show as an error. */
+export interface Freshness {
+  /** The time in ms since the last sign that the source was current; `Infinity` before the first. */
+  readonly staleMs: number;
+  /** The failure that is being retried, or `null`. */
+  readonly error: Error | null;
+}
+
+/** The state of one call across its attempts. */
+interface Progress {
+  readonly deadline: Deadline;
+  /** Aborts with the caller's signal or at the deadline. */
+  readonly signal: AbortSignal;
+  readonly triedAddresses: Set<string>;
+  /** The addresses of the nodes that belong to no cluster or to another, or have been removed. */
+  readonly outsiders: Set<string>;
+  /** True while a node may have received the request without its response having arrived. */
+  isSent: boolean;
+  /** True if every other node would return the same error. */
+  isFinal: boolean;
+  lastError: unknown;
+}
+
+/** The pause before a call to a fixed address is retried. */
+const RETRY_PAUSE_MS = 100;
+
+/** The timeout of a long poll after a failure. Only a response shows that a node serves again, so it must come soon. */
+const POLL_AFTER_FAILURE_MS = 1000;
+
+export function closedError(): ConsensusError {
+  return new ConsensusError('STOPPED', 'this client was closed; create a new one');
+}
+
+export class Failover {
+  readonly #deps: ClientDeps;
+  readonly #pool: ConnectionPool;
+  readonly #selector: NodeSelector;
+  #isClosed = false;
+  #lastError: unknown = null;
+  #servedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: ClientDeps) {
+    const { network, random, clock, timers, clusterName, endpoints } = deps;
+    const onMembers = (addresses: readonly string[]): void => this.#selector.setMembers(addresses);
+    this.#deps = deps;
+    this.#selector = new NodeSelector(clock, endpoints);
+    this.#pool = new ConnectionPool({ network, random, timers, clusterName, onMembers });
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  get freshness(): Freshness {
+    const error = this.#isClosed ? closedError() : this.#lastError;
+    return { staleMs: this.#deps.clock.nowMs() - this.#servedAtMs, error: isError(error) ? error : null };
+  }
+
+  /**
+   * Resolves with the first reply. Retries only attempts that had no effect or are idempotent.
+   * @throws IndeterminateError if the call may have had an effect
+   * @throws otherwise the signal's reason on abort, and the last error at the deadline
+   */
+  call<Name extends MethodName>(call: ClientCall<Name>, deadline: Deadline): Promise<Reply<Name>> {
+    const { timers } = this.#deps;
+    return withTimeout(timers, deadline.rest, async (signal) => {
+      const progress = {
+        deadline,
+        signal,
+        triedAddresses: new Set<string>(),
+        outsiders: new Set<string>(),
+        isSent: false,
+        isFinal: false,
+        lastError: null,
+      };
+      const policy = {
+        shouldRetry: (error: unknown) => this.#shouldRetry(call, progress, error),
+        // Without a fixed address, the selector's backoff spaces the attempts.
+        pause: async () => call.address !== undefined && (await sleep(timers, RETRY_PAUSE_MS, signal)),
+      };
+      try {
+        return await retry(deadline, policy, () => this.#attempt(call, progress));
+      } catch (error) {
+        const addresses = call.address === undefined ? this.#selector.addresses : [call.address];
+        throw withoutOutsiderError(this.#finalError(call, progress, error), addresses, progress);
+      }
+    });
+  }
+
+  async close(): Promise<void> {
+    if (!this.#isClosed) {
+      this.#isClosed = true;
+      await this.#pool.close();
+    }
+  }
+
+  #shouldRetry<Name extends MethodName>(call: ClientCall<Name>, progress: Progress, error: unknown): boolean {
+    if (progress.signal.aborted || this.#isClosed || progress.isFinal || !isNodeSpecific(error)) {
+      return false;
+    }
+    if (isNewMemberError(call.request, error)) {
+      return false;
+    }
+    progress.lastError = error;
+    this.#lastError = error;
+    return true;
+  }
+
+  #finalError({ method }: { readonly method: MethodName }, progress: Progress, error: unknown): unknown {
+    const { signal: callerSignal, timeoutMs } = progress.deadline;
+    const { idempotent } = METHODS[method];
+    if (!progress.signal.aborted) {
+      if (this.#isClosed && idempotent) {
+        return closedError();
+      }
+      return error;
+    }
+    const isAborted = callerSignal?.aborted === true;
+    const cause = error === progress.signal.reason ? progress.lastError : error;
+    if (!idempotent && progress.isSent) {
+      const reason = isAborted ? 'the caller aborted' : `no node responded within ${timeoutMs} ms`;
+      return new IndeterminateError(reason, { cause: callerSignal?.reason ?? cause });
+    }
+    return isAborted ? callerSignal.reason : (cause ?? new TimeoutError('the call to the cluster', timeoutMs));
+  }
+
+  async #attempt<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name>> {
+    const address = call.address ?? (await this.#nextAddress(progress.signal));
+    const reply = await this.#callNode(address, call, progress).catch((error: unknown) => {
+      if (isFromOutsider(error)) {
+        progress.outsiders.add(address);
+      }
+      throw error;
+    });
+    if (call.provesFreshness !== false) {
+      this.#lastError = null;
+      this.#servedAtMs = this.#deps.clock.nowMs();
+    }
+    return call.isLastResort?.(reply) === true ? ((await this.#tryOthers(call, progress)) ?? reply) : reply;
+  }
+
+  async #nextAddress(signal: AbortSignal): Promise<string> {
+    const { address, inMs } = this.#selector.next();
+    if (inMs === 0) {
+      return address;
+    }
+    await sleep(this.#deps.timers, inMs, signal);
+    return this.#selector.next().address;
+  }
+
+  /** Calls each untried node once, and returns the first reply that is better than a last resort. */
+  async #tryOthers<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name> | null> {
+    for (const address of this.#selector.addresses.filter((other) => !progress.triedAddresses.has(other))) {
+      if (progress.signal.aborted || this.#isClosed) {
+        break;
+      }
+      const reply = await this.#callNode(address, call, progress).catch(() => null);
+      if (reply !== null && call.isLastResort?.(reply) !== true) {
+        return reply;
+      }
+    }
+    progress.deadline.signal?.throwIfAborted();
+    return null;
+  }
+
+  async #callNode<Name extends MethodName>(
+    address: string,
+    { method, request, wrap, isLongPoll }: ClientCall<Name>,
+    progress: Progress,
+  ): Promise<Reply<Name>> {
+    if (this.#isClosed) {
+      throw closedError();
+    }
+    const remainingMs = Math.max(1, progress.deadline.remainingMs);
+    const isShortened = isLongPoll === true && this.#lastError !== null;
+    const timeoutMs = isShortened ? Math.min(remainingMs, POLL_AFTER_FAILURE_MS) : remainingMs;
+    progress.triedAddresses.add(address);
+    const encoded = encodeRequest(method, request, timeoutMs);
+    const response = await this.#send(address, method, wrap?.(encoded) ?? encoded, progress);
+    try {
+      const reply = unwrapResponse(method, response, address);
+      this.#selector.onResponse(address, reply.leader);
+      return reply;
+    } catch (error) {
+      // Safe: `unwrapResponse` throws nothing else.
+      this.#onRemoteError(address, method, error as ConsensusError, progress);
+      throw error;
+    }
+  }
+
+  async #send(address: string, method: MethodName, request: PeerRequest, progress: Progress): Promise<PeerResponse> {
+    const { signal, deadline } = progress;
+    const connecting = this.#pool.get(address);
+    try {
+      const connection = await abortable(connecting, signal);
+      progress.isSent = true;
+      const response = await connection.request(request, { signal });
+      progress.isSent = false;
+      return response;
+    } catch (error) {
+      // The caller's abort reason may be any error, and says nothing about the request.
+      const code = ConsensusError.is(error) && error !== signal.reason ? error.code : null;
+      progress.isSent &&= code === null || code === 'INDETERMINATE';
+      if (signal.aborted) {
+        // An abort after sending does not count against the node. The connection stays open for other calls.
+        if (!(progress.isSent && deadline.signal?.aborted === true)) {
+          this.#selector.demote(address);
+        }
+      } else if (code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
+        this.#lastError = error;
+        this.#pool.drop(address, connecting);
+        this.#selector.onFailure(address, { isUnreachable: true, leader: null });
+      }
+      throw code === null ? error : callError(method, error, address);
+    }
+  }
+
+  #onRemoteError(address: string, method: MethodName, error: ConsensusError, progress: Progress): void {
+    // For an `admin` method, this code is the leader's verdict on the node to be added.
+    progress.isFinal = METHODS[method].access === 'admin' && error.code === 'PEER_REFUSED';
+    if (progress.isFinal) {
+      this.#selector.onResponse(address, null);
+    } else if (isNodeSpecific(error)) {
+      const leader = (error as Partial<NotLeaderError>).leaderNode?.addr ?? null;
+      this.#selector.onFailure(address, { isUnreachable: false, leader });
+    } else if (error.code === 'INDETERMINATE') {
+      progress.isSent = true;
+      this.#selector.onIndeterminate(address);
+    } else if (error.code === 'TIMEOUT') {
+      this.#selector.demote(address);
+    }
+  }
+}
+
+/** The error of a node that is not a member says nothing about the cluster, and would tell the caller not to retry. */
+function withoutOutsiderError(error: unknown, addresses: readonly string[], progress: Progress): unknown {
+  const { outsiders, deadline, isFinal } = progress;
+  const hasOthers = addresses.some((address) => !outsiders.has(address));
+  const isMisleading = isFromOutsider(error) && !isFinal && hasOthers && error !== deadline.signal?.reason;
+  return isMisleading ? new TimeoutError('the call to the cluster', deadline.timeoutMs) : error;
+}
+
+function isFromOutsider(error: unknown): boolean {
+  return isIdentityMismatch(error) || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
+}
+
+/** True if the call had no effect, and another node, or the same node a moment later, may succeed. */
+function isNodeSpecific(error: unknown): boolean {
+  return (
+    isLeaderChange(error) ||
+    (ConsensusError.is(error) && (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER'))
+  );
+}

@@ -1,0 +1,186 @@
+/**
+ * Detects mistakes in an application's `apply` or commands that would make the replicas diverge: using the clock,
+ * randomness or timers, putting a class instance into the state, and changing the state before a rejection.
+ *
+ * A strict guard, which the test kit uses, fails the request. On a real node a guard only reports, because the nodes of
+ * a cluster may differ in `NODE_ENV` and must still compute the same outcomes.
+ */
+
+import { isDeepStrictEqual, types } from 'node:util';
+import { watchGlobals } from '../../adapters/system/watch-globals.ts';
+import { copyOfData } from '../../base/copy-data.ts';
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
+import type { Clock } from '../../base/ports/clock.ts';
+import { prototypeOf } from '../../base/realm.ts';
+import { containerTypeOf, MEMORY_TYPES, nameOfClass } from '../../codec/value/value-format.ts';
+import type { ResultSamples } from './result-samples.ts';
+
+/** The checks of a guard. */
+export interface ApplyGuardOptions {
+  /** `report` checks as many requests as its time budget allows, and `off` none. */
+  readonly mode: 'strict' | 'report' | 'off';
+  readonly clock: Pick<Clock, 'nowMs'>;
+  /** Receives each violation; in mode `report` only the first of its kind. */
+  readonly onViolation: (error: TypeError) => void;
+  /** Receives the results, in every mode. */
+  readonly samples?: ResultSamples;
+}
+
+interface Subject<Response> {
+  /** If false, the state is a transaction, which rolls back and accepts only plain data. */
+  readonly isInMemory: boolean;
+  readonly isRejected?: (response: Response) => boolean;
+}
+
+/** In mode `report`, checked requests take at most this share of the time, after an initial burst. */
+const TIME_SHARE = 0.02;
+const BURST_MS = 50;
+
+/** The search for class instances ends after this many values. A snapshot reports those that it misses. */
+const INSPECTED_VALUES_MAX = 20_000;
+
+const MEMORY_PROTOTYPES: ReadonlySet<unknown> = new Set([Uint8Array, ...MEMORY_TYPES].map((type) => type.prototype));
+
+export class ApplyGuard {
+  readonly #options: ApplyGuardOptions;
+  readonly #reported = new Set<string>();
+  readonly #reportedInstances = new WeakSet<object>();
+  /** The time at which the budget is full again. */
+  #refilledAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: ApplyGuardOptions) {
+    this.#options = options;
+  }
+
+  wrap<State, Request, Context extends ApplyContext, Response>(
+    apply: (state: State, request: Request, context: Context) => Response,
+    subject: Subject<Response>,
+  ): (state: State, request: Request, context: Context) => Response {
+    const { mode, clock, samples } = this.#options;
+    const checked = (state: State, request: Request, context: Context): Response => {
+      const startedMs = clock.nowMs();
+      if (mode === 'report' && this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE) {
+        return apply(state, request, context);
+      }
+      try {
+        return this.#check(state, context, subject, () => apply(state, request, context));
+      } finally {
+        this.#refilledAtMs = Math.max(this.#refilledAtMs, startedMs) + (clock.nowMs() - startedMs) / TIME_SHARE;
+      }
+    };
+    const run = mode === 'off' ? apply : checked;
+    return (state, request, context) => {
+      const response = run(state, request, context);
+      samples?.add(context, response);
+      return response;
+    };
+  }
+
+  #check<Response>(state: unknown, at: ApplyContext, subject: Subject<Response>, apply: () => Response): Response {
+    const { isInMemory, isRejected } = subject;
+    const compares = this.#options.mode === 'strict' && isInMemory && isRejected !== undefined;
+    const before = compares ? copyOfData(state) : null;
+    const uses = new Map<string, TypeError>();
+    // LMDB itself starts a timer when it reads.
+    const stopWatching = watchGlobals({ watchesTimers: isInMemory }, (name, advice) => {
+      const error = uses.get(name) ?? violation(at, `called ${name}, which differs between nodes: ${advice}`);
+      uses.set(name, error);
+      if (this.#options.mode === 'strict') {
+        throw error;
+      }
+    });
+    let response: Response;
+    try {
+      response = apply();
+    } finally {
+      stopWatching();
+      for (const [name, error] of uses) {
+        this.#report(name, error);
+      }
+    }
+    const found = isInMemory ? this.#findInstance(state) : null;
+    if (found !== null) {
+      const what = `left ${found.what} in the state at ${found.path}, which a snapshot cannot store: use plain data`;
+      this.#fail(found.what, violation(at, what));
+    }
+    if (compares && isRejected(response) && !isDeepStrictEqual(before, state)) {
+      this.#fail(
+        'rejection',
+        violation(at, 'changed the state and then rejected, which is not rolled back: reject first'),
+      );
+    }
+    return response;
+  }
+
+  #report(kind: string, error: TypeError): void {
+    if (this.#options.mode === 'strict' || !this.#reported.has(kind)) {
+      this.#reported.add(kind);
+      this.#options.onViolation(error);
+    }
+  }
+
+  #fail(kind: string, error: TypeError): void {
+    this.#report(kind, error);
+    if (this.#options.mode === 'strict') {
+      throw error;
+    }
+  }
+
+  /** Returns a function or class instance that has not been reported yet. It calls no code of the application. */
+  #findInstance(state: unknown): { readonly what: string; readonly path: string } | null {
+    // A Map's iterator also visits what is added meanwhile.
+    const paths = new Map<unknown, () => string>([[state, () => 'state']]);
+    let left = INSPECTED_VALUES_MAX;
+    for (const [value, path] of paths) {
+      const object: object = Object(value);
+      const isData =
+        containerTypeOf(object) !== null || types.isDate(object) || MEMORY_PROTOTYPES.has(prototypeOf(object));
+      if (object === value && !isData && !this.#reportedInstances.has(object)) {
+        this.#reportedInstances.add(object);
+        return {
+          what: typeof value === 'function' ? 'a function' : `an instance of ${nameOfClass(object)}`,
+          path: path(),
+        };
+      }
+      for (const [key, member] of left > 0 ? membersOf(object) : []) {
+        if (Object(member) === member && !paths.has(member)) {
+          paths.set(member, () => `${path()}${types.isMap(value) ? `.get(${shown(key)})` : `.${String(key)}`}`);
+        }
+        left -= 1;
+        if (left === 0) {
+          break;
+        }
+      }
+    }
+    return null;
+  }
+}
+
+/** The methods of the prototypes bypass the guards of copy-on-write, which would copy every member. */
+function* membersOf(object: object): Generator<readonly [key: unknown, member: unknown], void> {
+  const type = containerTypeOf(object);
+  if (type === 'map') {
+    for (const [key, member] of Map.prototype.entries.call(object)) {
+      yield [key, key];
+      yield [key, member];
+    }
+  } else if (type === 'set') {
+    for (const member of Set.prototype.values.call(object)) {
+      yield ['values()', member];
+    }
+  } else if (type === 'array') {
+    yield* Array.prototype.entries.call(object);
+  } else if (type !== null) {
+    for (const key of Object.keys(object)) {
+      yield [key, Object.getOwnPropertyDescriptor(object, key)?.value];
+    }
+  }
+}
+
+function shown(key: unknown): string {
+  return typeof key === 'string' ? `'${key}'` : Object(key) === key ? 'an object' : String(key);
+}
+
+function violation({ logId }: ApplyContext, what: string): TypeError {
+  return new TypeError(`the request of entry ${logId.term}:${logId.index} ${what}`);
+}

@@ -1,0 +1,178 @@
+/**
+ * The archive: immutable blocks in a `LogStore`, one in each entry. A block has consecutive entries of one group, or a
+ * small snapshot. Only the journal knows which blocks are needed.
+ *
+ * ```text
+ *    0  format version : u8
+ *    1  group : u64
+ *    9  content
+ * ```
+ */
+import { CorruptionError } from '../../../base/errors.ts';
+import type { LogStore, LogStoreState } from '../../../base/ports/log-store.ts';
+import { ByteReader, corruptionErrorIn, putCounter } from '../../../codec/bytes.ts';
+import { allocatePayload, decodeRecord } from '../../../codec/record.ts';
+import { type Entry, lastIndexOf, lastLogIdOf, MAX_ENTRY_COUNT, normalEntry } from '../../../core/entry.ts';
+import { isSameLogId, logId } from '../../../core/ids.ts';
+import type { BlockRef, Extent, GroupId } from './group-image.ts';
+import { STORE_TERM } from './journal.ts';
+import { FORMAT_VERSION } from './journal-format.ts';
+
+const BLOCK_HEADER_BYTES = 9;
+
+/**
+ * A block occupies one index for this many bytes. The distance between two positions is thus the space between them,
+ * and the size of the archive is known without reading it.
+ */
+export const BYTES_PER_POSITION = 64;
+
+/** The size of a write, and of a read of several blocks. */
+const TRANSFER_BYTES: number = 1024 * 1024;
+
+/** A block and the group that it belongs to. */
+export interface GroupBlock extends BlockRef {
+  readonly group: GroupId;
+}
+
+export function positionCountOf(sizeBytes: number): number {
+  return Math.min(Math.ceil((BLOCK_HEADER_BYTES + sizeBytes) / BYTES_PER_POSITION), MAX_ENTRY_COUNT);
+}
+
+/** Reads may run at any time. Writes must not overlap. */
+export class Archive {
+  readonly #store: LogStore;
+  #lastPurged: number;
+  #last: number;
+  #unwritten: Entry[] = [];
+  #unwrittenBytes = 0;
+
+  constructor(store: LogStore, { lastPurged, lastLogId }: LogStoreState) {
+    this.#store = store;
+    this.#lastPurged = lastPurged.index;
+    this.#last = lastLogId.index;
+  }
+
+  get lastPurged(): number {
+    return this.#lastPurged;
+  }
+
+  /** The number of positions that blocks occupy, whether they are needed or not. */
+  get positionCount(): number {
+    return this.#last - this.#lastPurged;
+  }
+
+  has(position: number): boolean {
+    return this.#lastPurged < position && position <= this.#last;
+  }
+
+  /** Adds a block with the concatenation of `parts`. Nothing may refer to it before `seal` has resolved. */
+  async add(group: GroupId, parts: readonly Uint8Array[]): Promise<BlockRef> {
+    const block = this.#enqueue(group, parts);
+    if (this.#unwrittenBytes >= TRANSFER_BYTES) {
+      await this.#write();
+    }
+    return block;
+  }
+
+  /** Makes all blocks durable, and then writes an empty one, since a store discards its last write if it is corrupt. */
+  async seal(): Promise<void> {
+    await this.#write();
+    this.#enqueue(0, []);
+    await this.#write();
+  }
+
+  /** Removes the blocks that begin at or before `position`. */
+  async purge(position: number): Promise<void> {
+    this.#lastPurged = position;
+    await this.#store.purge(logId(STORE_TERM, position));
+    // Without its purge record, the store would miss the segments that it has dropped.
+    await this.seal();
+  }
+
+  /**
+   * Resolves with the content of a block.
+   * @throws CorruptionError if the block is missing or corrupt
+   */
+  async read(group: GroupId, block: BlockRef): Promise<Uint8Array> {
+    const [entry] = this.has(block.position) ? await this.#store.read(block.position, block.position + 1, 1) : [];
+    return contentOf(entry, group, block);
+  }
+
+  /** @throws CorruptionError if the block is missing or corrupt, or has other entries */
+  async readExtent(group: GroupId, extent: Extent): Promise<readonly Entry[]> {
+    const content = await this.read(group, extent);
+    const entries: Entry[] = [];
+    for (let index = extent.firstIndex, offset = 0; index <= extent.last.index; ) {
+      const { entry, nextOffset } = decodeRecord(content, offset);
+      const isLast = lastIndexOf(entry) >= extent.last.index;
+      if (entry.logId.index !== index || (isLast && !isSameLogId(lastLogIdOf(entry), extent.last))) {
+        throw new CorruptionError(`the archive has another entry in place of entry ${index} of group ${group}`);
+      }
+      entries.push(entry);
+      index += entry.count;
+      offset = nextOffset;
+    }
+    return entries;
+  }
+
+  /** Reads blocks that are sorted by position, with few reads. The content of a corrupt block is `null`. */
+  async *readAll(blocks: readonly GroupBlock[]): AsyncGenerator<readonly [GroupBlock, Uint8Array | null], void> {
+    const end = (blocks.at(-1)?.position ?? 0) + 1;
+    let ahead = new Map<number, Entry>();
+    for (const block of blocks) {
+      const { group, position } = block;
+      if (!ahead.has(position)) {
+        const entries = await this.#store.read(position, end, TRANSFER_BYTES).catch(nullIfCorrupt);
+        ahead = new Map(entries?.map((entry) => [entry.logId.index, entry]));
+      }
+      // If the read failed, the corrupt block may be another one.
+      const read = async (): Promise<Uint8Array> =>
+        ahead.has(position) ? contentOf(ahead.get(position), group, block) : await this.read(group, block);
+      yield [block, await read().catch(nullIfCorrupt)];
+    }
+  }
+
+  #enqueue(group: GroupId, parts: readonly Uint8Array[]): BlockRef {
+    const sizeBytes = parts.reduce((sum, { length }) => sum + length, 0);
+    const payload = allocatePayload(BLOCK_HEADER_BYTES + sizeBytes);
+    payload[0] = FORMAT_VERSION;
+    putCounter(payload, 1, group);
+    let at = BLOCK_HEADER_BYTES;
+    for (const part of parts) {
+      payload.set(part, at);
+      at += part.length;
+    }
+    const position = this.#last + 1;
+    const count = positionCountOf(sizeBytes);
+    this.#unwritten.push(normalEntry(logId(STORE_TERM, position), 0, payload, count));
+    this.#unwrittenBytes += payload.length;
+    this.#last += count;
+    return { position, sizeBytes };
+  }
+
+  async #write(): Promise<void> {
+    const entries = this.#unwritten;
+    this.#unwritten = [];
+    this.#unwrittenBytes = 0;
+    await this.#store.append(entries);
+  }
+}
+
+/** For `catch`: turns a `CorruptionError` into `null`, and rethrows any other error. */
+export function nullIfCorrupt(error: unknown): null {
+  if (error instanceof CorruptionError) {
+    return null;
+  }
+  throw error;
+}
+
+function contentOf(entry: Entry | undefined, group: GroupId, { position, sizeBytes }: BlockRef): Uint8Array {
+  if (entry?.logId.index !== position) {
+    throw new CorruptionError(`the archive has lost data of group ${group}: replace this replica`);
+  }
+  const reader = new ByteReader(entry.payload, corruptionErrorIn(`block ${position} of the archive`));
+  if (reader.u8() !== FORMAT_VERSION || reader.counter() !== group || reader.remaining !== sizeBytes) {
+    throw reader.problem(`it is not the expected block of group ${group}: replace this replica`);
+  }
+  return reader.raw(sizeBytes);
+}

@@ -1,0 +1,336 @@
+/**
+ * The background work of the shared log, one step at a time while writes continue:
+ *
+ * - *Archiving* copies a group's entries and snapshot from memory to the archive.
+ * - A *checkpoint* archives all groups, writes their heads again, and purges the journal before those.
+ * - *Cleaning* copies the needed blocks from the start of the archive to its end, and purges the start.
+ */
+
+import type { Clock, TimerHandle, Timers } from '../../../base/ports/clock.ts';
+import { Slices } from '../../../base/slices.ts';
+import { recordOf } from '../../../codec/record.ts';
+import { type Entry, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
+import { type Archive, BYTES_PER_POSITION, type GroupBlock, nullIfCorrupt } from './archive.ts';
+import { type Extent, type GroupId, type GroupImage, LOST } from './group-image.ts';
+import type { GroupTable } from './group-table.ts';
+import type { HostLoss } from './host-loss.ts';
+import type { Journal } from './journal.ts';
+
+/** The target size of an extent. A read of one entry reads its whole extent. */
+export const EXTENT_BYTES: number = 256 * 1024;
+
+/** Extents are merged once this many can be replaced, so that a group that often hibernates needs few reads to wake. */
+const MERGE_COUNT = 3;
+
+/** The delay before closed groups are archived. Those that close within it share the writes. */
+const ARCHIVE_DELAY_MS = 1000;
+
+/** The assumed size of a head until the first checkpoint has measured them. */
+const HEAD_BYTES = 256;
+
+/** Writes wait once the journal is this many times as large as it is when a checkpoint begins. */
+const LIMIT_FACTOR = 4;
+
+/** A checkpoint waits for the disk after this many bytes of heads, so that other writes are not queued behind more. */
+const RESTATE_BYTES: number = 512 * 1024;
+
+export interface CompactorDeps {
+  readonly journal: Journal;
+  readonly archive: Archive;
+  readonly table: GroupTable;
+  readonly loss: HostLoss;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly checkpointBytes: number;
+}
+
+/** The blocks up to `end` that were needed when the cleaning began, and are not copied yet; sorted by position. */
+interface Cleaning {
+  readonly blocks: GroupBlock[];
+  readonly end: number;
+}
+
+export class Compactor {
+  readonly #deps: CompactorDeps;
+  /** The size of all heads. */
+  #headBytes: number;
+  #cleaning: Cleaning | null = null;
+  #timer: TimerHandle | null = null;
+  #isArchivingDue = false;
+  #isCheckpointRequested = false;
+  #running: Promise<void> | null = null;
+  #isStopped = false;
+
+  constructor(deps: CompactorDeps) {
+    this.#deps = deps;
+    this.#headBytes = deps.table.size * HEAD_BYTES;
+  }
+
+  start(): void {
+    const { journal, table } = this.#deps;
+    journal.onWritten = () => this.#runIfDue();
+    journal.setLimit(LIMIT_FACTOR * this.#checkpointAtBytes);
+    if (table.unpacked.size > 0) {
+      this.archiveClosedSoon();
+    }
+    this.#runIfDue();
+  }
+
+  archiveClosedSoon(): void {
+    if (!this.#isStopped) {
+      this.#timer ??= this.#deps.timers.setTimer(ARCHIVE_DELAY_MS, () => {
+        this.#timer = null;
+        this.#isArchivingDue = true;
+        this.#runIfDue();
+      });
+    }
+  }
+
+  /** Makes a checkpoint, and resolves when no work is left. A failure is reported to the journal. */
+  async compact(): Promise<void> {
+    this.#isCheckpointRequested = true;
+    this.#runIfDue();
+    await this.#running;
+  }
+
+  /** Resolves when the current step has ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#deps.journal.setLimit(Number.POSITIVE_INFINITY);
+    await this.#running;
+  }
+
+  /** At least as many bytes of other records as of heads are written between two checkpoints. */
+  get #checkpointAtBytes(): number {
+    return this.#deps.checkpointBytes + 2 * this.#headBytes;
+  }
+
+  get #isCheckpointDue(): boolean {
+    return this.#isCheckpointRequested || this.#deps.journal.sizeBytes > this.#checkpointAtBytes;
+  }
+
+  /** More than half of the archive is obsolete, so a pass over it frees more than it copies. */
+  get #isCleaningDue(): boolean {
+    const { archive, table, checkpointBytes } = this.#deps;
+    const excessBytes = (archive.positionCount - 2 * table.neededPositionCount) * BYTES_PER_POSITION;
+    return this.#cleaning !== null || excessBytes > checkpointBytes;
+  }
+
+  get #isDue(): boolean {
+    const isActive = !this.#isStopped && !this.#deps.journal.hasFailed;
+    return isActive && (this.#isCheckpointDue || this.#isArchivingDue || this.#isCleaningDue);
+  }
+
+  #runIfDue(): void {
+    if (this.#running === null && this.#isDue) {
+      this.#running = this.#run();
+    }
+  }
+
+  async #run(): Promise<void> {
+    const { journal, table } = this.#deps;
+    try {
+      do {
+        if (this.#isCheckpointDue) {
+          await this.#checkpoint();
+        } else if (this.#isArchivingDue) {
+          this.#isArchivingDue = false;
+          await this.#archive([...table.unpacked].filter(([group]) => !table.isOpen(group)));
+        }
+        if (this.#isCleaningDue) {
+          await this.#clean();
+        }
+      } while (this.#isDue);
+    } catch (error) {
+      journal.fail(error);
+    }
+    this.#running = null;
+  }
+
+  async #checkpoint(): Promise<void> {
+    const { journal, table, loss } = this.#deps;
+    this.#isCheckpointRequested = false;
+    await this.#archive([...table.unpacked]);
+    const mark = journal.mark();
+    loss.restate();
+    let headBytes = 0;
+    let syncedBytes = 0;
+    // A group that is created meanwhile has its head after the mark.
+    for (const group of [...table.ids()]) {
+      headBytes += table.restate(group);
+      if (headBytes - syncedBytes >= RESTATE_BYTES) {
+        syncedBytes = headBytes;
+        await journal.sync();
+      }
+    }
+    await journal.purge(mark);
+    this.#headBytes = headBytes;
+    if (!this.#isStopped) {
+      journal.setLimit(LIMIT_FACTOR * this.#checkpointAtBytes);
+    }
+  }
+
+  async #archive(images: readonly (readonly [GroupId, GroupImage])[]): Promise<void> {
+    const { archive, journal, table, clock, timers } = this.#deps;
+    const slices = new Slices(clock, timers);
+    const copied: { readonly group: GroupId; readonly image: GroupImage; readonly record: () => void }[] = [];
+    for (const [group, image] of images) {
+      if (!image.isArchived) {
+        copied.push({ group, image, record: await this.#copy(group, image) });
+      }
+      if (slices.isOver) {
+        await slices.yield();
+      }
+    }
+    if (copied.length > 0) {
+      await archive.seal();
+    }
+    for (const { group, image, record } of copied) {
+      // Otherwise the group was erased meanwhile, or has nothing left to archive.
+      if (table.unpacked.get(group) === image) {
+        record();
+      }
+      if (slices.isOver) {
+        await slices.yield();
+      }
+    }
+    await journal.sync();
+  }
+
+  /** Adds what a group has in memory to the archive. Returns a function that records the copies that are still valid. */
+  async #copy(group: GroupId, image: GroupImage): Promise<() => void> {
+    const { archive, table } = this.#deps;
+    const { head, truncationCount } = image;
+    const { snapshot } = head;
+    const entries = await this.#entriesToCopy(group, image);
+    const block = snapshot?.type === 'journal' ? await archive.add(group, [snapshot.bytes]) : null;
+    const extents: Extent[] = [];
+    for (const { firstIndex, last, records } of splitIntoExtents(entries)) {
+      extents.push({ ...(await archive.add(group, records)), firstIndex, last });
+    }
+    return () => {
+      if (block !== null && head.snapshot === snapshot) {
+        table.change(group, { type: 'snapshot', snapshot: { type: 'archive', ...block } });
+      }
+      for (const extent of extents) {
+        if (image.truncationCount === truncationCount && extent.last.index > head.lastPurged.index) {
+          table.change(group, { type: 'extent', extent });
+        }
+      }
+    };
+  }
+
+  /** The tail, preceded by the entries of the extents that are merged with it. Those fit into the first new extent. */
+  async #entriesToCopy(group: GroupId, image: GroupImage): Promise<readonly Entry[]> {
+    const tail = image.tailEntries();
+    const { extents, lastPurged } = image.head;
+    const tailBytes = tail.reduce((sum, entry) => sum + recordOf(entry).length, 0);
+    const merged: Entry[] = [];
+    for (const extent of extentsToMerge(extents, tailBytes)) {
+      const entries = await this.#deps.archive.readExtent(group, extent).catch(nullIfCorrupt);
+      if (entries === null) {
+        // The corrupt extent is kept, so a later read of its entries fails.
+        return tail;
+      }
+      merged.push(...entries.filter((entry) => lastIndexOf(entry) > lastPurged.index));
+    }
+    return merged.concat(tail);
+  }
+
+  /** Copies at most twice as much as a checkpoint adds, so that cleaning keeps up without delaying the next one long. */
+  async #clean(): Promise<void> {
+    const { archive, journal, table, checkpointBytes } = this.#deps;
+    this.#cleaning ??= await this.#planCleaning();
+    const { blocks, end } = this.#cleaning;
+    let count = 0;
+    for (let bytes = 0; count < blocks.length && bytes < 2 * checkpointBytes; count += 1) {
+      bytes += blocks[count]?.sizeBytes ?? 0;
+    }
+    const moves: (readonly [GroupBlock, number])[] = [];
+    for await (const [block, content] of archive.readAll(blocks.splice(0, count))) {
+      if (this.#isNeeded(block)) {
+        moves.push([block, content === null ? LOST : (await archive.add(block.group, [content])).position]);
+      }
+    }
+    await archive.seal();
+    await this.#forEachSliced(moves, ([block, to]) => {
+      if (this.#isNeeded(block)) {
+        table.change(block.group, { type: 'move', from: block.position, to });
+      }
+    });
+    // This also covers the records that made the other blocks obsolete.
+    await journal.seal();
+    const [next] = blocks;
+    await archive.purge(next === undefined ? end : next.position - 1);
+    this.#cleaning = next === undefined ? null : this.#cleaning;
+  }
+
+  /** Covers the oldest quarter of the archive. No group can begin to need a block in it, since new blocks come last. */
+  async #planCleaning(): Promise<Cleaning> {
+    const { archive, table, checkpointBytes } = this.#deps;
+    const { lastPurged, positionCount } = archive;
+    const countMin = Math.min(positionCount, checkpointBytes / BYTES_PER_POSITION);
+    const end = lastPurged + Math.ceil(Math.max(positionCount / 4, countMin));
+    const blocks: GroupBlock[] = [];
+    await this.#forEachSliced([...table.ids()], (group) => {
+      for (const { position, sizeBytes } of table.get(group)?.blocks() ?? []) {
+        if (position !== LOST && position <= end) {
+          blocks.push({ group, position, sizeBytes });
+        }
+      }
+    });
+    return { blocks: blocks.sort((a, b) => a.position - b.position), end };
+  }
+
+  #isNeeded({ group, position }: GroupBlock): boolean {
+    const blocks = this.#deps.table.get(group)?.blocks() ?? [];
+    return blocks.some((block) => block.position === position);
+  }
+
+  async #forEachSliced<T>(items: readonly T[], visit: (item: T) => void): Promise<void> {
+    const slices = new Slices(this.#deps.clock, this.#deps.timers);
+    for (const item of items) {
+      visit(item);
+      if (slices.isOver) {
+        await slices.yield();
+      }
+    }
+  }
+}
+
+/**
+ * The newest extents, as long as each is at most twice as large as all that follows it. An entry is thus copied a
+ * logarithmic number of times, and a group has a logarithmic number of extents that are not full.
+ */
+function extentsToMerge(extents: readonly Extent[], tailBytes: number): readonly Extent[] {
+  let totalBytes = tailBytes;
+  let count = 0;
+  for (const { sizeBytes } of extents.toReversed()) {
+    if (sizeBytes > 2 * totalBytes || totalBytes + sizeBytes > EXTENT_BYTES) {
+      break;
+    }
+    totalBytes += sizeBytes;
+    count += 1;
+  }
+  return count < MERGE_COUNT ? [] : extents.slice(-count);
+}
+
+function* splitIntoExtents(
+  entries: readonly Entry[],
+): Generator<Pick<Extent, 'firstIndex' | 'last'> & { readonly records: readonly Uint8Array[] }, void> {
+  let records: Uint8Array[] = [];
+  let sizeBytes = 0;
+  let firstIndex = 0;
+  for (const [at, entry] of entries.entries()) {
+    firstIndex = records.length === 0 ? entry.logId.index : firstIndex;
+    records.push(recordOf(entry));
+    sizeBytes += recordOf(entry).length;
+    const next = entries[at + 1];
+    if (next === undefined || sizeBytes + recordOf(next).length > EXTENT_BYTES) {
+      yield { firstIndex, last: lastLogIdOf(entry), records };
+      records = [];
+      sizeBytes = 0;
+    }
+  }
+}

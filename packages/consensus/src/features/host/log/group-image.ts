@@ -1,0 +1,209 @@
+/** The shared log's in-memory state of one group, and the changes to it. */
+import { EntryList } from '../../../base/entry-list.ts';
+import { CorruptionError } from '../../../base/errors.ts';
+import { type Entry, entryBytes, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
+import type { HardState } from '../../../core/hard-state.ts';
+import type { LogId, LogIndex } from '../../../core/ids.ts';
+
+/** Identifies a Raft group. A non-negative safe integer that is never reused. */
+export type GroupId = number;
+
+/** The location of a block in the archive. */
+export interface BlockRef {
+  /** The index of the archive's entry, or `LOST`. */
+  readonly position: number;
+  readonly sizeBytes: number;
+}
+
+/** The position of a block that the archive no longer has. */
+export const LOST = 0;
+
+/** Consecutive entries of a group in one block. After a truncation, the block has more entries than the extent. */
+export interface Extent extends BlockRef {
+  readonly firstIndex: LogIndex;
+  readonly last: LogId;
+}
+
+/** Where a group's latest snapshot is. */
+export type SnapshotLocation =
+  | { readonly type: 'journal'; readonly bytes: Uint8Array }
+  | ({ readonly type: 'archive' } & BlockRef)
+  /** In a snapshot store of the group's own. */
+  | { readonly type: 'large'; readonly sizeBytes: number };
+
+/** Everything about a group but its entries and its snapshot, which the head only locates. */
+export interface GroupHead {
+  instanceId: string;
+  clusterId: string | null;
+  hardState: HardState;
+  /** The number of the host's last loss that `hardState` accounts for. See `host-loss.ts`. */
+  lossNumber: number;
+  committed: LogId;
+  lastPurged: LogId;
+  wakeAtMs: number | null;
+  snapshot: SnapshotLocation | null;
+  /** In the order of their indexes, without gaps. `lastPurged` may lie within the first. */
+  extents: readonly Extent[];
+}
+
+/** A change to a group that exists. */
+export type GroupChange =
+  | { readonly type: 'entry'; readonly entry: Entry }
+  | { readonly type: 'hard-state'; readonly hardState: HardState; readonly lossNumber: number }
+  | { readonly type: 'committed'; readonly committed: LogId }
+  | { readonly type: 'cluster-id'; readonly clusterId: string | null }
+  /** Removes the entries after `last`. */
+  | { readonly type: 'truncate'; readonly last: LogId }
+  | { readonly type: 'purge'; readonly upTo: LogId }
+  | { readonly type: 'snapshot'; readonly snapshot: SnapshotLocation }
+  | { readonly type: 'wake-time'; readonly wakeAtMs: number | null }
+  /** The archive now has these entries. The extent replaces those that it covers. */
+  | { readonly type: 'extent'; readonly extent: Extent }
+  /** A block has a new position in the archive. */
+  | { readonly type: 'move'; readonly from: number; readonly to: number };
+
+/** Mirrors a group's records in the journal. Writes and recovery update it through `apply`, so they cannot disagree. */
+export class GroupImage {
+  readonly head: GroupHead;
+  /** The entries after the last extent. Only the journal has them, which is not read while the host runs. */
+  readonly tail: EntryList = new EntryList();
+  /** These counters tell an operation that has waited for the archive whether its entries are still in the log. */
+  truncationCount = 0;
+  purgeCount = 0;
+
+  constructor(head: GroupHead) {
+    this.head = head;
+  }
+
+  get lastLogId(): LogId {
+    const { last } = this.tail;
+    return last === undefined ? this.lastBeforeTail : lastLogIdOf(last);
+  }
+
+  get lastBeforeTail(): LogId {
+    return this.head.extents.at(-1)?.last ?? this.head.lastPurged;
+  }
+
+  /** True if the archive has all entries and the snapshot, so that the head describes the group completely. */
+  get isArchived(): boolean {
+    return this.tail.last === undefined && this.head.snapshot?.type !== 'journal';
+  }
+
+  /** The size of the entries and the snapshot. */
+  get sizeBytes(): number {
+    const { snapshot, extents } = this.head;
+    const snapshotBytes = snapshot?.type === 'journal' ? snapshot.bytes.byteLength : (snapshot?.sizeBytes ?? 0);
+    const tailBytes = this.tailEntries().reduce((sum, entry) => sum + entryBytes(entry), 0);
+    return extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, snapshotBytes + tailBytes);
+  }
+
+  tailEntries(): Entry[] {
+    return this.tail.slice(0, Number.POSITIVE_INFINITY);
+  }
+
+  /** The blocks in the archive that the group needs. */
+  blocks(): readonly BlockRef[] {
+    const { snapshot, extents } = this.head;
+    return snapshot?.type === 'archive' ? [snapshot, ...extents] : extents;
+  }
+
+  extentOf(index: LogIndex): Extent | undefined {
+    return this.head.extents.find(({ last }) => index <= last.index);
+  }
+
+  /** @throws CorruptionError if the change would leave a gap in the log. The image is then unchanged. */
+  apply(change: GroupChange): void {
+    const { head } = this;
+    switch (change.type) {
+      case 'entry':
+        this.#append(change.entry);
+        return;
+      case 'hard-state':
+        head.hardState = change.hardState;
+        head.lossNumber = change.lossNumber;
+        return;
+      case 'committed':
+        head.committed = change.committed;
+        return;
+      case 'cluster-id':
+        head.clusterId = change.clusterId;
+        return;
+      case 'truncate':
+        this.#truncate(change.last);
+        return;
+      case 'purge':
+        this.#purge(change.upTo);
+        return;
+      case 'snapshot':
+        head.snapshot = change.snapshot;
+        return;
+      case 'wake-time':
+        head.wakeAtMs = change.wakeAtMs;
+        return;
+      case 'extent':
+        this.#addExtent(change.extent);
+        return;
+      case 'move':
+        this.#move(change.from, change.to);
+        return;
+    }
+  }
+
+  #append(entry: Entry): void {
+    const { index } = this.lastLogId;
+    if (!continues(entry.logId.index, lastIndexOf(entry), index, index === this.head.lastPurged.index)) {
+      throw new CorruptionError(`entry ${entry.logId.index} does not follow entry ${index}`);
+    }
+    this.tail.push(entry);
+  }
+
+  #truncate(last: LogId): void {
+    const { head } = this;
+    const isEmptied = last.index <= head.lastPurged.index;
+    this.tail.removeFrom(isEmptied ? 0 : last.index + 1);
+    head.extents = head.extents
+      .filter(({ firstIndex }) => !isEmptied && firstIndex <= last.index)
+      .map((extent) => (extent.last.index > last.index ? { ...extent, last } : extent));
+    this.truncationCount += 1;
+  }
+
+  #purge(upTo: LogId): void {
+    const { head } = this;
+    if (upTo.index <= head.lastPurged.index) {
+      throw new CorruptionError(`entry ${upTo.index} is purged a second time`);
+    }
+    while (this.tail.shiftUpTo(upTo.index) !== undefined) {}
+    head.extents = head.extents.filter(({ last }) => last.index > upTo.index);
+    head.lastPurged = upTo;
+    this.purgeCount += 1;
+  }
+
+  #addExtent(extent: Extent): void {
+    const { head } = this;
+    const { firstIndex, last } = extent;
+    const earlier = head.extents.filter((each) => each.last.index < firstIndex);
+    const [lastEntry] = this.tail.slice(last.index, last.index + 1);
+    const isValid =
+      continues(firstIndex, last.index, (earlier.at(-1)?.last ?? head.lastPurged).index, earlier.length === 0) &&
+      lastEntry !== undefined &&
+      lastIndexOf(lastEntry) === last.index;
+    if (!isValid) {
+      throw new CorruptionError(`the archived entries ${firstIndex} to ${last.index} are not part of the log`);
+    }
+    while (this.tail.shiftUpTo(last.index) !== undefined) {}
+    head.extents = [...earlier, extent];
+  }
+
+  #move(from: number, position: number): void {
+    const { head } = this;
+    head.extents = head.extents.map((extent) => (extent.position === from ? { ...extent, position } : extent));
+    if (head.snapshot?.type === 'archive' && head.snapshot.position === from) {
+      head.snapshot = { ...head.snapshot, position };
+    }
+  }
+}
+
+/** True if the indexes from `first` to `last` come next after `previous`, which with `mayOverlap` may be among them. */
+export function continues(first: LogIndex, last: LogIndex, previous: LogIndex, mayOverlap: boolean): boolean {
+  return last > previous && (first === previous + 1 || (mayOverlap && first <= previous));
+}

@@ -1,0 +1,300 @@
+/** The `LogStore` of one group in the shared log. */
+import { StorageError } from '../../../base/errors.ts';
+import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../base/ports/log-store.ts';
+import { checkAdoption } from '../../../base/storage/store-identity.ts';
+import { MAX_RECORD_BYTES, recordOf } from '../../../codec/record.ts';
+import { canFollow, type Entry, entryBytes, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
+import type { HardState } from '../../../core/hard-state.ts';
+import { type LogId, type LogIndex, logId } from '../../../core/ids.ts';
+import { EXTENT_BYTES } from './compactor.ts';
+import type { Extent } from './group-image.ts';
+import { type OpenGroup, readIfNeeded } from './open-group.ts';
+
+/** An entry must fit into an entry of the underlying stores, along with their headers. */
+const ENTRY_BYTES_MAX = MAX_RECORD_BYTES - 1024;
+
+export interface GroupLogStoreDeps {
+  readonly isDurable: boolean;
+  readonly open: (options: LogStoreOpenOptions) => Promise<OpenGroup>;
+  /** Closes the group's snapshot store, which must not outlive the log store. */
+  readonly closeSnapshots: () => Promise<void>;
+  /** `undefined` if the underlying store cannot tell. */
+  readonly freeBytes: (() => Promise<number>) | undefined;
+}
+
+/** Adds a write to the journal. Returns a promise if it has to read the archive first. */
+type Write = (group: OpenGroup) => Promise<void> | undefined;
+
+export class GroupLogStore implements LogStore {
+  readonly isDurable: boolean;
+  readonly freeBytes?: () => Promise<number>;
+  readonly #deps: GroupLogStoreDeps;
+  #opening: Promise<unknown> | null = null;
+  #group: OpenGroup | null = null;
+  /** Not in the journal yet. It goes with the next write. */
+  #committed: LogId | null = null;
+  /** Set while a write waits for the archive. Later calls wait for it, and so take effect in call order. */
+  #adding: Promise<void> | null = null;
+  /** The extents that were read last. A replica that wakes reads the same few entries several times. */
+  readonly #cache = new Map<Extent, readonly Entry[]>();
+  #failure: { readonly error: unknown } | null = null;
+  #closing: Promise<void> | null = null;
+
+  constructor(deps: GroupLogStoreDeps) {
+    this.#deps = deps;
+    this.isDurable = deps.isDurable;
+    if (deps.freeBytes !== undefined) {
+      this.freeBytes = deps.freeBytes;
+    }
+  }
+
+  /** The group, from `open` until `close` has resolved. */
+  get group(): OpenGroup | null {
+    return this.#group;
+  }
+
+  async open(options: LogStoreOpenOptions): Promise<LogStoreState> {
+    if (this.#opening !== null || this.#closing !== null) {
+      throw new StorageError('the log store of a group can be opened only once');
+    }
+    const opening = this.#open(options);
+    this.#opening = opening;
+    try {
+      return await opening;
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
+  }
+
+  saveIdentity(identity: StoreIdentity): Promise<void> {
+    return this.#write('saveIdentity', (group) => {
+      checkAdoption({ ...group.identity, clusterId: group.image.head.clusterId }, identity);
+      group.change({ type: 'cluster-id', clusterId: identity.clusterId });
+    });
+  }
+
+  saveHardState(hardState: HardState): Promise<void> {
+    return this.#write('saveHardState', (group) => {
+      group.change({ type: 'hard-state', hardState, lossNumber: group.image.head.lossNumber });
+    });
+  }
+
+  async saveCommitted(committed: LogId): Promise<void> {
+    this.#checkWritable(this.#opened('saveCommitted'), 'saveCommitted');
+    if (this.#adding !== null) {
+      // It must not become durable before the writes that are waiting.
+      await this.#adding;
+    }
+    this.#committed = committed;
+  }
+
+  append(entries: readonly Entry[]): Promise<void> {
+    return this.#write('append', (group) => {
+      checkAppend(group, entries);
+      for (const entry of entries) {
+        group.change({ type: 'entry', entry });
+      }
+    });
+  }
+
+  truncate(fromIndex: LogIndex): Promise<void> {
+    return this.#write('truncate', (group) => {
+      const { image } = group;
+      const { lastPurged } = image.head;
+      if (fromIndex > image.lastLogId.index) {
+        return undefined;
+      }
+      if (fromIndex <= lastPurged.index + 1) {
+        group.change({ type: 'truncate', last: lastPurged });
+      } else if (fromIndex === image.lastBeforeTail.index + 1) {
+        group.change({ type: 'truncate', last: image.lastBeforeTail });
+      } else if (fromIndex > image.lastBeforeTail.index) {
+        truncateAfter(group, image.tail.slice(fromIndex - 1, fromIndex), fromIndex);
+      } else {
+        return this.#read(group, fromIndex - 1, fromIndex, 0).then((found) => truncateAfter(group, found, fromIndex));
+      }
+      return undefined;
+    });
+  }
+
+  purge(upTo: LogId): Promise<void> {
+    return this.#write('purge', (group) => {
+      if (upTo.index > group.image.head.lastPurged.index) {
+        group.change({ type: 'purge', upTo: logId(upTo.term, upTo.index) });
+        this.#cache.clear();
+      }
+    });
+  }
+
+  async read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
+    const group = this.#opened('read');
+    if (this.#adding !== null) {
+      await this.#adding;
+    }
+    return await this.#read(group, fromIndex, toIndex, maxBytes);
+  }
+
+  async usedBytes(): Promise<number> {
+    return this.#group?.image.sizeBytes ?? 0;
+  }
+
+  /** Also closes the group's snapshot store, and makes the committed position durable. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #open(options: LogStoreOpenOptions): Promise<LogStoreState> {
+    const group = await this.#deps.open(options);
+    this.#group = group;
+    const { lastLogId, head } = group.image;
+    // Every start needs the last entry. If it is corrupt, the replica must not start.
+    await this.#read(group, lastLogId.index, lastLogId.index + 1, 0);
+    const { hardState, committed, lastPurged } = head;
+    return { identity: group.identity, hardState, committed, lastPurged, lastLogId };
+  }
+
+  async #write(action: string, write: Write): Promise<void> {
+    const group = this.#opened(action);
+    const adding = this.#adding?.then(() => this.#add(group, action, write)) ?? this.#add(group, action, write);
+    if (adding !== undefined) {
+      const settled = adding.catch((error: unknown) => {
+        this.#failure ??= { error };
+      });
+      this.#adding = settled;
+      try {
+        await adding;
+      } finally {
+        this.#adding = this.#adding === settled ? null : this.#adding;
+      }
+    }
+    // Every write ends with this one wait, so that the promises resolve in call order.
+    await group.journal.acknowledge();
+  }
+
+  #add(group: OpenGroup, action: string, write: Write): Promise<void> | undefined {
+    this.#checkWritable(group, action);
+    try {
+      this.#addCommitted(group);
+      return write(group);
+    } catch (error) {
+      // Later writes would depend on this one. Other groups are not affected.
+      this.#failure = { error };
+      throw error;
+    }
+  }
+
+  #addCommitted(group: OpenGroup): void {
+    const committed = this.#committed;
+    if (committed !== null) {
+      this.#committed = null;
+      group.change({ type: 'committed', committed });
+    }
+  }
+
+  async #read(group: OpenGroup, fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
+    const { image } = group;
+    const removalCount = image.truncationCount + image.purgeCount;
+    const entries: Entry[] = [];
+    let index = Math.max(fromIndex, image.head.lastPurged.index + 1);
+    let bytes = 0;
+    const take = (entry: Entry): boolean => {
+      bytes += entryBytes(entry);
+      if (entry.logId.index >= toIndex || (entries.length > 0 && bytes > maxBytes)) {
+        return false;
+      }
+      entries.push(entry);
+      index = lastIndexOf(entry) + 1;
+      return true;
+    };
+    while (index < toIndex) {
+      const extent = image.extentOf(index);
+      if (extent === undefined) {
+        image.tail.slice(index, toIndex, take);
+        break;
+      }
+      const archived = this.#cache.get(extent) ?? (await this.#load(group, extent));
+      if (removalCount !== image.truncationCount + image.purgeCount) {
+        return await this.#read(group, fromIndex, toIndex, maxBytes);
+      }
+      if (!archived.every((entry) => lastIndexOf(entry) < index || take(entry))) {
+        break;
+      }
+    }
+    return entries;
+  }
+
+  /** Resolves with no entries if the extent was replaced meanwhile. */
+  async #load(group: OpenGroup, extent: Extent): Promise<readonly Entry[]> {
+    const entries = await readIfNeeded(group, extent.position, group.archive.readExtent(group.id, extent));
+    if ([...this.#cache.keys(), extent].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > EXTENT_BYTES) {
+      this.#cache.clear();
+    }
+    if (entries !== null && extent.sizeBytes <= EXTENT_BYTES) {
+      this.#cache.set(extent, entries);
+    }
+    return entries ?? [];
+  }
+
+  #opened(action: string): OpenGroup {
+    if (this.#group === null || this.#closing !== null) {
+      throw new StorageError(`${action}: the log store is closed`);
+    }
+    return this.#group;
+  }
+
+  #checkWritable(group: OpenGroup, action: string): void {
+    if (this.#failure !== null) {
+      throw new StorageError(`${action}: an earlier write failed`, this.#failure.error);
+    }
+    group.checkWritable(action);
+  }
+
+  async #close(): Promise<void> {
+    await Promise.allSettled([this.#opening, this.#adding]);
+    const group = this.#group;
+    try {
+      await this.#deps.closeSnapshots();
+    } finally {
+      if (group !== null) {
+        // The shared log reports its own failure, and the caller of a failed write already has the error.
+        await Promise.allSettled([this.#flush(group)]);
+        this.#group = null;
+        this.#cache.clear();
+        group.release();
+      }
+    }
+  }
+
+  async #flush(group: OpenGroup): Promise<void> {
+    group.checkWritable('close');
+    if (this.#failure === null) {
+      this.#addCommitted(group);
+    }
+    await group.journal.acknowledge();
+  }
+}
+
+/** Checks all entries first, so that none is appended if one is invalid. */
+function checkAppend({ image }: OpenGroup, entries: readonly Entry[]): void {
+  let last = image.lastLogId;
+  for (const entry of entries) {
+    const { term, index } = entry.logId;
+    if (!canFollow(entry, last, last.index === image.head.lastPurged.index)) {
+      throw new StorageError(`cannot append ${term}:${index} to a log that ends with ${last.term}:${last.index}`);
+    }
+    if (recordOf(entry).length > ENTRY_BYTES_MAX) {
+      throw new RangeError(`entry ${term}:${index} exceeds the limit of ${ENTRY_BYTES_MAX} bytes`);
+    }
+    last = lastLogIdOf(entry);
+  }
+}
+
+/** `previous` is the entry that has the index before `fromIndex`. */
+function truncateAfter(group: OpenGroup, [previous]: readonly Entry[], fromIndex: LogIndex): void {
+  if (previous === undefined || lastIndexOf(previous) >= fromIndex) {
+    throw new StorageError(`cannot truncate from ${fromIndex}, within the entry at ${previous?.logId.index}`);
+  }
+  group.change({ type: 'truncate', last: lastLogIdOf(previous) });
+}

@@ -1,0 +1,198 @@
+/** The index of the shared log: the current state of every group, kept equal to what a replay of the journal gives. */
+import { CorruptionError } from '../../../base/errors.ts';
+import { positionCountOf } from './archive.ts';
+import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
+import type { Journal } from './journal.ts';
+import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
+
+/**
+ * A group that is closed and archived is *packed*: it is kept as its encoded head in a one-byte string, the smallest
+ * form in which V8 stores bytes. Any other group has a `GroupImage`.
+ *
+ * The methods that change a group add a record to the journal, but do not start a write.
+ */
+export class GroupTable {
+  readonly #journal: Journal;
+  readonly #groups = new Map<GroupId, GroupImage | string>();
+  readonly #unpacked = new Map<GroupId, GroupImage>();
+  readonly #open = new Set<GroupId>();
+  /** During the replay: the groups with records whose head has not come yet. */
+  readonly #headless = new Set<GroupId>();
+  #neededPositionCount = 0;
+  #largeSnapshotBytes = 0;
+
+  constructor(journal: Journal) {
+    this.#journal = journal;
+  }
+
+  get size(): number {
+    return this.#groups.size;
+  }
+
+  /** The number of positions in the archive that groups refer to. */
+  get neededPositionCount(): number {
+    return this.#neededPositionCount;
+  }
+
+  get largeSnapshotBytes(): number {
+    return this.#largeSnapshotBytes;
+  }
+
+  /** The groups that are open or not completely archived. */
+  get unpacked(): ReadonlyMap<GroupId, GroupImage> {
+    return this.#unpacked;
+  }
+
+  ids(): IterableIterator<GroupId> {
+    return this.#groups.keys();
+  }
+
+  has(group: GroupId): boolean {
+    return this.#groups.has(group);
+  }
+
+  /** For a packed group, the result is a copy. */
+  get(group: GroupId): GroupImage | undefined {
+    const found = this.#groups.get(group);
+    return typeof found === 'string' ? new GroupImage(decodeHead(Buffer.from(found, 'latin1'))) : found;
+  }
+
+  isOpen(group: GroupId): boolean {
+    return this.#open.has(group);
+  }
+
+  /** Returns an image that stays current until `close`. */
+  open(group: GroupId): GroupImage {
+    this.#open.add(group);
+    return this.#unpack(group);
+  }
+
+  close(group: GroupId): void {
+    this.#open.delete(group);
+    this.#packIfIdle(group);
+  }
+
+  create(group: GroupId, head: GroupHead): void {
+    this.#journal.add(encodeRecord(group, { type: 'head', bytes: encodeHead(head) }));
+    const image = new GroupImage(head);
+    this.#groups.set(group, image);
+    this.#unpacked.set(group, image);
+  }
+
+  change(group: GroupId, change: GroupChange): void {
+    const record = encodeRecord(group, change);
+    this.#apply(group, change);
+    this.#journal.add(record);
+    this.#packIfIdle(group);
+  }
+
+  erase(group: GroupId): void {
+    this.#journal.add(encodeRecord(group, { type: 'erase' }));
+    this.#remove(group);
+  }
+
+  /** Writes all that is known about a group again, which makes its earlier records obsolete. Returns the size. */
+  restate(group: GroupId): number {
+    const found = this.#groups.get(group);
+    if (found === undefined) {
+      return 0;
+    }
+    const isPacked = typeof found === 'string';
+    const bytes = isPacked ? Buffer.from(found, 'latin1') : encodeHead(found.head);
+    this.#journal.add(encodeRecord(group, { type: 'head', bytes }));
+    for (const entry of isPacked ? [] : found.tailEntries()) {
+      this.#journal.add(encodeRecord(group, { type: 'entry', entry }));
+    }
+    return bytes.length;
+  }
+
+  /** @throws CorruptionError if the record contradicts the earlier ones */
+  replay(group: GroupId, record: Exclude<JournalRecord, HostRecord>): void {
+    if (record.type === 'head') {
+      const image = new GroupImage(decodeHead(record.bytes));
+      this.#remove(group);
+      this.#count(image, 1);
+      this.#groups.set(group, image.isArchived ? pack(record.bytes) : image);
+      if (!image.isArchived) {
+        this.#unpacked.set(group, image);
+      }
+    } else if (record.type === 'erase') {
+      this.#remove(group);
+    } else if (this.#groups.has(group)) {
+      this.#apply(group, record);
+    } else {
+      // The record was written during a checkpoint, before the group's turn. The head that follows includes it.
+      this.#headless.add(group);
+    }
+  }
+
+  /** @throws CorruptionError if a group has records but no head */
+  finishReplay(): void {
+    const [headless] = this.#headless;
+    if (headless !== undefined) {
+      throw new CorruptionError(`the shared log has changes to group ${headless}, but not the group itself`);
+    }
+    for (const group of this.#unpacked.keys()) {
+      this.#packIfIdle(group);
+    }
+  }
+
+  #apply(group: GroupId, change: GroupChange): void {
+    const image = this.#unpack(group);
+    if (change.type === 'entry' || change.type === 'committed') {
+      image.apply(change);
+      return;
+    }
+    this.#count(image, -1);
+    try {
+      image.apply(change);
+    } finally {
+      this.#count(image, 1);
+    }
+  }
+
+  /** Adds a group to the totals, or subtracts it. */
+  #count(image: GroupImage, sign: 1 | -1): void {
+    const { snapshot } = image.head;
+    this.#largeSnapshotBytes += snapshot?.type === 'large' ? sign * snapshot.sizeBytes : 0;
+    for (const { sizeBytes } of image.blocks()) {
+      this.#neededPositionCount += sign * positionCountOf(sizeBytes);
+    }
+  }
+
+  #remove(group: GroupId): void {
+    const image = this.get(group);
+    if (image !== undefined) {
+      this.#count(image, -1);
+    }
+    this.#headless.delete(group);
+    this.#groups.delete(group);
+    this.#unpacked.delete(group);
+  }
+
+  #unpack(group: GroupId): GroupImage {
+    const unpacked = this.#unpacked.get(group);
+    if (unpacked !== undefined) {
+      return unpacked;
+    }
+    const image = this.get(group);
+    if (image === undefined) {
+      throw new Error(`group ${group} is not in the shared log`);
+    }
+    this.#groups.set(group, image);
+    this.#unpacked.set(group, image);
+    return image;
+  }
+
+  #packIfIdle(group: GroupId): void {
+    const image = this.#open.has(group) ? undefined : this.#unpacked.get(group);
+    if (image?.isArchived === true) {
+      this.#groups.set(group, pack(encodeHead(image.head)));
+      this.#unpacked.delete(group);
+    }
+  }
+}
+
+function pack({ buffer, byteOffset, byteLength }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, byteLength).toString('latin1');
+}

@@ -1,0 +1,64 @@
+/** Where the shared log keeps the snapshots that are too large for its records: in a snapshot store for each group. */
+import { join } from 'node:path';
+import { MemSnapshotStore } from '../../../adapters/storage/memory/mem-storage.ts';
+import { FileSnapshotStore } from '../../../adapters/storage/snapshots/file-snapshot-store.ts';
+import { checkedFileSystem } from '../../../adapters/system/file-io.ts';
+import { retryTransient, systemFileSystemWith } from '../../../adapters/system/system-file-system.ts';
+import type { FileSystem } from '../../../base/ports/file-system.ts';
+import type { SnapshotStore } from '../../../base/ports/snapshot-store.ts';
+import type { GroupId } from './group-image.ts';
+
+/** The snapshot stores of the groups whose snapshots exceed 64 KiB. */
+export interface LargeSnapshots {
+  /** Returns an unopened store on the group's data. The previous one has been closed. */
+  store(group: GroupId): SnapshotStore;
+  /** Returns the groups that have data. Called once, before any other method. */
+  list(): Promise<readonly GroupId[]>;
+  /** Removes the data of a group whose store is closed. Does nothing if there is none. */
+  remove(group: GroupId): Promise<void>;
+}
+
+/** One subdirectory for each group, named by its ID. */
+export class FileLargeSnapshots implements LargeSnapshots {
+  readonly #directory: string;
+  readonly #custom: { readonly fileSystem?: FileSystem };
+  readonly #fileSystem: FileSystem;
+
+  constructor(directory: string, fileSystem: FileSystem | undefined) {
+    this.#directory = directory;
+    this.#custom = fileSystem === undefined ? {} : { fileSystem };
+    this.#fileSystem = checkedFileSystem(fileSystem ?? systemFileSystemWith((call) => retryTransient(call)));
+  }
+
+  store(group: GroupId): SnapshotStore {
+    return new FileSnapshotStore({ directory: join(this.#directory, String(group)), ...this.#custom });
+  }
+
+  async list(): Promise<readonly GroupId[]> {
+    await this.#fileSystem.makeDirectory(this.#directory);
+    const names = await this.#fileSystem.list(this.#directory);
+    return names.filter((name) => /^\d+$/.test(name)).map(Number);
+  }
+
+  remove(group: GroupId): Promise<void> {
+    return this.#fileSystem.remove(join(this.#directory, String(group)));
+  }
+}
+
+export class MemLargeSnapshots implements LargeSnapshots {
+  readonly #stores = new Map<GroupId, SnapshotStore>();
+
+  store(group: GroupId): SnapshotStore {
+    const store = this.#stores.get(group) ?? new MemSnapshotStore();
+    this.#stores.set(group, store);
+    return store;
+  }
+
+  async list(): Promise<readonly GroupId[]> {
+    return [...this.#stores.keys()];
+  }
+
+  async remove(group: GroupId): Promise<void> {
+    this.#stores.delete(group);
+  }
+}

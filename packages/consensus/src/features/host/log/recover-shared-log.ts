@@ -1,0 +1,127 @@
+/** Opens the stores under a shared log, checks that they belong together, and rebuilds the index from the journal. */
+
+import { CORRUPTION_HINT } from '../../../adapters/system/file-io.ts';
+import { CorruptionError, IdentityError } from '../../../base/errors.ts';
+import type { Clock, Timers } from '../../../base/ports/clock.ts';
+import type { LogStore, LogStoreState, StoreOptions } from '../../../base/ports/log-store.ts';
+import type { NodeId } from '../../../core/ids.ts';
+import { Archive } from './archive.ts';
+import { LOST } from './group-image.ts';
+import { GroupTable } from './group-table.ts';
+import { HostLoss } from './host-loss.ts';
+import { Journal } from './journal.ts';
+import type { LargeSnapshots } from './large-snapshots.ts';
+
+/** The unopened stores that a shared log is built on. It closes them when it is closed, or fails to open. */
+export interface SharedLogStores {
+  /** The journal, to which every write of every group goes first. */
+  readonly log: LogStore;
+  /** Holds entries and small snapshots, sorted by group, once the journal no longer does. */
+  readonly archive: LogStore;
+  readonly largeSnapshots: LargeSnapshots;
+}
+
+/** The options of a shared log, other than where it is stored. */
+export interface SharedLogOptions extends StoreOptions {
+  readonly nodeId: NodeId;
+  readonly clusterName: string;
+  /** The instance ID to record if the stores are new. */
+  readonly newInstanceId: string;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  /** Called once if a write fails after the log was opened. All later writes fail, so the host must stop. */
+  readonly onFailure: (error: unknown) => void;
+  /**
+   * The bytes of writes after which the journal is compacted, at least 1024. It bounds the entries in memory and the
+   * work of a start. Default 4 MiB.
+   */
+  readonly checkpointBytes?: number | undefined;
+}
+
+export interface RecoveredSharedLog {
+  readonly instanceId: string;
+  readonly warnings: readonly string[];
+  readonly journal: Journal;
+  readonly archive: Archive;
+  readonly table: GroupTable;
+  readonly loss: HostLoss;
+}
+
+/** @throws CorruptionError, IdentityError or StorageError; the caller must close the stores */
+export async function recoverSharedLog(options: SharedLogStores & SharedLogOptions): Promise<RecoveredSharedLog> {
+  const { nodeId, clusterName, newInstanceId, storageTimeoutMs, onCleanupFailure, timers } = options;
+  const lateFailure = Promise.withResolvers<unknown>();
+  const common = { nodeId, storageTimeoutMs, onCleanupFailure, onFailure: lateFailure.resolve };
+  const state = await options.log.open({ ...common, clusterName, newInstanceId });
+  const { instanceId } = state.identity;
+  // The other name keeps the two stores from being mistaken for each other.
+  const archiveName = `${clusterName} (archive)`;
+  const archiveState = await options.archive.open({ ...common, clusterName: archiveName, newInstanceId: instanceId });
+  checkPair(state, archiveState);
+
+  let isRecovered = false;
+  const onFailure = (error: unknown): void => (isRecovered ? options.onFailure(error) : undefined);
+  const journal = new Journal({ store: options.log, state, timers, onFailure });
+  void lateFailure.promise.then((error) => journal.fail(error));
+  const table = new GroupTable(journal);
+  const loss = new HostLoss(journal, nodeId, state.hardState);
+  await journal.replay((group, record) =>
+    record.type === 'loss' || record.type === 'stamp' ? loss.replay(record) : table.replay(group, record),
+  );
+  table.finishReplay();
+
+  const archive = new Archive(options.archive, archiveState);
+  const warnings = [state.warning, archiveState.warning].filter((warning) => warning !== undefined);
+  const recovered = { instanceId, warnings, journal, archive, table, loss };
+  await recordLostBlocks(recovered, archiveState);
+  await loss.recover();
+  await removeUnusedSnapshots(recovered, options);
+  journal.checkUsable('open');
+  isRecovered = true;
+  return recovered;
+}
+
+function checkPair(log: LogStoreState, archive: LogStoreState): void {
+  const [own, found] = [log.identity.instanceId, archive.identity.instanceId];
+  if (own !== found) {
+    throw new IdentityError(
+      `the archive belongs to store ${found}, but the shared log is store ${own}: put the right one back, or ${CORRUPTION_HINT}`,
+    );
+  }
+  if (log.lastLogId.index === 0 && archive.lastLogId.index > 0) {
+    throw new CorruptionError(`the shared log is empty, but its archive is not: put it back, or ${CORRUPTION_HINT}`);
+  }
+}
+
+/** An archive that has lost its end uses those positions again, so no group may still refer to them. */
+async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog, state: LogStoreState): Promise<void> {
+  const lost = [...table.ids()].flatMap((group) =>
+    (table.get(group)?.blocks() ?? [])
+      .filter(({ position }) => position !== LOST && !archive.has(position))
+      .map(({ position }) => ({ group, position })),
+  );
+  if (lost.length === 0) {
+    return;
+  }
+  if (state.lastLogId.index === 0) {
+    throw new CorruptionError(`the archive of the shared log is missing: put it back, or ${CORRUPTION_HINT}`);
+  }
+  for (const { group, position } of lost) {
+    table.change(group, { type: 'move', from: position, to: LOST });
+  }
+  await journal.seal();
+}
+
+/** Completes the removals that a crash has interrupted. */
+async function removeUnusedSnapshots(
+  { journal, table }: RecoveredSharedLog,
+  { largeSnapshots, onCleanupFailure }: SharedLogStores & SharedLogOptions,
+): Promise<void> {
+  const unused = (await largeSnapshots.list()).filter((group) => table.get(group)?.head.snapshot?.type !== 'large');
+  if (unused.length > 0) {
+    await journal.seal();
+  }
+  for (const group of unused) {
+    await largeSnapshots.remove(group).catch((error: unknown) => onCleanupFailure?.(error));
+  }
+}

@@ -1,0 +1,55 @@
+/** Reads all that a group has stored, so that corruption is found while other replicas still have the data. */
+import { CorruptionError } from '../../../base/errors.ts';
+import type { StoreIdentity } from '../../../base/ports/log-store.ts';
+import type { SnapshotStore } from '../../../base/ports/snapshot-store.ts';
+import { type Archive, nullIfCorrupt } from './archive.ts';
+import type { BlockRef, GroupId } from './group-image.ts';
+import { decodeSmallSnapshot } from './group-snapshot-store.ts';
+import type { GroupTable } from './group-table.ts';
+
+/** Resolves with false if a block that the group needs is missing or corrupt. */
+export async function scrubBlocks(table: GroupTable, archive: Archive, group: GroupId): Promise<boolean> {
+  // Otherwise the block was moved or became obsolete during the read.
+  const isNeeded = ({ position }: BlockRef): boolean =>
+    (table.get(group)?.blocks() ?? []).some((block) => block.position === position);
+  const { snapshot = null, extents = [] } = table.get(group)?.head ?? {};
+  for (const extent of extents) {
+    if ((await archive.readExtent(group, extent).catch(nullIfCorrupt)) === null && isNeeded(extent)) {
+      return false;
+    }
+  }
+  if (snapshot?.type !== 'archive') {
+    return true;
+  }
+  const found = await archive.read(group, snapshot).then(decodeSmallSnapshot).catch(nullIfCorrupt);
+  return found !== null || !isNeeded(snapshot);
+}
+
+/** Resolves with false if the store has no intact snapshot. Ends early, with true, once `isCancelled` returns true. */
+export async function scrubSnapshotStore(
+  store: SnapshotStore,
+  identity: StoreIdentity,
+  isCancelled: () => boolean,
+): Promise<boolean> {
+  try {
+    await store.open(identity);
+    const reader = await store.latest();
+    try {
+      for await (const _chunk of reader?.chunks(0) ?? []) {
+        if (isCancelled()) {
+          break;
+        }
+      }
+    } finally {
+      await reader?.close();
+    }
+    return reader !== null;
+  } catch (error) {
+    if (error instanceof CorruptionError) {
+      return false;
+    }
+    throw error;
+  } finally {
+    await store.close();
+  }
+}

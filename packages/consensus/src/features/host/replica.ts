@@ -1,0 +1,191 @@
+/** An awake replica of a group: an ordinary node on views of its host's log and network. */
+
+import { Deadline, type TimeLimit } from '../../base/deadline.ts';
+import { BusyError, NotLeaderError } from '../../base/errors.ts';
+import type { Identity } from '../../base/ports/access.ts';
+import { clientId, type PeerRequest } from '../../base/ports/network.ts';
+import type { LogIndex, NodeId } from '../../core/ids.ts';
+import { type BasicNode, isVotingStore } from '../../core/membership/membership.ts';
+import { notLeaderError } from '../../engine/calls/rejection-error.ts';
+import type { ConsensusNode } from '../../node/consensus-node.ts';
+import { retryOnLeader, waitUntil } from '../../node/leadership.ts';
+import type { Runtime } from '../../node/runtime/runtime.ts';
+import type { GroupId } from './shared-log.ts';
+import type { ReplicaId } from './shared-network.ts';
+
+/** The sender of the calls that a host passes to a replica for a client. */
+const CLIENT_ID = clientId(0);
+
+/** The time constant of the moving average of a replica's calls. */
+const RATE_WINDOW_MS = 10_000;
+
+/** Returns a replica's entry in the membership of its group. It depends on nothing that may differ between hosts. */
+export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
+  return { addr: `host-${host}`, instanceId: String(generation), metadata: null };
+}
+
+export class Replica implements ReplicaId {
+  readonly group: GroupId;
+  readonly generation: LogIndex;
+  /** With the members that the kind of the group has added. */
+  readonly node: ConsensusNode<unknown, unknown>;
+  readonly runtime: Runtime;
+  /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
+  lastUsedMs: number;
+  /** When a leader last sent a message; `null` while the replica has neither received a message nor campaigned. */
+  lastContactMs: number | null = null;
+  #userCount = 0;
+  /** How the replica has been used since it woke. */
+  #use: 'nothing' | 'maintenance' | 'calls' = 'nothing';
+  /** The number of calls, each weighted by its age at `#countedMs`. */
+  #recentCalls = 0;
+  #countedMs = 0;
+
+  constructor({ group, generation }: ReplicaId, node: ConsensusNode<unknown, unknown>) {
+    this.group = group;
+    this.generation = generation;
+    this.node = node;
+    this.runtime = node.raft.runtime;
+    this.lastUsedMs = this.runtime.context.clock.nowMs();
+    this.runtime.context.hooks.checkProposal = () => this.assertNotSealed();
+  }
+
+  get isInUse(): boolean {
+    return this.#userCount > 0;
+  }
+
+  get hasLeader(): boolean {
+    return this.runtime.group.core.leaderId !== null;
+  }
+
+  /** True if only maintenance has used the replica since it woke, so that no further call is to be expected. */
+  get isOnlyMaintained(): boolean {
+    return this.#use === 'maintenance';
+  }
+
+  /** The rate of the calls that have ended here, as an exponential moving average. */
+  get callsPerSecond(): number {
+    return (1000 * this.#recentCallsAt(this.runtime.context.clock.nowMs())) / RATE_WINDOW_MS;
+  }
+
+  /** False while the replica is being added to its group, and once it knows that it was removed. */
+  get isVoter(): boolean {
+    const { membership, nodeId } = this.runtime.status;
+    return isVotingStore(membership.membership, nodeId, String(this.generation));
+  }
+
+  /** True if the log contains the group's seal, which may not be committed yet. */
+  get isSealed(): boolean {
+    for (const { metadata } of this.runtime.status.membership.membership.nodes.values()) {
+      if (metadata !== null && Object(metadata).isSealed === true) {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** Keeps the group awake until `release` is called. */
+  retain(): void {
+    this.#userCount += 1;
+  }
+
+  release(isMaintenance = false): void {
+    this.#userCount -= 1;
+    this.onCall(isMaintenance);
+  }
+
+  /** Delays the hibernation of the group. */
+  onCall(isMaintenance = false): void {
+    this.#use = isMaintenance && this.#use !== 'calls' ? 'maintenance' : 'calls';
+    this.lastUsedMs = this.runtime.context.clock.nowMs();
+    this.#recentCalls = this.#recentCallsAt(this.lastUsedMs) + (isMaintenance ? 0 : 1);
+    this.#countedMs = this.lastUsedMs;
+  }
+
+  /** Starts an election at once if the group has just woken. Call it for every call that needs a leader. */
+  campaign(): void {
+    this.lastContactMs ??= this.lastUsedMs;
+    this.runtime.campaign();
+  }
+
+  /**
+   * The leader calls this before it appends a request. A read must call it after it has read the state.
+   * @throws BusyError (`deletion`)
+   */
+  assertNotSealed(): void {
+    if (this.isSealed) {
+      throw new BusyError('deletion', 'the group is being deleted');
+    }
+  }
+
+  /**
+   * Waits for at most one election timeout until a leader is known. Another replica may then be the better choice: this
+   * one may be partitioned, or may not know that it was removed.
+   * @throws NotLeaderError
+   */
+  async waitForLeader({ signal, timeoutMs }: TimeLimit): Promise<void> {
+    const { runtime } = this;
+    const limit = { signal, timeoutMs: Math.min(timeoutMs, runtime.context.config.electionTimeoutMaxMs) };
+    if (!(await waitUntil(runtime, () => this.hasLeader, limit))) {
+      throw notLeaderError(runtime);
+    }
+  }
+
+  /**
+   * Waits like `waitForLeader`.
+   * @throws NotLeaderError, with the leader if there is one, unless it is this replica
+   */
+  async requireLeader(limit: TimeLimit): Promise<void> {
+    await this.waitForLeader(limit);
+    if (!this.runtime.group.core.isLeader) {
+      throw notLeaderError(this.runtime);
+    }
+  }
+
+  /**
+   * Makes the group reject all later calls. The seal is a membership entry, so it works with any state machine, and
+   * every later leader has it. Idempotent.
+   * @throws NotLeaderError, and the errors of a membership change
+   */
+  async seal(limit: TimeLimit): Promise<void> {
+    const { runtime } = this;
+    const deadline = this.#deadline(limit);
+    await this.requireLeader(limit);
+    // A new leader can change the membership only after it has committed an entry.
+    await this.node.ensureLinearizable(deadline.rest);
+    const { nodes } = runtime.status.membership.membership;
+    const sealed = [...nodes].map(([id, node]): [NodeId, BasicNode] => [
+      id,
+      { ...node, metadata: { ...Object(node.metadata), isSealed: true } },
+    ]);
+    await runtime.group.changes.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, {}, deadline.rest);
+  }
+
+  /** Handles the `propose` or `query` call of a client that the host has authorized, and returns the response. */
+  async handle(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
+    const { runtime } = this;
+    const deadline = this.#deadline(limit);
+    const options = { signal: limit.signal ?? runtime.context.stopSignal, caller: { identity, isAnonymous: false } };
+    const attempt = (): Promise<Uint8Array> =>
+      runtime.server.handle(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
+    if (request.method === 'propose') {
+      return await retryOnLeader(
+        runtime,
+        deadline,
+        attempt,
+        (error) => error instanceof NotLeaderError && this.isVoter,
+      );
+    }
+    const response = await attempt();
+    this.assertNotSealed();
+    return response;
+  }
+
+  #recentCallsAt(nowMs: number): number {
+    return this.#recentCalls * Math.exp(Math.min(0, this.#countedMs - nowMs) / RATE_WINDOW_MS);
+  }
+
+  #deadline({ signal, timeoutMs }: TimeLimit): Deadline {
+    return new Deadline(this.runtime.context.clock, { signal }, timeoutMs);
+  }
+}

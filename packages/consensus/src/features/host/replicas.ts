@@ -1,0 +1,599 @@
+/**
+ * The replicas on a host: starts one when a call, a message or a timer needs it, lets idle groups hibernate, and erases
+ * replicas. `docs/internals/groups.md` describes how it works.
+ */
+
+import { gracePeriodMs, type NodeConfig } from '../../base/config.ts';
+import { type TimeLimit, withTimeout } from '../../base/deadline.ts';
+import { BusyError, NoReplicaError, NotLeaderError, StoppedError } from '../../base/errors.ts';
+import type { Random, TimerHandle } from '../../base/ports/clock.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { PeerRequest } from '../../base/ports/network.ts';
+import type { NodeStorage } from '../../base/ports/node-storage.ts';
+import type { Logger, Observer } from '../../base/ports/telemetry.ts';
+import { isError } from '../../base/realm.ts';
+import { NO_OBSERVER } from '../../base/telemetry/logging.ts';
+import type { GroupMetrics } from '../../base/telemetry/metrics.ts';
+import { callPeer } from '../../codec/rpc/methods.ts';
+import { msgpackCodec } from '../../codec/value/msgpack-codec.ts';
+import { firstEntry } from '../../core/handler/change-membership.ts';
+import type { LogIndex, NodeId } from '../../core/ids.ts';
+import type { Message } from '../../core/message.ts';
+import { ConsensusNode } from '../../node/consensus-node.ts';
+import type { AppInstance } from '../../node/node-app.ts';
+import { Raft } from '../../node/raft.ts';
+import { Runtime } from '../../node/runtime/runtime.ts';
+import type { ReplicaHost } from '../../node/runtime/runtime-deps.ts';
+import { MetricsRegistry } from '../../node/telemetry/metrics-registry.ts';
+import { memberOf, Replica } from './replica.ts';
+import { createReplicaHost } from './replica-host.ts';
+import { type ReplicaSource, writeRestoredReplica } from './restored-replica.ts';
+import type { GroupId, SharedLog } from './shared-log.ts';
+import { type ReplicaId, SharedNetwork } from './shared-network.ts';
+import { WakeTimes } from './wake-times.ts';
+
+/** The parameters for starting a replica. */
+export interface ReplicaSpec {
+  /** Names the group in log lines and errors. */
+  readonly label: string;
+  /** The first voters, if this replica is one of them. They all have its generation. */
+  readonly founders: readonly NodeId[] | null;
+  /** The position of this host among the `replicaCount` hosts of the group, from 0. */
+  readonly rank: number;
+  readonly replicaCount: number;
+  instantiate(): AppInstance<unknown, unknown> | Promise<AppInstance<unknown, unknown>>;
+}
+
+/** Knows which replicas belong on this host. */
+export interface ReplicaDirectory {
+  /** Resolves once `describe` can know a replica of this generation. Rejects if that takes too long. */
+  whenKnown(generation: LogIndex, isStored: boolean): Promise<void>;
+  /** Returns `null` if the replica does not belong on this host, or no longer does. */
+  describe(id: ReplicaId, isBeingRestored?: boolean): ReplicaSpec | null;
+  /** Removes the files that a replica's state machine has stored. Idempotent. */
+  eraseState(group: GroupId): Promise<void>;
+}
+
+export interface ReplicasDeps {
+  /** The host's own node, whose identity, configuration, ports and connections the replicas share. */
+  readonly node: Runtime;
+  readonly log: SharedLog;
+  readonly directory: ReplicaDirectory;
+  readonly hibernateAfterMs: number;
+  readonly maxAwakeGroups: number;
+  /** Called when a replica has stopped, or has failed to start. */
+  readonly onStopped: (group: GroupId) => void;
+}
+
+/** Why a replica has stopped or did not start. */
+export interface ReplicaFailure {
+  readonly error: NoReplicaError;
+  readonly atMs: number;
+}
+
+/** A response or `hibernate` is for a replica that was awake, and must not start it again. */
+const WAKING_MESSAGES: ReadonlySet<Message['type']> = new Set([
+  'pre-vote-request',
+  'vote-request',
+  'append-request',
+  'heartbeat-request',
+  'timeout-now',
+]);
+
+/** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
+const HIBERNATED_ENTRIES_MAX = 64;
+
+/** From this share of `maxAwakeGroups`, groups hibernate as soon as they are idle, and timers wake no more. */
+const CROWDED_SHARE = 0.75;
+
+/** A warning is logged whenever groups with a due timer have been waiting for room for this long. */
+const LATE_TIMERS_WARNING_MS = 10_000;
+
+/** The wake time of a group whose log has changed since it last hibernated, so that its timers are unknown. */
+const WAKE_AT_ONCE = 0;
+
+export class Replicas {
+  readonly network: SharedNetwork;
+  readonly shared: ReplicaHost;
+  readonly codec: Codec<unknown, unknown> = msgpackCodec();
+  readonly #deps: ReplicasDeps;
+  readonly #config: NodeConfig;
+  readonly #wakeTimes: WakeTimes;
+  readonly #awake = new Map<GroupId, Replica>();
+  readonly #starting = new Map<GroupId, Promise<Replica>>();
+  /** The end of the last start, stop or erasure of a group. They run one at a time. These promises never reject. */
+  readonly #busy = new Map<GroupId, Promise<unknown>>();
+  readonly #failures = new Map<GroupId, ReplicaFailure>();
+  /** The calls in flight from each local replica to its peers. */
+  readonly #calls = new Set<{ readonly group: GroupId }>();
+  readonly #stopping = new AbortController();
+  #idleTimer: TimerHandle | null = null;
+  #lateTimersWarningDueMs: number | null = null;
+  #closing: Promise<void> | null = null;
+
+  constructor(deps: ReplicasDeps) {
+    const { node, log } = deps;
+    const { clock, timers, random, config } = node.context;
+    this.#deps = deps;
+    this.#config = {
+      ...config,
+      maxInSnapshotLogToKeep: Math.min(config.maxInSnapshotLogToKeep, HIBERNATED_ENTRIES_MAX),
+    };
+    this.#wakeTimes = new WakeTimes(log);
+    const metrics = new MetricsRegistry(forwardingTo(node.context.observer));
+    this.shared = createReplicaHost({ clock, timers, config, metrics, hasDiskSpace: () => node.diskSpace.hasSpace });
+    this.network = new SharedNetwork({
+      clock,
+      timers: this.shared.timers,
+      random,
+      config,
+      connection: (host) => node.connection(host),
+      inbound: {
+        receive: (to, from, message, reply) => this.#receive(to, from, message, reply),
+        request: (to, from, request, signal) => this.#request(to, from, request, signal),
+      },
+    });
+  }
+
+  get awake(): ReadonlyMap<GroupId, Replica> {
+    return this.#awake;
+  }
+
+  get starting(): Iterable<GroupId> {
+    return this.#starting.keys();
+  }
+
+  /** The replicas whose last start failed or ended in a fatal error. */
+  get failures(): ReadonlyMap<GroupId, ReplicaFailure> {
+    return this.#failures;
+  }
+
+  /** How much of the limits that all replicas share is in use. */
+  get utilization(): Pick<GroupMetrics, 'awakeShare' | 'uncommittedShare'> {
+    return {
+      awakeShare: (this.#awake.size + this.#starting.size) / this.#deps.maxAwakeGroups,
+      uncommittedShare: this.shared.proposalBudget.usedBytes / this.#config.maxUncommittedBytes,
+    };
+  }
+
+  /** Aborts when `close` is called. */
+  get closing(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  /** True if the replica is starting, awake, stopping or being erased. */
+  isActive(group: GroupId): boolean {
+    return this.#awake.has(group) || this.#starting.has(group) || this.#busy.has(group);
+  }
+
+  /** Returns the replica if it is awake. */
+  get({ group, generation }: ReplicaId): Replica | null {
+    const replica = this.#awake.get(group);
+    return replica?.generation === generation ? replica : null;
+  }
+
+  /**
+   * Starts a replica unless it is awake. It does not campaign.
+   * @param isForPeer - True if another host has woken the group. It has been admitted there, so the limit is doubled.
+   * @throws NotLeaderError if the replica does not belong on this host, as far as it knows
+   * @throws NoReplicaError if the replica has failed, BusyError (`maxAwakeGroups`), StoppedError
+   */
+  async wake(id: ReplicaId, isForPeer = false): Promise<Replica> {
+    const replica = this.#awake.get(id.group) ?? (await (this.#starting.get(id.group) ?? this.#begin(id, isForPeer)));
+    if (replica.generation !== id.generation) {
+      throw this.#absentError();
+    }
+    return replica;
+  }
+
+  /** Calls the `onCall` handler of a replica on another host, for the local replica, which may still be starting. */
+  async call(host: NodeId, to: ReplicaId, argument: unknown, limit: TimeLimit): Promise<unknown> {
+    const connection = { request: this.network.requester(host, to) };
+    const request = { payload: this.codec.encodeRequest(argument) };
+    const call = { group: to.group };
+    this.#calls.add(call);
+    try {
+      const { payload } = await withTimeout(this.shared.timers, limit, (signal) =>
+        callPeer(connection, 'call', request, { signal, timeoutMs: limit.timeoutMs, peerAddr: `host ${host}` }),
+      );
+      return this.codec.decodeResponse(payload);
+    } finally {
+      this.#calls.delete(call);
+    }
+  }
+
+  /** Wakes the groups that have a timer that is due soon. Call it once per heartbeat interval. */
+  wakeDue(): void {
+    const { node, log, maxAwakeGroups } = this.#deps;
+    const { clock, config } = node.context;
+    const room = Math.ceil(CROWDED_SHARE * maxAwakeGroups) - this.#awake.size - this.#starting.size;
+    const dueMs = clock.wallMs() + this.#wakeLeadMs;
+    const groups = this.#wakeTimes.takeDue(dueMs, room);
+    this.#reportLateTimers(this.#wakeTimes.hasDue(dueMs));
+    for (const group of groups) {
+      const summary = log.summary(group);
+      if (summary !== null) {
+        this.wake({ group, generation: Number(summary.instanceId) }).then(
+          (replica) => replica.campaign(),
+          // A failure of the replica was logged. Any other error is temporary.
+          () => this.#wakeTimes.set(group, clock.wallMs() + this.#wakeLeadMs + config.electionTimeoutMaxMs),
+        );
+      }
+    }
+  }
+
+  /**
+   * Waits for a start in progress. If the group's replica is then obsolete, stops it and removes its data.
+   * @param isObsolete - Gets the stored generation, or 0 if there is none: a start that failed may still have left files.
+   */
+  erase(group: GroupId, isObsolete: (generation: LogIndex) => boolean): Promise<void> {
+    return this.#exclusive(group, async () => {
+      if (isObsolete(Number(this.#deps.log.summary(group)?.instanceId ?? 0))) {
+        await this.#erase(group);
+      }
+    });
+  }
+
+  /**
+   * Creates a replica from a backup, and starts it once to check that its state machine can load the snapshot. It wakes
+   * as soon as the directory describes it. After a failure, the caller must erase it.
+   */
+  restore(id: ReplicaId, source: ReplicaSource): Promise<void> {
+    const { node, log, directory } = this.#deps;
+    return this.#exclusive(id.group, async () => {
+      this.#assertOpen();
+      const spec = directory.describe(id, true);
+      if (spec === null) {
+        throw this.#absentError();
+      }
+      await writeRestoredReplica(this.#storageOf(id, spec), node.context, source);
+      await (await this.#start(id, spec)).runtime.shutdown();
+      await log.setWakeTime(id.group, WAKE_AT_ONCE);
+      this.#wakeTimes.set(id.group, WAKE_AT_ONCE);
+    });
+  }
+
+  /** Stops the group's replica, and calls `run` before it can start again. */
+  whileStopped(group: GroupId, run?: () => void): Promise<void> {
+    return this.#exclusive(group, async () => {
+      await this.#awake.get(group)?.runtime.shutdown();
+      run?.();
+    });
+  }
+
+  /** Stops all replicas. Leaders first transfer their leadership, unless the host has failed. Idempotent. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  /** A group is woken this long before its timer is due, which covers the next `wakeDue` and the election. */
+  get #wakeLeadMs(): number {
+    return 2 * this.#config.heartbeatIntervalMs;
+  }
+
+  #reportLateTimers(areWaiting: boolean): void {
+    const { node, maxAwakeGroups } = this.#deps;
+    const { nodeId, clock, logger } = node.context;
+    if (!areWaiting) {
+      this.#lateTimersWarningDueMs = null;
+      return;
+    }
+    this.#lateTimersWarningDueMs ??= clock.nowMs() + LATE_TIMERS_WARNING_MS;
+    if (clock.nowMs() >= this.#lateTimersWarningDueMs) {
+      this.#lateTimersWarningDueMs = null;
+      const cause = `${100 * CROWDED_SHARE}% of maxAwakeGroups (${maxAwakeGroups}) are awake`;
+      const advice = 'raise the limit, add hosts, or fix effects that keep failing';
+      logger.warn({ nodeId }, `timers of hibernating groups are late, because at least ${cause}; ${advice}`);
+    }
+  }
+
+  async #close(): Promise<void> {
+    const isGraceful = this.#deps.node.stopped === null;
+    this.#idleTimer?.cancel();
+    this.#stopping.abort(new StoppedError(this.#deps.node.context.nodeId));
+    await Promise.all([...this.#awake.values()].map(({ node, runtime }) => (isGraceful ? node : runtime).shutdown()));
+    while (this.#busy.size > 0) {
+      await Promise.all(this.#busy.values());
+    }
+  }
+
+  #receive(to: ReplicaId, from: NodeId, message: Message, reply: (message: Message) => void): void {
+    const deliver = (replica: Replica): void => {
+      const isFromLeader = message.type === 'heartbeat-request' || message.type === 'append-request';
+      if (isFromLeader || replica.lastContactMs === null) {
+        replica.lastContactMs = this.#deps.node.context.clock.nowMs();
+      }
+      replica.runtime.inbound.receive(from, message, reply);
+    };
+    const awake = this.get(to);
+    if (awake !== null) {
+      deliver(awake);
+    } else if (WAKING_MESSAGES.has(message.type) || this.#starting.has(to.group)) {
+      // If the replica cannot start, the message is lost, which Raft tolerates. A failure was logged.
+      this.wake(to, true).then(deliver, () => undefined);
+    }
+  }
+
+  async #request(to: ReplicaId, from: NodeId, request: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+    // Two replicas that each need the other in order to start must not wait for each other.
+    const isCalling = (): boolean => [...this.#calls].some(({ group }) => group === to.group);
+    // The other methods are for a leader, which a replica that has just started is not.
+    const wakes = request.method === 'snapshot' || (request.method === 'call' && !isCalling());
+    const replica = wakes ? await this.wake(to, true) : this.get(to);
+    if (replica === null) {
+      throw this.#absentError();
+    }
+    if (request.method !== 'report') {
+      replica.onCall();
+    }
+    return await replica.runtime.inbound.request(from, request, { signal });
+  }
+
+  #begin(id: ReplicaId, isForPeer: boolean): Promise<Replica> {
+    const { node, log, directory, maxAwakeGroups } = this.#deps;
+    const { clock, config } = node.context;
+    const failure = this.#failures.get(id.group);
+    this.#assertOpen();
+    if (failure !== undefined && clock.nowMs() < failure.atMs + config.electionTimeoutMaxMs) {
+      throw failure.error;
+    }
+    if (this.#awake.size + this.#starting.size >= (isForPeer ? 2 : 1) * maxAwakeGroups) {
+      const message = `${maxAwakeGroups} groups are awake on this host (maxAwakeGroups); retry later`;
+      throw new BusyError('maxAwakeGroups', message, config.heartbeatIntervalMs);
+    }
+    const starting = directory
+      .whenKnown(id.generation, log.summary(id.group)?.instanceId === String(id.generation))
+      .then(() => this.#exclusive(id.group, () => this.#startIfListed(id)))
+      .finally(() => this.#starting.delete(id.group));
+    this.#starting.set(id.group, starting);
+    return starting;
+  }
+
+  async #startIfListed(id: ReplicaId): Promise<Replica> {
+    const { log, directory } = this.#deps;
+    this.#assertOpen();
+    const spec = directory.describe(id);
+    const storedGeneration = Number(log.summary(id.group)?.instanceId ?? id.generation);
+    if (spec === null || storedGeneration > id.generation) {
+      throw this.#absentError();
+    }
+    let replica: Replica;
+    try {
+      if (storedGeneration < id.generation) {
+        await this.#erase(id.group);
+      }
+      replica = await this.#start(id, spec);
+    } catch (error) {
+      this.#deps.onStopped(id.group);
+      throw this.#onFailure(id.group, spec, error);
+    }
+    if (this.#closing !== null) {
+      await replica.runtime.shutdown();
+    }
+    replica.runtime.assertRunning();
+    this.#watch(replica, spec);
+    return replica;
+  }
+
+  #storageOf({ group, generation }: ReplicaId, spec: ReplicaSpec): NodeStorage {
+    const founders = spec.founders?.map((host) => [host, memberOf(host, generation)] as const);
+    return this.#deps.log.storage(group, {
+      instanceId: String(generation),
+      clusterId: `group-${group}`,
+      firstEntry: founders === undefined ? null : firstEntry(new Map(founders)),
+    });
+  }
+
+  async #start(id: ReplicaId, spec: ReplicaSpec): Promise<Replica> {
+    const { node } = this.#deps;
+    const { nodeId, clock, timers, random, logger } = node.context;
+    const { group, generation } = id;
+    const { stateMachine, attach } = await spec.instantiate();
+    const { logStore, snapshotStore } = this.#storageOf(id, spec);
+    const runtime = await Runtime.start({
+      nodeId,
+      address: memberOf(nodeId, generation).addr,
+      config: this.#config,
+      logStore,
+      snapshotStore,
+      stateMachine,
+      codec: this.codec,
+      network: this.network.view(group),
+      clock,
+      timers,
+      random: rankedRandom(random, spec),
+      logger: withLabel(logger, spec.label),
+      observer: NO_OBSERVER,
+      onStartProgress: () => undefined,
+      host: this.shared,
+    });
+    try {
+      const replica = new Replica(id, attach(new ConsensusNode(new Raft(runtime))));
+      this.#addHibernationHooks(replica, logStore);
+      return replica;
+    } catch (error) {
+      await runtime.shutdown();
+      throw error;
+    }
+  }
+
+  #addHibernationHooks(replica: Replica, logStore: LogStore): void {
+    const { log } = this.#deps;
+    const { runtime, group } = replica;
+    const { hooks, fail } = runtime.context;
+    let wakeAtMs = log.summary(group)?.wakeAtMs ?? null;
+    if (hooks.appStatus !== undefined) {
+      // The journal keeps the order of writes, so no entry is durable without this record, even if all hosts crash.
+      const append = logStore.append.bind(logStore);
+      logStore.append = (entries) => {
+        if (wakeAtMs !== WAKE_AT_ONCE) {
+          wakeAtMs = WAKE_AT_ONCE;
+          log.setWakeTime(group, wakeAtMs).catch(fail);
+        }
+        return append(entries);
+      };
+    }
+    hooks.canHibernate = () => !replica.isInUse;
+    hooks.beforeHibernate = async () => {
+      const { last, snapshot } = runtime.status;
+      wakeAtMs = wakeTimeOf(runtime);
+      const storing = log.setWakeTime(group, wakeAtMs);
+      const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
+      // The builder reports a failure through `onFailed`. Without a snapshot, the next wake only takes longer.
+      await Promise.all([storing, isLong && runtime.snapshots.builder.buildWithBackoff().catch(() => undefined)]);
+    };
+  }
+
+  #watch(replica: Replica, spec: ReplicaSpec): void {
+    const { group, runtime } = replica;
+    const { clock, config, events } = runtime.context;
+    this.#awake.set(group, replica);
+    this.#deps.node.context.observer.count('replica.woken', 1);
+    this.#failures.delete(group);
+    this.#wakeTimes.set(group, null);
+    this.#scheduleIdleCheck();
+    events.listen((event) => {
+      if (event.type !== 'stopped') {
+        return;
+      }
+      this.#awake.delete(group);
+      void this.#exclusive(group, () => runtime.shutdown());
+      this.#deps.onStopped(group);
+      if (event.error !== null) {
+        this.#onFailure(group, spec, event.error);
+      }
+      // A replica that did not hibernate has no leader or has failed, so starting it again at once would not help.
+      const earliestMs = runtime.hasHibernated ? 0 : clock.wallMs() + gracePeriodMs(config);
+      const wakeAtMs = this.#deps.log.summary(group)?.wakeAtMs ?? null;
+      this.#wakeTimes.set(group, wakeAtMs === null ? null : Math.max(wakeAtMs, earliestMs));
+    });
+  }
+
+  #onFailure(group: GroupId, { label }: ReplicaSpec, cause: unknown): NoReplicaError {
+    const { nodeId, clock, logger } = this.#deps.node.context;
+    const reason = isError(cause) ? cause.message : String(cause);
+    const error = new NoReplicaError(`the replica of ${label} on host ${nodeId} has failed: ${reason}`, [], cause);
+    if (this.#failures.get(group)?.error.message !== error.message) {
+      logger.error({ nodeId, group: label, error: cause }, error.message);
+    }
+    this.#failures.set(group, { error, atMs: clock.nowMs() });
+    return error;
+  }
+
+  async #erase(group: GroupId): Promise<void> {
+    const { log, directory } = this.#deps;
+    await this.#awake.get(group)?.runtime.shutdown();
+    // The record goes last, so that an interrupted erasure is repeated.
+    await directory.eraseState(group);
+    await log.erase(group);
+    this.#failures.delete(group);
+    this.#wakeTimes.set(group, null);
+  }
+
+  #scheduleIdleCheck(): void {
+    if (this.#idleTimer === null && this.#awake.size > 0 && this.#closing === null) {
+      const intervalMs = Math.min(this.#deps.hibernateAfterMs, this.#config.heartbeatIntervalMs);
+      this.#idleTimer = this.shared.timers.setTimer(intervalMs, () => {
+        this.#idleTimer = null;
+        this.#stopIdle();
+        this.#scheduleIdleCheck();
+      });
+    }
+  }
+
+  /** Lets the idle groups that this host leads hibernate, and stops idle replicas that have no leader. */
+  #stopIdle(): void {
+    const { node, hibernateAfterMs, maxAwakeGroups } = this.#deps;
+    const { clock, config } = node.context;
+    const nowMs = clock.nowMs();
+    const idleMs = this.#awake.size >= CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
+    const quietMs = Math.min(idleMs, config.electionTimeoutMinMs / 2);
+    for (const { runtime, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } of this.#awake.values()) {
+      // A replica that is stopped before its hibernation ends keeps its promise not to vote, which delays the next wake.
+      if (isInUse || runtime.group.core.isHibernating) {
+        continue;
+      }
+      if (runtime.group.core.isLeader) {
+        const isIdle = nowMs - lastUsedMs >= (isOnlyMaintained ? quietMs : idleMs);
+        if (isIdle && (wakeTimeOf(runtime) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs) {
+          runtime.hibernate();
+        }
+        continue;
+      }
+      // A replica that only served stale reads stops before its election timeout would wake the others.
+      const isAbandoned =
+        lastContactMs === null
+          ? nowMs - lastUsedMs >= quietMs
+          : nowMs - Math.max(lastUsedMs, lastContactMs) >= gracePeriodMs(config);
+      if (isAbandoned && runtime.isIdle) {
+        void runtime.shutdown();
+      }
+    }
+  }
+
+  async #exclusive<T>(group: GroupId, run: () => Promise<T>): Promise<T> {
+    const result = (this.#busy.get(group) ?? Promise.resolve()).then(run);
+    const settled = Promise.allSettled([result]).then(() => {
+      if (this.#busy.get(group) === settled) {
+        this.#busy.delete(group);
+      }
+    });
+    this.#busy.set(group, settled);
+    return await result;
+  }
+
+  #assertOpen(): void {
+    if (this.#closing !== null) {
+      throw new StoppedError(this.#deps.node.context.nodeId);
+    }
+  }
+
+  #absentError(): NotLeaderError {
+    return new NotLeaderError(this.#deps.node.context.nodeId, null, null, 'its replica of the group is not running');
+  }
+}
+
+/** Returns the time of the group's next timer, or `WAKE_AT_ONCE` while it has effects to run. */
+function wakeTimeOf({ context }: Runtime): number | null {
+  const status = context.hooks.appStatus?.();
+  const hasEffects = status?.effects.some(({ pending, failing }) => pending + failing > 0) === true;
+  return hasEffects ? WAKE_AT_ONCE : (status?.nextTimerMs ?? null);
+}
+
+/**
+ * Gives each replica of a group its own part of the range of election timeouts. When a host fails, hundreds of groups
+ * elect at once, and some of them would otherwise split their votes.
+ */
+function rankedRandom(random: Random, { rank, replicaCount }: ReplicaSpec): Random {
+  return { next: () => (rank + random.next()) / replicaCount, uniqueId: () => random.uniqueId() };
+}
+
+/**
+ * Adds what the replicas measure about calls and storage to the metrics of the host's node. Their events and peers are
+ * left out: elections are routine for groups that wake, and their traffic is counted on the node's connections.
+ */
+function forwardingTo(node: Observer): Observer {
+  return {
+    count(name, count) {
+      if (name.startsWith('request.failed.') || name.startsWith('read.failed.')) {
+        node.count(name, count);
+      }
+    },
+    record(name, ms) {
+      if (name === 'propose.ms' || name === 'persist.ms' || name === 'apply.ms') {
+        node.record(name, ms);
+      }
+    },
+  };
+}
+
+/** Returns a logger that names a group in every line. */
+export function withLabel(logger: Logger, group: string): Logger {
+  const at =
+    (level: keyof Logger): Logger['info'] =>
+    (fields, message) =>
+      logger[level]({ ...fields, group }, `${group}: ${message}`);
+  return { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error') };
+}

@@ -1,0 +1,265 @@
+/**
+ * Carries the traffic of all replicas on a host over the connections of one node, the host's own. It therefore needs no
+ * server, authentication or addresses of its own. Raft messages travel in batches, as the body of a remote call:
+ *
+ * ```text
+ *   replica-messages   (is reply : u8 | group : u64 | generation : u64 | channel : u64 | length : u32 | message)*
+ *   replica-request    group : u64 | generation : u64 | length : u32 | the replica's remote call
+ * ```
+ *
+ * A request names the generation of the replica that it is for. A reply is addressed to the channel of its request.
+ */
+
+import type { NodeConfig } from '../../base/config.ts';
+import { withTimeout } from '../../base/deadline.ts';
+import { ConsensusError, ProtocolError, UnreachableError } from '../../base/errors.ts';
+import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
+import type { Network, PeerConnection, PeerEvents, PeerRequest, PeerResponse } from '../../base/ports/network.ts';
+import { isError } from '../../base/realm.ts';
+import { ByteReader, ByteWriter, protocolErrorIn } from '../../codec/bytes.ts';
+import { decodePooledMessage, encodeMessage } from '../../codec/peer/message-bytes.ts';
+import { decodePeerRequest, encodePeerRequest } from '../../codec/peer/peer-bytes.ts';
+import { fromRemoteFailure } from '../../codec/rpc/remote-error.ts';
+import type { LogIndex, NodeId } from '../../core/ids.ts';
+import type { Message } from '../../core/message.ts';
+import type { GroupId } from './shared-log.ts';
+
+/** Identifies one replica of a group on a given host. */
+export interface ReplicaId {
+  readonly group: GroupId;
+  /**
+   * Distinguishes the replica from earlier and later ones of the same group on the same host. As a decimal string, it is
+   * the replica's instance ID.
+   */
+  readonly generation: LogIndex;
+}
+
+/** The receiving side of all replicas on a host. */
+export interface ReplicaInbound {
+  receive(to: ReplicaId, from: NodeId, message: Message, reply: (message: Message) => void): void;
+  request(to: ReplicaId, from: NodeId, request: PeerRequest, signal: AbortSignal): Promise<Uint8Array>;
+}
+
+export interface SharedNetworkDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly random: Random;
+  readonly config: Pick<NodeConfig, 'rpcTimeoutMs' | 'maxPayloadBytes' | 'electionTimeoutMaxMs'>;
+  /** Returns `null` if the host is not a member. */
+  readonly connection: (host: NodeId) => PeerConnection | null;
+  readonly inbound: ReplicaInbound;
+}
+
+/** The connection of a local replica to one of its peers. */
+interface Channel extends ReplicaId {
+  readonly number: number;
+  readonly host: NodeId;
+  readonly events: PeerEvents;
+}
+
+interface Batch {
+  readonly writer: ByteWriter;
+  /** The channels to notify if the batch is lost. */
+  readonly senders: Set<Channel>;
+}
+
+/** The batches for one host that are being filled. Appends with entries must not delay heartbeats and votes. */
+interface Outbox {
+  urgent: Batch | null;
+  bulk: Batch | null;
+}
+
+export const REPLICA_MESSAGES = 'replica-messages';
+export const REPLICA_REQUEST = 'replica-request';
+
+const FRAME_HEADER_BYTES = 29;
+/** The most bytes that precede the body of a request to a replica. */
+const REQUEST_HEADER_BYTES = 256;
+const NO_BYTES = new Uint8Array(0);
+
+const invalid = protocolErrorIn('frame for a replica');
+
+export class SharedNetwork {
+  readonly #deps: SharedNetworkDeps;
+  readonly #channels = new Map<number, Channel>();
+  readonly #outboxes = new Map<NodeId, Outbox>();
+  /** When a call to a host last failed, unless a later one has succeeded. */
+  readonly #failedAtMs = new Map<NodeId, number>();
+  #lastChannel: number;
+
+  constructor(deps: SharedNetworkDeps) {
+    this.#deps = deps;
+    // A random start keeps replies to an earlier process from matching a channel of this one.
+    this.#lastChannel = Math.floor(deps.random.next() * 2 ** 48);
+  }
+
+  /** False if the last call to the host failed recently. Only a hint for choosing among hosts. */
+  seemsReachable(host: NodeId): boolean {
+    const failedAtMs = this.#failedAtMs.get(host);
+    return failedAtMs === undefined || this.#deps.clock.nowMs() - failedAtMs > this.#deps.config.electionTimeoutMaxMs;
+  }
+
+  /** Returns the network of one replica. Peers are found by their IDs, so the addresses in a group are not used. */
+  view(group: GroupId): Network {
+    return {
+      addressProblem: () => null,
+      open: () => Promise.resolve(),
+      connect: ({ nodeId, addr, instanceId }, events) => {
+        this.#lastChannel += 1;
+        const channel = { number: this.#lastChannel, group, generation: Number(instanceId), host: nodeId, events };
+        return this.#connect(channel, addr);
+      },
+      handshake: (addr) => Promise.reject(new UnreachableError(addr, 'replicas make no handshakes')),
+      close: () => Promise.resolve(),
+    };
+  }
+
+  /** Makes a remote call to a host. See `PeerConnection.request`. */
+  async call(host: NodeId, request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
+    const connection = this.#deps.connection(host);
+    if (connection === null) {
+      throw new UnreachableError(`host ${host}`, 'it is not a member of the cluster');
+    }
+    try {
+      const response = await connection.request(request, { signal });
+      this.#failedAtMs.delete(host);
+      return response;
+    } catch (error) {
+      if (!ConsensusError.is(error) || error.code !== 'BUSY') {
+        this.#failedAtMs.set(host, this.#deps.clock.nowMs());
+      }
+      throw error;
+    }
+  }
+
+  /** Returns a function that makes remote calls to a replica. */
+  requester(host: NodeId, { group, generation }: ReplicaId): PeerConnection['request'] {
+    return (request, { signal }) => {
+      const writer = new ByteWriter(request.body.byteLength + REQUEST_HEADER_BYTES);
+      writer.counter(group);
+      writer.counter(generation);
+      writer.chunks(encodePeerRequest(request));
+      return this.call(host, { ...request, method: REPLICA_REQUEST, body: writer.finish() }, signal);
+    };
+  }
+
+  /**
+   * Handles `REPLICA_MESSAGES` and `REPLICA_REQUEST` from a host, which the caller has authenticated.
+   * @throws ProtocolError if the body is malformed
+   */
+  async handle(from: NodeId, { method, body }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+    const reader = new ByteReader(body, invalid);
+    this.#failedAtMs.delete(from);
+    if (method === REPLICA_REQUEST) {
+      const to = { group: reader.counter(), generation: reader.counter() };
+      return await this.#deps.inbound.request(to, from, decodePeerRequest(reader.bytes()), signal);
+    }
+    while (reader.remaining > 0) {
+      this.#receive(from, reader);
+    }
+    return NO_BYTES;
+  }
+
+  #receive(host: NodeId, reader: ByteReader): void {
+    const isReply = reader.boolean();
+    const route = { host, group: reader.counter(), generation: reader.counter(), number: reader.counter() };
+    const message = decodePooledMessage(reader.bytes());
+    if (!isReply) {
+      this.#deps.inbound.receive(route, host, message, (reply) => this.#add(route, reply, null));
+      return;
+    }
+    const channel = this.#channels.get(route.number);
+    if (channel?.host === host && channel.group === route.group && channel.generation === route.generation) {
+      channel.events.onMessage(message);
+    }
+  }
+
+  #connect(channel: Channel, addr: string): PeerConnection {
+    this.#channels.set(channel.number, channel);
+    return {
+      send: (message) => {
+        if (this.#channels.has(channel.number)) {
+          this.#add(channel, message, channel);
+        }
+        return true;
+      },
+      request: (request, options) =>
+        this.requester(channel.host, channel)(request, options).catch((error: unknown) => {
+          // The replica recognizes its peer by the address in the group's membership.
+          throw error instanceof UnreachableError ? new UnreachableError(addr, error.message, error) : error;
+        }),
+      close: () => void this.#channels.delete(channel.number),
+    };
+  }
+
+  /** Copies a message into a batch. `sender` is `null` for a reply. */
+  #add(route: Omit<Channel, 'events'>, message: Message, sender: Channel | null): void {
+    const { host } = route;
+    const chunks = encodeMessage(message);
+    const bytes = chunks.reduce((sum, chunk) => sum + chunk.byteLength, FRAME_HEADER_BYTES);
+    const lane = message.type === 'append-request' && message.entries.length > 0 ? 'bulk' : 'urgent';
+    const outbox = this.#outboxOf(host);
+    const full = outbox[lane];
+    if (full !== null && full.writer.length + bytes > this.#deps.config.maxPayloadBytes) {
+      outbox[lane] = null;
+      void this.#send(host, full, lane === 'urgent');
+    }
+    outbox[lane] ??= { writer: new ByteWriter(Math.max(1024, bytes)), senders: new Set() };
+    const { writer, senders } = outbox[lane];
+    writer.boolean(sender === null);
+    writer.counter(route.group);
+    writer.counter(route.generation);
+    writer.counter(route.number);
+    writer.chunks(chunks);
+    if (sender !== null) {
+      senders.add(sender);
+    }
+  }
+
+  #outboxOf(host: NodeId): Outbox {
+    let outbox = this.#outboxes.get(host);
+    if (outbox === undefined) {
+      outbox = { urgent: null, bulk: null };
+      if (this.#outboxes.size === 0) {
+        // The steps of all replicas run in one callback, so a microtask follows the last of them.
+        void Promise.resolve().then(() => this.#flush());
+      }
+      this.#outboxes.set(host, outbox);
+    }
+    return outbox;
+  }
+
+  #flush(): void {
+    const outboxes = [...this.#outboxes];
+    this.#outboxes.clear();
+    for (const [host, { urgent, bulk }] of outboxes) {
+      if (urgent !== null) {
+        void this.#send(host, urgent, true);
+      }
+      if (bulk !== null) {
+        void this.#send(host, bulk, false);
+      }
+    }
+  }
+
+  /** Never rejects: a failure is reported to the replicas whose messages may be lost. */
+  async #send(host: NodeId, { writer, senders }: Batch, isUrgent: boolean): Promise<void> {
+    const { timers, config } = this.#deps;
+    const request = { method: REPLICA_MESSAGES, body: writer.finish(), timeoutMs: config.rpcTimeoutMs, isUrgent };
+    let error: Error;
+    try {
+      const response = await withTimeout(timers, request, (signal) => this.call(host, request, signal));
+      if (response.type === 'ok') {
+        return;
+      }
+      error = fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+    } catch (cause) {
+      error = isError(cause) ? cause : new ProtocolError(String(cause));
+    }
+    for (const { number, events } of senders) {
+      if (this.#channels.has(number)) {
+        events.onUnreachable(error);
+      }
+    }
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * Runs the steps of all replicas of a host in one iteration of the event loop, so that their writes share one disk
+ * flush and their messages one write to each peer.
+ *
+ * Steps run in the order in which they were requested, and a group that needs another one joins the end of the queue.
+ * A busy group therefore delays the others by one step, however many inputs it has.
+ */
+
+import type { Clock, Timers } from '../../base/ports/clock.ts';
+
+/** After this long the remaining steps wait for the next iteration, so that sockets are read and writes are flushed. */
+const TURN_MS = 10;
+
+export class SharedTurn {
+  readonly #clock: Pick<Clock, 'nowMs'>;
+  readonly #timers: Pick<Timers, 'scheduleImmediate'>;
+  /** A group has at most one step and one due deadline here. */
+  readonly #queue: (() => void)[] = [];
+  #isScheduled = false;
+
+  constructor(clock: Pick<Clock, 'nowMs'>, timers: Pick<Timers, 'scheduleImmediate'>) {
+    this.#clock = clock;
+    this.#timers = timers;
+  }
+
+  /** Like `Timers.scheduleImmediate`, but microtasks do not run between two callbacks. */
+  scheduleImmediate(callback: () => void): void {
+    this.#queue.push(callback);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (!this.#isScheduled && this.#queue.length > 0) {
+      this.#isScheduled = true;
+      this.#timers.scheduleImmediate(this.#run);
+    }
+  }
+
+  readonly #run = (): void => {
+    const endMs = this.#clock.nowMs() + TURN_MS;
+    // Callbacks that are added during the turn wait until pending I/O has been read.
+    const count = this.#queue.length;
+    let started = 0;
+    try {
+      do {
+        started += 1;
+        this.#queue[started - 1]?.();
+      } while (started < count && this.#clock.nowMs() < endMs);
+    } finally {
+      this.#queue.splice(0, started);
+      this.#isScheduled = false;
+      this.#schedule();
+    }
+  };
+}

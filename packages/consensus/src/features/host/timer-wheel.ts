@@ -1,0 +1,128 @@
+/**
+ * The timers of all replicas of a host, on one real timer. Deadlines are rounded up to slots, so the process wakes once
+ * for many groups, and their heartbeats share one write to each peer.
+ */
+
+import { callAll } from '../../base/call-all.ts';
+import type { Clock, TimerHandle, Timers } from '../../base/ports/clock.ts';
+
+/** A timer is late by at most this share of its delay, or by 1 ms. */
+const LATENESS_SHARE = 1 / 8;
+
+/** The width of the slots for long delays. Widths are powers of two, so that slots of different widths coincide. */
+const SLOT_MAX_MS = 16;
+
+/** A timer never fires early. Timers of the same slot fire in the order in which they were set. */
+export class TimerWheel implements Timers {
+  readonly #clock: Pick<Clock, 'nowMs'>;
+  readonly #timers: Timers;
+  /** The slots that have timers, latest first, so that the due ones are at the end. */
+  readonly #slots: Slot[] = [];
+  #timer: TimerHandle | null = null;
+  #armedMs = Number.POSITIVE_INFINITY;
+
+  constructor(clock: Pick<Clock, 'nowMs'>, timers: Timers) {
+    this.#clock = clock;
+    this.#timers = timers;
+  }
+
+  setTimer(delayMs: number, callback: () => void): TimerHandle {
+    const waitMs = delayMs > 0 ? Math.min(delayMs, Number.MAX_SAFE_INTEGER) : 0;
+    let widthMs = SLOT_MAX_MS;
+    while (widthMs > 1 && widthMs > waitMs * LATENESS_SHARE) {
+      widthMs /= 2;
+    }
+    const slot = this.#slotAt(Math.ceil((this.#clock.nowMs() + waitMs) / widthMs) * widthMs);
+    const timer = new WheelTimer(slot, callback);
+    slot.timers.add(timer);
+    this.#arm();
+    return timer;
+  }
+
+  scheduleImmediate(callback: () => void): void {
+    this.#timers.scheduleImmediate(callback);
+  }
+
+  #slotAt(dueMs: number): Slot {
+    const position = this.#positionOf(dueMs);
+    let slot = this.#slots[position];
+    if (slot?.dueMs !== dueMs) {
+      slot = { dueMs, timers: new Set(), onEmpty: this.#remove };
+      this.#slots.splice(position, 0, slot);
+    }
+    return slot;
+  }
+
+  /** Returns the position of the first slot that is due at or before `dueMs`. */
+  #positionOf(dueMs: number): number {
+    let low = 0;
+    let high = this.#slots.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((this.#slots[middle]?.dueMs ?? 0) > dueMs) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
+    }
+    return low;
+  }
+
+  readonly #remove = (slot: Slot): void => {
+    const position = this.#positionOf(slot.dueMs);
+    // A slot whose timers are being fired has already been removed.
+    if (this.#slots[position] === slot) {
+      this.#slots.splice(position, 1);
+      this.#arm();
+    }
+  };
+
+  /** A real timer that is set too early is left in place, unless no timer is left: it would keep the process alive. */
+  #arm(): void {
+    const next = this.#slots.at(-1);
+    if (next !== undefined && next.dueMs >= this.#armedMs) {
+      return;
+    }
+    this.#timer?.cancel();
+    this.#armedMs = next?.dueMs ?? Number.POSITIVE_INFINITY;
+    this.#timer = next === undefined ? null : this.#timers.setTimer(next.dueMs - this.#clock.nowMs(), this.#fire);
+  }
+
+  readonly #fire = (): void => {
+    const due = this.#slots.splice(this.#positionOf(this.#clock.nowMs())).reverse();
+    this.#timer = null;
+    this.#armedMs = Number.POSITIVE_INFINITY;
+    this.#arm();
+    callAll(due.flatMap(({ timers }) => [...timers].map((timer) => () => timer.fire())));
+  };
+}
+
+interface Slot {
+  readonly dueMs: number;
+  readonly timers: Set<WheelTimer>;
+  readonly onEmpty: (slot: Slot) => void;
+}
+
+class WheelTimer implements TimerHandle {
+  readonly #slot: Slot;
+  readonly #callback: () => void;
+
+  constructor(slot: Slot, callback: () => void) {
+    this.#slot = slot;
+    this.#callback = callback;
+  }
+
+  cancel(): void {
+    const slot = this.#slot;
+    if (slot.timers.delete(this) && slot.timers.size === 0) {
+      slot.onEmpty(slot);
+    }
+  }
+
+  /** Does nothing if the timer was cancelled, which an earlier callback of the same slot may have done. */
+  fire(): void {
+    if (this.#slot.timers.delete(this)) {
+      this.#callback();
+    }
+  }
+}

@@ -1,0 +1,105 @@
+/** Lets a node add itself to an existing cluster as a learner. */
+
+import { ConsensusError, type PeerRefusedError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
+import type { NodeId } from '../core/ids.ts';
+import { waitUntil } from '../node/leadership.ts';
+import type { AddLearnerOptions } from '../node/membership/members.ts';
+import type { Runtime } from '../node/runtime/runtime.ts';
+
+/** The methods of `ConsensusClient` that a joining node uses. */
+export interface JoinClient {
+  status(): Promise<{ readonly members: readonly { readonly id: NodeId; readonly contactAgeMs: number | null }[] }>;
+  addLearner(nodeId: NodeId, address: string, options: AddLearnerOptions): Promise<void>;
+  removeMember(nodeId: NodeId): Promise<void>;
+}
+
+/**
+ * A member with this node's ID and another store is removed once it has been unreachable for this long: it is this node
+ * from before it lost its data. A process that was given the same ID by mistake would still respond to the leader.
+ */
+const OLD_MEMBER_TIMEOUT_MS = 60_000;
+
+export interface JoinOptions extends Pick<AddLearnerOptions, 'metadata' | 'signal'> {
+  /** See `OLD_MEMBER_TIMEOUT_MS`, which is the default. */
+  readonly oldMemberTimeoutMs?: number;
+}
+
+/**
+ * Resolves when this node is a member, adding it as a learner if necessary. Retries without limit, because the cluster
+ * may not exist yet.
+ * @throws StoppedError or FatalError if the node stops first
+ */
+export async function joinCluster(
+  runtime: Runtime,
+  client: JoinClient,
+  { metadata, signal, oldMemberTimeoutMs = OLD_MEMBER_TIMEOUT_MS }: JoinOptions = {},
+): Promise<void> {
+  const { nodeId, address, config, logger } = runtime.context;
+  let lastReason = '';
+  let hasWaited = false;
+  for (;;) {
+    runtime.assertRunning();
+    try {
+      const { members } = await client.status();
+      const isKnown = members.some(({ id }) => id === nodeId);
+      if (isKnown && isMember(runtime)) {
+        return;
+      }
+      if (isKnown && !hasWaited) {
+        // The leader may be about to replicate the membership to this node.
+        hasWaited = true;
+        await waitUntil(runtime, () => isMember(runtime), { signal, timeoutMs: config.electionTimeoutMaxMs });
+        continue;
+      }
+      await client.addLearner(nodeId, address, { blocking: false, metadata });
+      return;
+    } catch (error) {
+      runtime.assertRunning();
+      const reason = await removeOldMembership(runtime, client, error, oldMemberTimeoutMs);
+      if (reason !== lastReason) {
+        lastReason = reason;
+        logger.info(
+          { nodeId, code: ConsensusError.is(error) ? error.code : null },
+          `node ${nodeId} is waiting to join the cluster: ${reason}`,
+        );
+      }
+    }
+    await waitUntil(runtime, () => false, { signal, timeoutMs: config.electionTimeoutMaxMs });
+  }
+}
+
+/** Returns true if this node's own membership lists it with its current store. */
+function isMember({ status, context }: Runtime): boolean {
+  return status.membership.membership.nodes.get(context.nodeId)?.instanceId === context.identity.local.instanceId;
+}
+
+/**
+ * Removes this node's old membership if that caused the error and the old member is gone. Returns the reason for
+ * waiting.
+ */
+async function removeOldMembership(
+  runtime: Runtime,
+  client: JoinClient,
+  error: unknown,
+  timeoutMs: number,
+): Promise<string> {
+  const message = isError(error) ? error.message : String(error);
+  if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
+    return message;
+  }
+  const { nodeId } = runtime.context;
+  try {
+    const { members } = await client.status();
+    const contactAgeMs = members.find(({ id }) => id === nodeId)?.contactAgeMs ?? 0;
+    if (contactAgeMs < timeoutMs) {
+      return `a member with the same ID and another store responded within the last ${timeoutMs} ms: if this node lost its data, wait for that time to pass; otherwise give each node its own ID`;
+    }
+    const reason = `node ${nodeId} lost its data: removing its old membership in order to join as a new node`;
+    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', identity: null, message: reason });
+    await client.removeMember(nodeId);
+    return 'its old membership was removed; it joins as a new node next';
+  } catch (failure) {
+    return isError(failure) ? failure.message : message;
+  }
+}

@@ -1,0 +1,185 @@
+/** A backup is a verified copy of a snapshot file, with the identity of its node and cluster in the header. */
+import { dirname, resolve } from 'node:path';
+import { UnfinishedSnapshot } from '../../adapters/storage/snapshots/file-snapshot-writer.ts';
+import { drain } from '../../adapters/storage/snapshots/snapshot-directory.ts';
+import {
+  blocksEnd,
+  encodeHeader,
+  openSnapshotFile,
+  TRAILER_BYTES,
+} from '../../adapters/storage/snapshots/snapshot-file.ts';
+import { LogView } from '../../adapters/storage/wal/log-view.ts';
+import { isDirectoryInUse } from '../../adapters/system/directory-lock.ts';
+import { checkedFileSystem, isMissing } from '../../adapters/system/file-io.ts';
+import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
+import { CorruptionError, StorageError } from '../../base/errors.ts';
+import type { FileSystem } from '../../base/ports/file-system.ts';
+import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import { IN_PLACE_FORMAT } from '../../base/ports/state-machine.ts';
+import { systemRandom } from '../../base/system/system-ports.ts';
+import { COUNT, checkOptions, type OptionRules, required, STRING } from '../../base/validation.ts';
+import type { LogId, LogIndex } from '../../core/ids.ts';
+import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
+import { findStorage } from './scan.ts';
+import { formatIssue, isCorruption, listSnapshots, readSnapshot, type StorageIssue } from './scan-files.ts';
+
+/** The options of `backupStorage`. */
+export interface BackupOptions extends OfflineOptions {
+  /** The node's data directory. */
+  readonly directory: string;
+  /** The file to write. It must not exist yet, but its parent directory must. */
+  readonly file: string;
+  /**
+   * The index that the backup must reach, such as `metrics().lastApplied.index` after a linearizable read. It has to come
+   * from the running cluster, because the files of a stale node look like those of an idle cluster.
+   */
+  readonly minIndex: LogIndex;
+  /** The cluster that `minIndex` is from, as in `metrics().clusterId`. `null`, for no cluster, is rejected. */
+  readonly clusterId: string | null;
+}
+
+export const BACKUP_SOURCE_OPTIONS: OptionRules<Omit<BackupOptions, 'file'>> = {
+  ...OFFLINE_OPTIONS,
+  directory: required(STRING),
+  minIndex: required(COUNT),
+  clusterId: required(STRING),
+};
+
+/** The description of a backup. */
+export interface BackupHeader {
+  /** The node that was backed up, with the ID and the name of its cluster. */
+  readonly source: StoreIdentity;
+  /** The last entry that the backup includes. It is committed. */
+  readonly lastLogId: LogId;
+  readonly snapshot: StoredSnapshot;
+}
+
+/** The options of `inspectBackup`. */
+export interface InspectBackupOptions extends OfflineOptions {
+  /** The backup file. */
+  readonly file: string;
+}
+
+/** The result of `inspectBackup`. */
+export interface BackupContent {
+  readonly file: string;
+  /** The size of the file. */
+  readonly sizeBytes: number;
+  readonly header: BackupHeader;
+}
+
+/** The result of `backupStorage`. */
+export interface BackupReport extends BackupContent {
+  readonly directory: string;
+}
+
+/** A running node may replace its snapshot before the file is opened. The backup then starts over. */
+const ATTEMPTS_MAX = 10;
+
+const files = checkedFileSystem(systemFileSystem);
+
+/**
+ * Copies the newest snapshot of a data directory to a file, like `etcdctl snapshot save`. Build that snapshot first, with
+ * `trigger().snapshot()`. The file appears only once it has been synced and read back. The function takes no lock, so a
+ * node can keep running on the directory.
+ * @throws CorruptionError if the snapshot or its copy is corrupt
+ * @throws StorageError if no snapshot reaches `minIndex`, the directory belongs to another cluster than `clusterId`, or a
+ * file cannot be read or written
+ */
+export async function backupStorage(options: BackupOptions): Promise<BackupReport> {
+  checkOptions('backupStorage', options, { ...BACKUP_SOURCE_OPTIONS, file: required(STRING) });
+  const { directory, log, snapshots } = await findStorage(options.directory);
+  const file = resolve(options.file);
+  if (await files.exists?.(file)) {
+    throw new StorageError(`${file} already exists: remove it, or choose another file name`);
+  }
+  await files.list(dirname(file)).catch((error: unknown) => {
+    throw new StorageError(`cannot write to ${dirname(file)}: create that directory first`, error);
+  });
+  const source = await LogView.use(log, await isDirectoryInUse(directory), async (view) => view.log.identity);
+  if (source.clusterId !== options.clusterId) {
+    throw new StorageError(`${directory} belongs to cluster ${source.clusterId}, not to cluster ${options.clusterId}`);
+  }
+  for (let attempt = 1; ; attempt++) {
+    const path = await findCurrentSnapshot(snapshots, source, options.minIndex);
+    try {
+      return { directory, ...(await copySnapshot({ path, source, file }, options)) };
+    } catch (error) {
+      if (!isMissing(error) || attempt === ATTEMPTS_MAX) {
+        throw error;
+      }
+    }
+  }
+}
+
+/** Returns the path of the newest snapshot, which must contain the state as of `minIndex` or later. */
+async function findCurrentSnapshot(directory: string, source: StoreIdentity, minIndex: LogIndex): Promise<string> {
+  const issues: StorageIssue[] = [];
+  const [newest] = (await listSnapshots(directory, source, (issue) => issues.push(issue))).snapshots;
+  if (newest?.snapshot.codecId === IN_PLACE_FORMAT) {
+    throw new StorageError(
+      "this node's snapshots do not contain its state: use the state's own backup, such as `zlayer-sqlite backup`",
+    );
+  }
+  if (newest !== undefined && newest.snapshot.meta.lastLogId.index >= minIndex) {
+    return newest.path;
+  }
+  const corruption = issues.find(isCorruption);
+  if (corruption !== undefined) {
+    throw new CorruptionError(`${formatIssue(corruption)}; back up another node of the cluster`);
+  }
+  const found = newest === undefined ? 'has no snapshot' : `ends at index ${newest.snapshot.meta.lastLogId.index}`;
+  throw new StorageError(
+    `${directory} ${found}, but the cluster has committed index ${minIndex}: build a snapshot on the node that runs on this directory`,
+  );
+}
+
+/** Copies the snapshot at `path` under a temporary name, and renames the copy to `file` once it is verified. */
+export async function copySnapshot(
+  { path, source, file }: { readonly path: string; readonly source: StoreIdentity; readonly file: string },
+  { signal, onProgress }: OfflineOptions,
+  fileSystem: FileSystem = files,
+): Promise<BackupContent> {
+  const header = encodeHeader({ ...(await openSnapshotFile(fileSystem, path)).header, source });
+  const partial = `${file}.${systemRandom.uniqueId()}.partial`;
+  const copy = await UnfinishedSnapshot.create(fileSystem, { path: partial, sequence: 0, header });
+  try {
+    for await (const chunk of readSnapshot(path, new ProgressTracker({ signal, onProgress }))) {
+      await copy.append(chunk);
+    }
+    await copy.finish();
+    await copy.file.close();
+    const content = await inspectBackup({ file: partial, signal, onProgress });
+    await fileSystem.rename(partial, file);
+    await fileSystem.syncDirectory(dirname(file));
+    return { ...content, file };
+  } catch (error) {
+    await copy.discard();
+    throw error;
+  }
+}
+
+/**
+ * Reads and checks every byte of a backup, and returns its description.
+ * @throws CorruptionError if the file is corrupt or incomplete
+ * @throws StorageError if it cannot be read, or is a snapshot that `backupStorage` did not write
+ */
+export async function inspectBackup(options: InspectBackupOptions): Promise<BackupContent> {
+  checkOptions('inspectBackup', options, { ...OFFLINE_OPTIONS, file: required(STRING) });
+  const content = await describeBackup(resolve(options.file));
+  await drain(readSnapshot(content.file, new ProgressTracker(options)));
+  return content;
+}
+
+/** Like `inspectBackup`, but reads only the header and the trailer. */
+export async function describeBackup(file: string): Promise<BackupContent> {
+  const { header, snapshot } = await openSnapshotFile(files, file);
+  if (header.source === undefined) {
+    throw new StorageError(
+      `${file} is not a backup but a node's own snapshot, which may lack later writes: use recover-quorum on its data directory`,
+    );
+  }
+  const sizeBytes = blocksEnd(header, snapshot.sizeBytes) + TRAILER_BYTES;
+  return { file, sizeBytes, header: { source: header.source, lastLogId: snapshot.meta.lastLogId, snapshot } };
+}

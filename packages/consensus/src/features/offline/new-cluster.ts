@@ -1,0 +1,135 @@
+/** Shared by `restoreBackup` and `recoverQuorum`: the identity, membership and log position of the new cluster. */
+
+import { readJsonFile, writeJsonFile } from '../../adapters/storage/data-directory.ts';
+import { makeClusterId } from '../../base/cluster-id.ts';
+import { describeValue } from '../../base/errors.ts';
+import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { systemClock, systemRandom } from '../../base/system/system-ports.ts';
+import { encodeBatch, NO_TAG } from '../../codec/batch.ts';
+import { encodeRecovery } from '../../codec/session-bytes.ts';
+import { type Entry, membershipEntry, normalEntry } from '../../core/entry.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../../core/ids.ts';
+import type { BasicNode, Membership } from '../../core/membership/membership.ts';
+
+/** Creates the ID of a cluster that takes over the data of `former`. */
+export function newClusterId(instanceId: string, former: StoreIdentity): string {
+  return makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId: former.clusterId });
+}
+
+export function singleVoterMembership(nodeId: NodeId, node: BasicNode): Membership {
+  return { configs: [[nodeId]], nodes: new Map([[nodeId, node]]), retainRemoved: false };
+}
+
+/** @throws RangeError for an invalid ID, TypeError for an invalid address */
+export function checkNode(nodeId: NodeId, address: string): void {
+  if (!isNodeId(nodeId)) {
+    throw new RangeError(`node ID ${describeValue(nodeId)} is not a positive safe integer`);
+  }
+  if (address === '' || /\s/.test(address)) {
+    throw new TypeError(`the address of node ${nodeId} must be a string without white space, such as 127.0.0.1:9000`);
+  }
+}
+
+/** Elections cannot reach higher terms. A new cluster drops them, so that it does not run out of terms itself. */
+const TERM_MAX = COUNTER_MAX / 2;
+
+/** The option that `restoreBackup` and `recoverQuorum` share. */
+export interface BumpOptions {
+  /**
+   * The index after which the new cluster's log continues; everything up to it counts as compacted. It must exceed
+   * every log index, revision and fencing token that was ever issued from this data, including after an earlier
+   * recovery. Default: this machine's wall clock in microseconds since 1970. With 0 the log continues where it ends, so
+   * log indexes and fencing tokens repeat.
+   */
+  readonly bumpIndex?: LogIndex | undefined;
+}
+
+const MICROSECONDS_PER_MS = 1000;
+
+/**
+ * Returns the checked `bumpIndex` for data that ends at `lastIndex`. The default comes from the clock, because a backup
+ * does not know how far the cluster got afterwards, nor whether it was restored before.
+ * @throws RangeError if it is not above `lastIndex`, or is too large
+ */
+export function recoveryIndex({ lastIndex, bumpIndex }: BumpOptions & { readonly lastIndex: LogIndex }): LogIndex {
+  const index = bumpIndex ?? Math.floor(systemClock.wallMs()) * MICROSECONDS_PER_MS;
+  if (bumpIndex === 0 || (index > lastIndex && index < COUNTER_MAX)) {
+    return index;
+  }
+  const range = `must be above the last log index, ${lastIndex}, and below ${COUNTER_MAX}`;
+  throw new RangeError(
+    bumpIndex === undefined
+      ? `the wall clock in microseconds, ${index}, ${range}: correct the clock, or set bumpIndex (--bump-index)`
+      : `bumpIndex ${index} ${range}`,
+  );
+}
+
+/** Where the log of a recovered node ends, and where it continues. */
+export interface RecoveredEnd {
+  /** The last entry that the recovery appends. */
+  readonly lastLogId: LogId;
+  /** See `BumpOptions`. */
+  readonly bumpIndex: LogIndex;
+}
+
+/**
+ * Plans the entries after `last`. They get an unused term, unless the range of terms is exhausted. The term is bumped
+ * along with the index, by default to the time in milliseconds, since applications use terms as fencing tokens, too.
+ * @throws RangeError if `bumpIndex` is out of range
+ */
+export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): RecoveredEnd {
+  const lastIndex = last.index + (options.bumpIndex === 0 ? 1 : 2);
+  const bumpIndex = recoveryIndex({ lastIndex, bumpIndex: options.bumpIndex });
+  const usedTerm = Math.max(term > TERM_MAX ? 0 : term, last.term, Math.floor(bumpIndex / MICROSECONDS_PER_MS));
+  return { lastLogId: { term: usedTerm + 1, index: lastIndex }, bumpIndex };
+}
+
+/**
+ * Returns the new membership entry, followed by the recovery entry that makes the node bump its index when it starts.
+ */
+export function recoveryEntries(
+  { lastLogId, bumpIndex }: RecoveredEnd,
+  membership: Membership,
+  lastTimeMs: number,
+): readonly Entry[] {
+  const timeMs = Math.max(lastTimeMs, systemClock.wallMs());
+  if (bumpIndex === 0) {
+    return [membershipEntry(lastLogId, timeMs, membership)];
+  }
+  return [
+    membershipEntry({ ...lastLogId, index: lastLogId.index - 1 }, timeMs, membership),
+    normalEntry(lastLogId, timeMs, encodeBatch(NO_TAG, [encodeRecovery(bumpIndex)])),
+  ];
+}
+
+/** Maps a log ID of the old cluster to the new one by limiting its term to `TERM_MAX`. */
+export function clampTerm({ term, index }: LogId): LogId {
+  return { term: Math.min(term, TERM_MAX), index };
+}
+
+/** The state of a node before `recoverQuorum`. It is stored in `recovered.json`, for operators only. */
+export interface RecoveryNote {
+  /** The time of the recovery, in milliseconds since 1970. */
+  readonly timeMs: number;
+  readonly clusterId: string | null;
+  readonly hardState: HardState;
+  readonly committed: LogId;
+  readonly lastLogId: LogId;
+  /** The ID of the cluster that the recovery created. */
+  readonly newClusterId: string | null;
+}
+
+const NOTE_FILE = 'recovered.json';
+
+/** Must be called before the log is changed. If that change never happens, `readRecoveryNote` ignores the note. */
+export async function writeRecoveryNote(directory: string, note: RecoveryNote): Promise<void> {
+  await writeJsonFile(directory, NOTE_FILE, note);
+}
+
+/** Returns `null` unless the store's current cluster was created by `recoverQuorum`. */
+export async function readRecoveryNote(directory: string, { clusterId }: StoreIdentity): Promise<RecoveryNote | null> {
+  // Not validated: the note is only displayed.
+  const note = (await readJsonFile(directory, NOTE_FILE)) as RecoveryNote | null | undefined;
+  return note?.newClusterId === clusterId ? note : null;
+}

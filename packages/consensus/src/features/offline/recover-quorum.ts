@@ -1,0 +1,401 @@
+/** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
+
+import { amendLog } from '../../adapters/storage/wal/file-log-store.ts';
+import { LogView } from '../../adapters/storage/wal/log-view.ts';
+import type { LogWrite } from '../../adapters/storage/wal/log-writer.ts';
+import { isDirectoryInUse, lockDirectory } from '../../adapters/system/directory-lock.ts';
+import { CorruptionError, describeValue, IdentityError, MembershipError } from '../../base/errors.ts';
+import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { systemClock } from '../../base/system/system-ports.ts';
+import {
+  BOOLEAN,
+  COUNT,
+  checkOptions,
+  FUNCTION,
+  type OptionRules,
+  POSITIVE,
+  required,
+  STRING,
+} from '../../base/validation.ts';
+import { encodeBatch, requestsOf, tagOf } from '../../codec/batch.ts';
+import { encodeDiscarded, requestIn } from '../../codec/session-bytes.ts';
+import { type Entry, normalEntry } from '../../core/entry.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import { COUNTER_MAX, compareLogIds, type LogId, type LogIndex, type NodeId } from '../../core/ids.ts';
+import type { Membership } from '../../core/membership/membership.ts';
+import {
+  type BumpOptions,
+  checkNode,
+  newClusterId,
+  recoveredEnd,
+  recoveryEntries,
+  singleVoterMembership,
+  writeRecoveryNote,
+} from './new-cluster.ts';
+import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
+import {
+  findStorage,
+  listIssues,
+  listLogCorruption,
+  mayHaveLostEntries,
+  type StoragePaths,
+  type StorageScan,
+  scanStorage,
+} from './scan.ts';
+import { formatIssue, isCorruption, type OnIssue, type SnapshotStatus, verifySnapshot, walkLog } from './scan-files.ts';
+
+/** The options of `compareStorages`. */
+export interface CompareOptions extends OfflineOptions {
+  /** The data directories of nodes of one cluster, or copies of them. */
+  readonly directories: readonly string[];
+}
+
+/** One data directory in a comparison. */
+export interface ComparedStorage {
+  readonly directory: string;
+  /** True if a node is running on the directory, so that it may have more entries by now. */
+  readonly isInUse: boolean;
+  readonly identity: StoreIdentity;
+  /** The last entry that a start or a recovery keeps. A received snapshot may extend beyond the log. */
+  readonly end: LogId;
+  /** The last entry of the log. */
+  readonly lastLogId: LogId;
+  /** The last entry that is known to be committed. */
+  readonly committed: LogId;
+  /** True if the node may have acknowledged entries after `end` and lost them. */
+  readonly mayHaveLostEntries: boolean;
+  /** The reason why the node cannot be recovered; `null` if it can. */
+  readonly problem: string | null;
+}
+
+/** The result of `compareStorages`. */
+export interface ComparisonReport {
+  /** In the order of `directories`. */
+  readonly storages: readonly ComparedStorage[];
+  /** The node to recover; `null` if none can be recovered. */
+  readonly best: ComparedStorage | null;
+}
+
+/** The options of `recoverQuorum`. */
+export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
+  /** The survivor's data directory. The node must be stopped. */
+  readonly directory: string;
+  /** The survivor's ID. It is required as a check against passing the wrong directory. */
+  readonly nodeId: NodeId;
+  /** The `host:port` at which other nodes will reach the survivor. Default: its address in the membership. */
+  readonly address?: string | undefined;
+  /**
+   * Discards the request at this index. Use it for an entry that no node can apply, and at which every node therefore stops.
+   * With this option, a node that is already the only voter can be recovered too.
+   */
+  readonly skipEntry?: LogIndex | undefined;
+  /** Called with the plan while the directory is locked. Nothing is changed if it returns false. Default: proceed. */
+  readonly confirm?: ((plan: RecoverQuorumPlan) => boolean | Promise<boolean>) | undefined;
+  /** Returns the plan without changing anything. Default: `false`. */
+  readonly dryRun?: boolean | undefined;
+}
+
+/** The changes that `recoverQuorum` makes, and their consequences. */
+export interface RecoverQuorumPlan {
+  readonly directory: string;
+  readonly nodeId: NodeId;
+  readonly before: RecoveryState;
+  readonly after: RecoveryState;
+  /** The index after which the log continues once the node has started; 0 if it continues after `after.lastLogId`. */
+  readonly bumpIndex: LogIndex;
+  /** The entries `[fromIndex, toIndex)` that were not known to be committed and become so; `null` if there are none. */
+  readonly resurrected: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex } | null;
+  /** The other members of the old cluster. They are excluded, and entries that only they have are lost. */
+  readonly lostMembers: readonly NodeId[];
+  /** True if the log is discarded, because it ends before or contradicts a snapshot that was about to replace it. */
+  readonly isLogDiscarded: boolean;
+  /** The request that `skipEntry` discards. */
+  readonly skipped: SkippedEntry | null;
+}
+
+/** The survivor's Raft state before or after `recoverQuorum`. */
+export interface RecoveryState {
+  readonly identity: StoreIdentity;
+  readonly hardState: HardState;
+  readonly lastLogId: LogId;
+  readonly committed: LogId;
+  readonly membership: Membership;
+}
+
+/** The entry that `skipEntry` discards. */
+export interface SkippedEntry {
+  readonly logId: LogId;
+  /** The leader's timestamp, in milliseconds since 1970. */
+  readonly timeMs: number;
+  /** The encoded request. */
+  readonly payload: Uint8Array;
+}
+
+/** The result of `recoverQuorum`. */
+export interface RecoverQuorumReport {
+  readonly plan: RecoverQuorumPlan;
+  /** False after a dry run, or if `confirm` returned false. */
+  readonly isDone: boolean;
+}
+
+const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
+  ...OFFLINE_OPTIONS,
+  directory: required(STRING),
+  nodeId: required(POSITIVE),
+  address: STRING,
+  skipEntry: COUNT,
+  bumpIndex: COUNT,
+  confirm: FUNCTION,
+  dryRun: BOOLEAN,
+};
+
+/**
+ * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares the
+ * last entries by term and then by index. It reads each node's newest snapshot and the log after it, and changes nothing.
+ * @throws IdentityError if the directories belong to different clusters
+ * @throws StorageError if a directory is not a data directory, or cannot be read
+ */
+export async function compareStorages(options: CompareOptions): Promise<ComparisonReport> {
+  checkOptions('compareStorages', options, { ...OFFLINE_OPTIONS, directories: true });
+  const { directories } = options;
+  if (!Array.isArray(directories) || directories.some((directory) => typeof directory !== 'string')) {
+    throw new TypeError(`compareStorages: directories must be an array of paths, not ${describeValue(directories)}`);
+  }
+  const storages: ComparedStorage[] = [];
+  for (const directory of directories) {
+    storages.push(await describeSurvivor(await findStorage(directory), options));
+  }
+  checkSameCluster(storages);
+  const [best = null] = storages.filter(({ problem }) => problem === null).sort((a, b) => compareLogIds(b.end, a.end));
+  return { storages, best };
+}
+
+async function describeSurvivor(paths: StoragePaths, options: OfflineOptions): Promise<ComparedStorage> {
+  const isInUse = await isDirectoryInUse(paths.directory);
+  const scan = await LogView.use(paths.log, isInUse, (view) => scanSurvivor(paths, view, options));
+  return {
+    directory: paths.directory,
+    isInUse,
+    identity: scan.identity,
+    end: scan.end,
+    lastLogId: scan.log.lastLogId,
+    committed: scan.committed,
+    mayHaveLostEntries: mayHaveLostEntries(scan),
+    problem: describeCorruption(scan),
+  };
+}
+
+function checkSameCluster(storages: readonly ComparedStorage[]): void {
+  const [first] = storages;
+  const other = storages.find(({ identity }) => identity.clusterId !== first?.identity.clusterId);
+  if (first === undefined || other === undefined) {
+    return;
+  }
+  const describe = ({ directory, identity }: ComparedStorage): string =>
+    `${directory} belongs to cluster ${identity.clusterId ?? 'none'}`;
+  throw new IdentityError(`${describe(first)}, but ${describe(other)}: compare nodes of one cluster`);
+}
+
+/**
+ * Makes a stopped node the only voter of a new cluster, like etcd's `--force-new-cluster`. In one atomic write, it appends a
+ * membership entry in a new term and assigns a new cluster ID, so that this node and the members of the old cluster reject
+ * each other. Every entry in the log becomes committed, and none is changed except `skipEntry`. At its first start the node
+ * moves its log to `bumpIndex`, so that no log index or fencing token of the old cluster is used again.
+ *
+ * If several nodes survive, recover the one that `compareStorages` names. It has every write that was acknowledged by a
+ * majority that included a survivor, unless that survivor has lost entries (`mayHaveLostEntries`).
+ * @throws StorageError if the directory is in use, or cannot be read or written
+ * @throws CorruptionError if the node could not start from the directory
+ * @throws IdentityError if the directory belongs to another node
+ * @throws MembershipError if the node has no cluster, or is already the only voter and its bump is pending or turned off
+ * @throws RangeError if `skipEntry` is not an unapplied request, or `bumpIndex` is out of range
+ */
+export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
+  checkOptions('recoverQuorum', options, RECOVER_OPTIONS);
+  const paths = await findStorage(options.directory);
+  if (options.dryRun === true) {
+    const isInUse = await isDirectoryInUse(paths.directory);
+    return { plan: (await prepare(paths, isInUse, options)).plan, isDone: false };
+  }
+  const lock = await lockDirectory(paths.directory);
+  try {
+    const { plan, writes } = await prepare(paths, false, options);
+    const isConfirmed = (await options.confirm?.(plan)) ?? true;
+    if (isConfirmed) {
+      const { identity, hardState, committed, lastLogId } = plan.before;
+      const ids = { clusterId: identity.clusterId, newClusterId: plan.after.identity.clusterId };
+      await writeRecoveryNote(paths.directory, {
+        timeMs: systemClock.wallMs(),
+        ...ids,
+        hardState,
+        committed,
+        lastLogId,
+      });
+      await amendLog(paths.log, identity, writes);
+    }
+    return { plan, isDone: isConfirmed };
+  } finally {
+    await lock.release();
+  }
+}
+
+async function prepare(
+  paths: StoragePaths,
+  isInUse: boolean,
+  options: RecoverQuorumOptions,
+): Promise<{ readonly plan: RecoverQuorumPlan; readonly writes: readonly LogWrite[] }> {
+  return await LogView.use(paths.log, isInUse, async (view) => {
+    const scan = await scanSurvivor(paths, view, options);
+    checkRecoverable(scan, options);
+    const planned = createPlan(scan, options);
+    const { skipEntry } = options;
+    const skip = skipEntry === undefined ? null : await planSkip(view, scan, { ...options, skipEntry });
+    const plan = { ...planned, skipped: skip?.entry ?? null };
+    return { plan, writes: [...(skip?.writes ?? []), ...planWrites(plan, scan)] };
+  });
+}
+
+/** Also reads the whole of the newest snapshot, because the recovered node will depend on it. */
+async function scanSurvivor(paths: StoragePaths, view: LogView, options: OfflineOptions): Promise<StorageScan> {
+  const progress = new ProgressTracker(options);
+  const selectSnapshots = async (
+    all: readonly SnapshotStatus[],
+    onIssue: OnIssue,
+  ): Promise<readonly SnapshotStatus[]> => {
+    for (const [i, { path }] of all.entries()) {
+      if (await verifySnapshot(path, progress, onIssue)) {
+        return all.slice(i);
+      }
+    }
+    return [];
+  };
+  return await scanStorage({ paths, view, selectSnapshots }, options);
+}
+
+/** Describes the corruption that prevents a start, and therefore a recovery; `null` if there is none. */
+function describeCorruption(scan: StorageScan): string | null {
+  // A corrupt snapshot or state matters only if it leaves a gap, and is then listed as the cause.
+  const hasGap = scan.plan.problems.some(({ type }) => type === 'gap');
+  const issues = hasGap ? listIssues(scan).filter(isCorruption) : listLogCorruption(scan);
+  return issues.length === 0
+    ? null
+    : `${scan.paths.directory} is corrupt (${issues.map(formatIssue).join('; ')}): recover another survivor, or restore a backup`;
+}
+
+function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, bumpIndex }: RecoverQuorumOptions): void {
+  const { paths, identity, hardState, membership } = scan;
+  if (identity.nodeId !== nodeId) {
+    throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
+  }
+  // This comes first, because the membership may be in the corrupt part.
+  const corruption = describeCorruption(scan);
+  if (corruption !== null) {
+    throw new CorruptionError(corruption);
+  }
+  const { configs } = membership.effective.membership;
+  if (configs.length === 0) {
+    throw new MembershipError(`node ${nodeId} belongs to no cluster, so there is nothing to recover: bootstrap it`);
+  }
+  const canRun = hardState.term < COUNTER_MAX && hardState.lostUpTo?.isConfirmed !== true && skipEntry === undefined;
+  // The directory may be an old copy, whose counters must be bumped even if its membership needs no change.
+  const needsBump = bumpIndex !== 0 && scan.plan.bumpTo === null;
+  if (canRun && !needsBump && configs.flat().every((id) => id === nodeId)) {
+    throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
+  }
+}
+
+function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped'> {
+  const { nodeId } = options;
+  const { paths, identity, hardState, end, committed } = scan;
+  const { membership } = scan.membership.effective;
+  const member = membership.nodes.get(nodeId);
+  const address = options.address ?? member?.addr;
+  if (address === undefined) {
+    throw new MembershipError(`node ${nodeId} is not in its own latest membership: pass its address`);
+  }
+  checkNode(nodeId, address);
+  const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
+  if (lastLogId.term >= COUNTER_MAX) {
+    throw new CorruptionError(
+      `the log has entries of term ${COUNTER_MAX}, the last possible one: recover another survivor, or restore a backup`,
+    );
+  }
+  const { instanceId } = identity;
+  return {
+    directory: paths.directory,
+    nodeId,
+    before: { identity, hardState, lastLogId: end, committed, membership },
+    after: {
+      identity: { ...identity, clusterId: newClusterId(instanceId, identity) },
+      hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
+      lastLogId,
+      committed: lastLogId,
+      membership: singleVoterMembership(nodeId, { addr: address, instanceId, metadata: member?.metadata ?? null }),
+    },
+    bumpIndex,
+    resurrected: end.index > committed.index ? { fromIndex: committed.index + 1, toIndex: end.index + 1 } : null,
+    lostMembers: [...membership.nodes.keys()].filter((id) => id !== nodeId),
+    isLogDiscarded: scan.plan.discardLog,
+  };
+}
+
+function planWrites(plan: RecoverQuorumPlan, { lastPurged, lastTimeMs }: StorageScan): readonly LogWrite[] {
+  const { before, after, bumpIndex, isLogDiscarded } = plan;
+  const entries = recoveryEntries({ lastLogId: after.lastLogId, bumpIndex }, after.membership, lastTimeMs);
+  const discard: readonly LogWrite[] = [
+    { type: 'truncate', fromIndex: lastPurged.index + 1 },
+    { type: 'purge', upTo: before.lastLogId },
+  ];
+  return [
+    ...(isLogDiscarded ? discard : []),
+    { type: 'identity', identity: after.identity },
+    { type: 'hard-state', hardState: after.hardState },
+    { type: 'append', entries },
+    { type: 'committed', committed: after.committed },
+  ];
+}
+
+/**
+ * Replaces a request by one that has no effect, so that all others keep their indexes. The log is append-only, so it is
+ * truncated at the request's entry and the rest is appended again.
+ */
+async function planSkip(
+  view: LogView,
+  { plan, end }: StorageScan,
+  options: OfflineOptions & { readonly skipEntry: LogIndex },
+): Promise<{ readonly entry: SkippedEntry; readonly writes: readonly LogWrite[] }> {
+  const index = options.skipEntry;
+  if (index <= plan.applied.index) {
+    throw new RangeError(
+      `cannot skip entry ${index}: the snapshot or state already includes it, up to ${plan.applied.index}`,
+    );
+  }
+  const entries: Entry[] = [];
+  await walkLog({
+    view,
+    fromIndex: index,
+    progress: new ProgressTracker({ signal: options.signal }),
+    onEntry: (entry) => entries.push(entry),
+    onIssue: (issue) => {
+      throw new CorruptionError(formatIssue(issue));
+    },
+  });
+  const [entry, ...rest] = entries;
+  if (entry === undefined || plan.discardLog) {
+    throw new RangeError(`cannot skip entry ${index}: the log ends at ${end.index}`);
+  }
+  const { logId, kind, timeMs, payload, count } = entry;
+  if (kind !== 'normal') {
+    throw new RangeError(`cannot skip entry ${index}: it is a ${kind} entry, not a request`);
+  }
+  const requests = requestsOf(payload, count);
+  const [skipped = payload] = requests.splice(index - logId.index, 1, encodeDiscarded());
+  const replacement = normalEntry(logId, timeMs, encodeBatch(tagOf(payload), requests), count);
+  return {
+    entry: { logId: { term: logId.term, index }, timeMs, payload: requestIn(skipped) ?? skipped },
+    writes: [
+      { type: 'truncate', fromIndex: logId.index },
+      { type: 'append', entries: [replacement, ...rest] },
+    ],
+  };
+}

@@ -1,0 +1,200 @@
+/** Creates the data directory of a new cluster's first node from a backup. */
+
+import { rmdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { hasUnfinishedRestore, openDurableStorage, UNFINISHED_RESTORE } from '../../adapters/storage/data-directory.ts';
+import { lockDirectory } from '../../adapters/system/directory-lock.ts';
+import { isMissing, storageFailure } from '../../adapters/system/file-io.ts';
+import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
+import { StorageError } from '../../base/errors.ts';
+import type { FileSystem } from '../../base/ports/file-system.ts';
+import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { isError } from '../../base/realm.ts';
+import { systemRandom } from '../../base/system/system-ports.ts';
+import { COUNT, checkOptions, type OptionRules, required, STRING } from '../../base/validation.ts';
+import type { HardState } from '../../core/hard-state.ts';
+import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import { type BackupHeader, describeBackup } from './backup.ts';
+import {
+  type BumpOptions,
+  checkNode,
+  clampTerm,
+  newClusterId,
+  recoveredEnd,
+  recoveryEntries,
+  singleVoterMembership,
+} from './new-cluster.ts';
+import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
+import { readSnapshot } from './scan-files.ts';
+
+/** The options of `restoreBackup`. */
+export interface RestoreOptions extends OfflineOptions, BumpOptions {
+  /** The backup file. */
+  readonly file: string;
+  /** The data directory to create. It must be empty or must not exist. */
+  readonly directory: string;
+  /** The ID of the new cluster's only voter. */
+  readonly nodeId: NodeId;
+  /** The `host:port` at which other nodes will reach it. */
+  readonly address: string;
+  /** The `clusterName` in the node's configuration. Default: the backup's. */
+  readonly clusterName?: string | undefined;
+}
+
+const RESTORE_OPTIONS: OptionRules<RestoreOptions> = {
+  ...OFFLINE_OPTIONS,
+  file: required(STRING),
+  directory: required(STRING),
+  nodeId: true,
+  address: required(STRING),
+  clusterName: STRING,
+  bumpIndex: COUNT,
+};
+
+/** The result of `restoreBackup`. */
+export interface RestoreReport {
+  readonly file: string;
+  readonly directory: string;
+  readonly backup: BackupHeader;
+  /** The identity of the new store, with a new cluster ID and a new instance ID. */
+  readonly identity: StoreIdentity;
+  readonly address: string;
+  readonly hardState: HardState;
+  /** The last entry that the restore appended. */
+  readonly lastLogId: LogId;
+  /** The index after which the log continues once the node has started; 0 if it continues after `lastLogId`. */
+  readonly bumpIndex: LogIndex;
+}
+
+/**
+ * Creates a data directory with the backup's snapshot, and a log whose first entry makes the node the only voter, like
+ * `etcdutl snapshot restore`. The cluster ID is new, so this node and the members of the old cluster reject each other;
+ * further nodes join with empty directories. At its first start the node moves its log to `bumpIndex`, so that no log
+ * index or fencing token of the old cluster is used again.
+ *
+ * A node does not start on the directory until the restore is complete and synced.
+ * @throws CorruptionError if the backup is corrupt
+ * @throws RangeError if `bumpIndex` is out of range
+ * @throws StorageError if a file cannot be read or written, or the directory is not empty
+ */
+export async function restoreBackup(options: RestoreOptions): Promise<RestoreReport> {
+  checkOptions('restoreBackup', options, RESTORE_OPTIONS);
+  const { nodeId, address } = options;
+  checkNode(nodeId, address);
+  const directory = resolve(options.directory);
+  await checkEmpty(directory);
+  const { file, header: backup } = await describeBackup(resolve(options.file));
+  const clusterName = options.clusterName ?? backup.source.clusterName;
+  const instanceId = systemRandom.uniqueId();
+  const identity = { nodeId, instanceId, clusterId: newClusterId(instanceId, backup.source), clusterName };
+  const end = recoveredEnd(clampTerm(backup.lastLogId), backup.lastLogId.term, options);
+  const hardState = { term: end.lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null };
+  const report = { file, directory, backup, identity, address, hardState, ...end };
+  await fillDirectory(directory, (staging) => writeStores(staging, report, new ProgressTracker(options)));
+  return report;
+}
+
+async function writeStores(directory: string, plan: RestoreReport, progress: ProgressTracker): Promise<void> {
+  const { nodeId, clusterName, instanceId } = plan.identity;
+  const { meta: original, codecId } = plan.backup.snapshot;
+  const lastLogId = clampTerm(original.lastLogId);
+  const membership = singleVoterMembership(nodeId, { addr: plan.address, instanceId, metadata: null });
+  const meta = {
+    id: `${lastLogId.term}-${lastLogId.index}-${systemRandom.uniqueId()}`,
+    lastLogId,
+    lastTimeMs: original.lastTimeMs,
+    // Joining nodes receive the snapshot first, and must not contact the old members.
+    membership: { logId: clampTerm(original.membership.logId), membership },
+  };
+  const { logStore, snapshotStore, close } = await openDurableStorage({ directory });
+  try {
+    await logStore.open({ nodeId, clusterName, newInstanceId: instanceId });
+    await logStore.saveIdentity(plan.identity);
+    await logStore.saveHardState(plan.hardState);
+    await logStore.purge(lastLogId);
+    await snapshotStore.open(plan.identity);
+    const writer = await snapshotStore.create(meta, codecId);
+    for await (const chunk of readSnapshot(plan.file, progress)) {
+      await writer.write(chunk);
+    }
+    await writer.publish();
+    await writer.close({ keep: false });
+    await logStore.append(recoveryEntries(plan, membership, meta.lastTimeMs));
+    await logStore.saveCommitted(plan.lastLogId);
+    await logStore.close();
+    await snapshotStore.close();
+  } finally {
+    await close();
+  }
+}
+
+/**
+ * Creates the contents of a data directory in a staging subdirectory, and then moves them up. The directory itself is
+ * not replaced, because it may be a mount point or a link, and has its own owner and mode. The log is moved last, so
+ * the restore is complete exactly if the log exists.
+ */
+export async function fillDirectory(
+  directory: string,
+  build: (staging: string) => Promise<void>,
+  fileSystem: FileSystem = systemFileSystem,
+): Promise<void> {
+  const isNew = !(await checkEmpty(directory));
+  const staging = join(directory, UNFINISHED_RESTORE);
+  const clear = async (): Promise<void> => {
+    if (hasUnfinishedRestore(await fileSystem.list(directory))) {
+      await fileSystem.remove(join(directory, 'snapshots'));
+      await fileSystem.syncDirectory(directory);
+    }
+    await fileSystem.remove(staging);
+  };
+  const lock = await lockDirectory(directory);
+  try {
+    await checkEmpty(directory);
+    try {
+      await clear();
+      await fileSystem.makeDirectory(staging);
+      await build(staging);
+      for (const name of ['snapshots', 'log']) {
+        await fileSystem.rename(join(staging, name), join(directory, name));
+        await fileSystem.syncDirectory(directory);
+      }
+    } catch (error) {
+      // The caller needs the first error. No node starts on the remains, and the next restore removes them or fails.
+      await clear().catch(() => undefined);
+      throw error;
+    }
+    await fileSystem.remove(staging).catch((error: unknown) => {
+      throw new StorageError(`the restore is complete, but ${staging} cannot be removed: check the disk`, error);
+    });
+  } catch (error) {
+    // Only file system errors are wrapped. An abort reason must reach the caller unchanged.
+    throw isError(error) && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
+  } finally {
+    await lock.release();
+    if (isNew) {
+      // `rmdir` succeeds only if the directory is empty, that is, if the restore failed.
+      await rmdir(directory).catch(() => undefined);
+    }
+  }
+}
+
+/**
+ * Resolves with true if the directory exists. `lost+found`, lock files and the remains of a killed restore are ignored.
+ * @throws StorageError if it contains anything else
+ */
+async function checkEmpty(directory: string): Promise<boolean> {
+  let names: readonly string[];
+  try {
+    names = await systemFileSystem.list(directory);
+  } catch (error) {
+    if (isMissing(error)) {
+      return false;
+    }
+    throw storageFailure('list the directory', directory, error);
+  }
+  const leftovers = hasUnfinishedRestore(names) ? [UNFINISHED_RESTORE, 'snapshots'] : [];
+  if (names.some((name) => name !== 'lost+found' && !name.startsWith('lock.') && !leftovers.includes(name))) {
+    throw new StorageError(`${directory} is not empty: restore into an empty or new directory`);
+  }
+  return true;
+}

@@ -1,0 +1,251 @@
+/** A series of backups in one folder, with a retention policy, and a scheduler that backs up a running node. */
+import { stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { checkedFileSystem } from '../../adapters/system/file-io.ts';
+import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
+import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { Logger } from '../../base/ports/telemetry.ts';
+import { isError } from '../../base/realm.ts';
+import { systemClock, systemTimers } from '../../base/system/system-ports.ts';
+import {
+  COUNT,
+  checkOptions,
+  FUNCTION,
+  integerAtLeast,
+  type OptionRules,
+  required,
+  STRING,
+} from '../../base/validation.ts';
+import { BACKUP_SOURCE_OPTIONS, type BackupOptions, type BackupReport, backupStorage } from './backup.ts';
+import type { OfflineOptions } from './progress.ts';
+
+/** A backup's name contains its creation time in UTC, so names sort by age. Files with other names are ignored. */
+const NAME = /^backup-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
+
+/** Determines which older backups `backupInto` keeps. */
+export interface RetentionOptions {
+  /** The number of newest backups that are kept regardless of their age. Default: 7. */
+  readonly keepCount?: number | undefined;
+  /** Backups younger than this are kept as well. Default: 0. */
+  readonly keepMs?: number | undefined;
+}
+
+export function backupName(wallMs: number): string {
+  return `backup-${new Date(wallMs).toISOString().replace(/[-:]|\.\d+/g, '')}`;
+}
+
+/** Returns the creation time of the newest backup among these file names; `null` if there is none. */
+export function newestMs(names: readonly string[], nowMs: number): number | null {
+  const times = names.map((name) => timeOf(name, nowMs)).filter((time) => time !== null);
+  return times.length === 0 ? null : Math.max(...times);
+}
+
+/** Returns the backups among these file names, oldest first. */
+function backupsIn(names: readonly string[], nowMs: number): readonly string[] {
+  return names.filter((name) => timeOf(name, nowMs) !== null).sort();
+}
+
+/** Returns the backups that the retention policy no longer requires. */
+export function selectExpired(
+  names: readonly string[],
+  { keepCount = 7, keepMs = 0 }: RetentionOptions,
+  nowMs: number,
+): readonly string[] {
+  const backups = backupsIn(names, nowMs);
+  return backups.slice(0, -keepCount).filter((name) => nowMs - (timeOf(name, nowMs) ?? nowMs) >= keepMs);
+}
+
+/** Returns `null` for a future date too: the file's age is then unknown, so it is neither counted nor deleted. */
+function timeOf(name: string, nowMs: number): number | null {
+  const [, year, month, day, hour, minute, second] = NAME.exec(name) ?? [];
+  const timeMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  return year !== undefined && timeMs <= nowMs ? timeMs : null;
+}
+
+/** The options of `backupInto`. */
+export interface BackupIntoOptions extends Omit<BackupOptions, 'file'>, RetentionOptions {
+  /** The folder for the backups, which is created if necessary. Each node needs its own. */
+  readonly folder: string;
+}
+
+/** The result of `backupInto`. */
+export interface BackupIntoReport extends BackupReport {
+  /** The names of the older backups that were deleted. */
+  readonly removed: readonly string[];
+}
+
+const BACKUP_INTO_OPTIONS: OptionRules<BackupIntoOptions> = {
+  ...BACKUP_SOURCE_OPTIONS,
+  folder: required(STRING),
+  keepCount: COUNT,
+  keepMs: COUNT,
+};
+
+const PARTIAL = /^backup-\d{8}T\d{6}Z\.[\da-f-]+\.partial$/;
+/** A temporary file that has not been modified for this long was left by a killed process. */
+const ABANDONED_MS = 60 * 60_000;
+
+const fileSystem = checkedFileSystem(systemFileSystem);
+
+/**
+ * Writes a backup like `backupStorage`, to a file named after the current time. Only if that succeeds are older
+ * backups deleted, according to `keepCount` and `keepMs`.
+ * @throws StorageError if the backup is stale (`minIndex`) or belongs to another cluster (`clusterId`)
+ * @throws CorruptionError if the data directory or the new backup is corrupt
+ */
+export async function backupInto(options: BackupIntoOptions): Promise<BackupIntoReport> {
+  checkOptions('backupInto', options, BACKUP_INTO_OPTIONS);
+  const { directory, minIndex, clusterId, signal, onProgress } = options;
+  const folder = resolve(options.folder);
+  await fileSystem.makeDirectory(folder);
+  const nowMs = systemClock.wallMs();
+  await removeAbandoned(folder, nowMs);
+  const file = join(folder, backupName(nowMs));
+  const report = await backupStorage({ directory, file, minIndex, clusterId, signal, onProgress });
+  const removed = selectExpired(await fileSystem.list(folder), options, nowMs);
+  for (const name of removed) {
+    await fileSystem.remove(join(folder, name));
+  }
+  return { ...report, removed };
+}
+
+async function removeAbandoned(folder: string, nowMs: number): Promise<void> {
+  for (const name of (await fileSystem.list(folder)).filter((each) => PARTIAL.test(each))) {
+    const path = join(folder, name);
+    // A file that cannot be removed must not prevent backups.
+    await stat(path)
+      .then(({ mtimeMs }) => (nowMs - mtimeMs > ABANDONED_MS ? fileSystem.remove(path) : undefined))
+      .catch(() => undefined);
+  }
+}
+
+/** The members of `ConsensusNode` that `startBackups` uses. */
+export interface BackedUpNode {
+  read(query: () => null): Promise<unknown>;
+  health(): { readonly ready: boolean; readonly reasons: readonly { readonly message: string }[] };
+  metrics(): { readonly lastApplied: { readonly index: number } };
+  readonly raft: {
+    readonly shutdownSignal: AbortSignal;
+    readonly runtime: {
+      readonly context: {
+        readonly nodeId: number;
+        readonly logger: Logger;
+        readonly identity: { readonly local: { readonly clusterId: string | null } };
+      };
+    };
+    trigger(): { snapshot(): Promise<StoredSnapshot | null> };
+  };
+}
+
+/** The options of `startBackups`. */
+export interface StartBackupsOptions extends Omit<BackupIntoOptions, keyof OfflineOptions | 'minIndex' | 'clusterId'> {
+  /** The interval between backups, which also holds across restarts. At least 1000. Default: 86,400,000 (one day). */
+  readonly everyMs?: number | undefined;
+  /**
+   * Called after each backup has been written and checked, to copy `report.file` elsewhere. If it fails, it is retried
+   * with the same backup, or with a newer one once that is due.
+   */
+  readonly send?: ((report: BackupIntoReport, signal: AbortSignal) => Promise<void>) | undefined;
+}
+
+const START_OPTIONS: OptionRules<StartBackupsOptions> = {
+  directory: required(STRING),
+  folder: required(STRING),
+  keepCount: COUNT,
+  keepMs: COUNT,
+  everyMs: integerAtLeast(1000),
+  send: FUNCTION,
+};
+
+const DAY_MS = 24 * 60 * 60_000;
+/** The longest wait between two checks, and between two retries. It also keeps delays within the range of timers. */
+const PAUSE_MAX_MS = 60 * 60_000;
+const RETRY_MS = 1000;
+
+/**
+ * Backs up a running node whenever the newest backup in the folder is `everyMs` old, until the node stops. Each backup
+ * includes everything that the node has applied. A failure is logged and retried after 1 s, 2 s, 4 s and so on, up to
+ * an hour.
+ *
+ * Each backup begins with a linearizable read and a health check. A node that is partitioned, removed or otherwise not
+ * ready logs an error, writes no backup and deletes none.
+ *
+ * ```ts
+ * startBackups(node, { directory: '/var/lib/orders', folder: '/backups/node-1', keepCount: 14 });
+ * ```
+ * @returns a function that stops the schedule and aborts the backup in progress
+ */
+export function startBackups(node: BackedUpNode, options: StartBackupsOptions): () => void {
+  checkOptions('startBackups', options, START_OPTIONS);
+  const controller = new AbortController();
+  const signal = AbortSignal.any([controller.signal, node.raft.shutdownSignal]);
+  // The schedule logs its failures, and ends only when it is aborted.
+  runSchedule(node, options, signal).catch(() => undefined);
+  return () => controller.abort(new Error('scheduled backups were stopped'));
+}
+
+async function runSchedule(node: BackedUpNode, options: StartBackupsOptions, signal: AbortSignal): Promise<void> {
+  const { everyMs = DAY_MS, folder, send } = options;
+  const { nodeId, logger } = node.raft.runtime.context;
+  let failures = 0;
+  // A failed `send` is retried with the same backup. A new backup for each attempt would soon displace all older ones.
+  let unsent: BackupIntoReport | null = null;
+  while (!signal.aborted) {
+    let pauseMs = Math.min(everyMs, PAUSE_MAX_MS);
+    try {
+      await systemFileSystem.makeDirectory(folder);
+      const names = await systemFileSystem.list(folder);
+      const nowMs = systemClock.wallMs();
+      const dueMs = (newestMs(names, nowMs) ?? Number.NEGATIVE_INFINITY) + everyMs - nowMs;
+      if (dueMs <= 0 || (failures > 0 && unsent === null)) {
+        unsent = await backUp(node, options, signal);
+      } else {
+        pauseMs = Math.min(pauseMs, dueMs);
+      }
+      if (unsent !== null) {
+        await send?.(unsent, signal);
+        logger.info({ nodeId, file: unsent.file }, `node ${nodeId} was backed up to ${unsent.file}`);
+      }
+      unsent = null;
+      failures = 0;
+    } catch (error) {
+      pauseMs = Math.min(pauseMs, RETRY_MS * 2 ** failures);
+      failures += 1;
+      if (!signal.aborted) {
+        logger.error({ nodeId, error }, `backup of node ${nodeId} failed: ${isError(error) ? error.message : error}`);
+      }
+    }
+    await pause(pauseMs, signal);
+  }
+}
+
+async function backUp(
+  node: BackedUpNode,
+  { send: _send, everyMs: _everyMs, ...options }: StartBackupsOptions,
+  signal: AbortSignal,
+): Promise<BackupIntoReport> {
+  const { identity } = node.raft.runtime.context;
+  await node.read(() => null);
+  const { ready, reasons } = node.health();
+  if (!ready) {
+    throw new Error(`the node is not ready: ${reasons.map(({ message }) => message).join('; ')}`);
+  }
+  const minIndex = node.metrics().lastApplied.index;
+  await node.raft.trigger().snapshot();
+  return await backupInto({ ...options, minIndex, clusterId: identity.local.clusterId, signal });
+}
+
+function pause(ms: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      timer.cancel();
+      signal.removeEventListener('abort', end);
+      resolve();
+    };
+    const timer = systemTimers.setTimer(ms, end);
+    signal.addEventListener('abort', end);
+    if (signal.aborted) {
+      end();
+    }
+  });
+}

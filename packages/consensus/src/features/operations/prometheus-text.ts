@@ -1,0 +1,65 @@
+/** The metrics of a node in the text format of Prometheus, version 0.0.4. */
+import { BUCKET_ENDS_MS, type Histogram } from '../../base/telemetry/histogram.ts';
+import { type Attributes, attributesOf, histogramsOf, readingsOf } from './measured.ts';
+import { METRIC_PREFIX, METRICS, type MetricSpec, type NodeSample } from './metric-table.ts';
+
+export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
+
+/** The suffix that OpenTelemetry's naming rules append for a unit. Units in braces have none. */
+const UNIT_SUFFIXES: Readonly<Record<string, string>> = { s: '_seconds', By: '_bytes' };
+
+/** The name that an OpenTelemetry collector gives the metric for Prometheus. */
+export function prometheusName({ name, type, unit }: MetricSpec): string {
+  const ratio = unit === '1' && type === 'gauge' ? '_ratio' : '';
+  const total = type === 'counter' ? '_total' : '';
+  return `${(METRIC_PREFIX + name).replaceAll('.', '_')}${UNIT_SUFFIXES[unit] ?? ratio}${total}`;
+}
+
+/** One line of a scrape. `suffix` follows the metric's name, and is empty except in a histogram. */
+interface Series {
+  readonly suffix: string;
+  readonly labels: Attributes;
+  readonly value: number;
+}
+
+export function prometheusText(sample: NodeSample): string {
+  const lines = METRICS.flatMap((spec) => {
+    const name = prometheusName(spec);
+    const description = [`# HELP ${name} ${spec.description}`, `# TYPE ${name} ${spec.type}`];
+    return [...description, ...seriesOf(spec, sample).map((series) => seriesLine(name, series))];
+  });
+  return `${lines.join('\n')}\n`;
+}
+
+export function seriesOf(spec: MetricSpec, sample: NodeSample): Series[] {
+  return spec.type === 'histogram'
+    ? histogramsOf(spec, sample).flatMap(([of, histogram]) =>
+        histogramSeries(attributesOf(sample, spec, of), histogram),
+      )
+    : readingsOf(spec, sample).map(([of, value]) => ({ suffix: '', labels: attributesOf(sample, spec, of), value }));
+}
+
+export function histogramLines(name: string, labels: Attributes, histogram: Histogram): string[] {
+  return histogramSeries(labels, histogram).map((series) => seriesLine(name, series));
+}
+
+function histogramSeries(labels: Attributes, { counts, sumMs }: Histogram): Series[] {
+  let count = 0;
+  const buckets = counts.map((inBucket, bucket) => {
+    count += inBucket;
+    const endMs = BUCKET_ENDS_MS[bucket];
+    const le = endMs === undefined ? '+Inf' : String(endMs / 1000);
+    return { suffix: '_bucket', labels: { ...labels, le }, value: count };
+  });
+  return [...buckets, { suffix: '_sum', labels, value: sumMs / 1000 }, { suffix: '_count', labels, value: count }];
+}
+
+function seriesLine(name: string, { suffix, labels, value }: Series): string {
+  return `${name}${suffix}${labelText(labels)} ${value}`;
+}
+
+export function labelText(labels: Attributes): string {
+  const escaped = (value: string): string =>
+    value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n');
+  return `{${Object.entries(labels).map(([label, value]) => `${label}="${escaped(value)}"`)}}`;
+}

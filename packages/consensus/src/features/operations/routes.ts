@@ -1,0 +1,152 @@
+/** The endpoints below the prefix, all of which need a credential. */
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { HttpRejection } from '../../adapters/network/http/rejection.ts';
+import { ConsensusError, ProtocolError } from '../../base/errors.ts';
+import { type Caller, includesRole, permissionDenied, type Role } from '../../base/ports/access.ts';
+import { isError } from '../../base/realm.ts';
+import { type AdminMethod, isAdminMethod, METHODS } from '../../codec/rpc/methods.ts';
+import { toRemoteFailure } from '../../codec/rpc/remote-error.ts';
+import * as is from '../../codec/rpc/schema.ts';
+import type { ConsensusNode } from '../../node/consensus-node.ts';
+import { clusterStatus } from '../../node/telemetry/cluster-status.ts';
+import { sampleNode } from './measured.ts';
+import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
+import { streamStatus } from './status-stream.ts';
+
+/** One request, with its caller. */
+export interface OperationsCall {
+  readonly node: ConsensusNode<unknown, unknown>;
+  readonly caller: Caller;
+  /** Returns true once the caller's credential is no longer valid. */
+  readonly isWithdrawn: () => boolean;
+  /** Whether a browser may change the cluster. */
+  readonly allowActions: boolean;
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+}
+
+export interface Route {
+  readonly method: 'GET' | 'POST';
+  /** The role that the caller needs. */
+  readonly role: Role;
+  readonly run: (call: OperationsCall) => void | Promise<void>;
+}
+
+/** The size limit of an action's request body. */
+const ACTION_BYTES_MAX = 4096;
+
+const JSON_TYPE = 'application/json';
+
+export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
+  [
+    '/metrics',
+    readRoute(({ node, response }) => respond(response, 200, PROMETHEUS_TYPE, prometheusText(sampleNode(node.raft)))),
+  ],
+  [
+    '/status',
+    readRoute(({ node, response }) => respond(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft)))),
+  ],
+  [
+    '/watch',
+    readRoute(({ node, caller, isWithdrawn, allowActions, response }) =>
+      streamStatus(
+        node.raft,
+        { mayAct: allowActions && includesRole(caller.identity.role, 'admin'), isWithdrawn },
+        response,
+      ),
+    ),
+  ],
+  ['/groups', readRoute(serveGroups)],
+  ...Object.keys(METHODS)
+    .filter(isAdminMethod)
+    .map((name): [string, Route] => [
+      `/actions/${name}`,
+      { method: 'POST', role: METHODS[name].access, run: (call) => serveAction(name, call) },
+    ]),
+]);
+
+function readRoute(run: Route['run']): Route {
+  return { method: 'GET', role: 'monitor', run };
+}
+
+async function serveGroups({ node, caller, response }: OperationsCall): Promise<void> {
+  const { groups } = node.raft.runtime.context.hooks;
+  if (groups === undefined) {
+    throw new HttpRejection('no-such-endpoint', new ProtocolError('this node is not a host of groups'));
+  }
+  respond(response, 200, JSON_TYPE, JSON.stringify(await groups.status(caller)));
+}
+
+/** The response includes the error's details, such as the leader's address, because the caller is an administrator. */
+async function serveAction(
+  name: AdminMethod,
+  { node, caller, allowActions, request, response }: OperationsCall,
+): Promise<void> {
+  // Only browsers send an Origin header.
+  if (request.headers.origin !== undefined && !allowActions) {
+    const message = 'browsers have read-only access: start the nodes with allowActions, or use the command line';
+    throw permissionDenied(caller.identity, name, message);
+  }
+  try {
+    await act(node, caller, name, request);
+    respond(response, 200, JSON_TYPE, '{}');
+  } catch (error) {
+    if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+      throw error;
+    }
+    const isWrong = error instanceof ProtocolError || isError(error, TypeError) || isError(error, RangeError);
+    const status = isWrong ? 400 : ConsensusError.is(error) ? 409 : 500;
+    respond(response, status, JSON_TYPE, JSON.stringify({ error: toRemoteFailure(error) }));
+  }
+}
+
+/** Calls an `admin` method. The JSON body holds its request and an optional `timeoutMs`. A disconnect aborts the call. */
+async function act<Name extends AdminMethod>(
+  node: ConsensusNode<unknown, unknown>,
+  caller: Caller,
+  method: Name,
+  from: IncomingMessage,
+): Promise<void> {
+  const { timeoutMs, ...fields } = await readJsonObject(from);
+  const request = is.validate(METHODS[method].request, fields);
+  const disconnected = new AbortController();
+  const options = {
+    timeoutMs: is.validate(is.optional(is.number), timeoutMs, 'timeoutMs'),
+    signal: disconnected.signal,
+  };
+  const abort = (): void => disconnected.abort();
+  from.socket.once('close', abort);
+  try {
+    await node.raft.runtime.server.handleAction(caller, method, request, options);
+  } finally {
+    from.socket.off('close', abort);
+  }
+}
+
+async function readJsonObject(from: IncomingMessage): Promise<Record<string, unknown>> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of from as AsyncIterable<Buffer>) {
+    bytes += chunk.byteLength;
+    if (bytes > ACTION_BYTES_MAX) {
+      throw new ProtocolError(`the request body exceeds ${ACTION_BYTES_MAX} bytes`);
+    }
+    chunks.push(chunk);
+  }
+  let value: unknown;
+  try {
+    value = JSON.parse(Buffer.concat(chunks).toString() || '{}');
+  } catch {
+    throw new ProtocolError('the request body is not valid JSON');
+  }
+  return is.validate(is.record, value);
+}
+
+export function respond(response: ServerResponse, status: number, type: string, body: string): void {
+  if (response.headersSent) {
+    response.end();
+    return;
+  }
+  response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' }).end(body);
+}

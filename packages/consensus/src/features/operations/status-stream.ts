@@ -1,0 +1,148 @@
+/**
+ * Streams the cluster's status as newline-delimited JSON, one line per second. A follower fetches its leader's status
+ * for each line, so nothing is sent while nobody watches.
+ */
+import type { ServerResponse } from 'node:http';
+import { ConsensusError } from '../../base/errors.ts';
+import type { ActivitySample } from '../../cluster/activity.ts';
+import type { RequestOf } from '../../codec/rpc/methods.ts';
+import type { Raft } from '../../node/raft.ts';
+import { type ClusterStatus, clusterStatus } from '../../node/telemetry/cluster-status.ts';
+import type { HistoryLine } from '../../node/telemetry/metrics-registry.ts';
+
+/** The status of one node, and what it has recorded since the previous line. The first line has all that is retained. */
+export interface NodeUpdate {
+  readonly status: ClusterStatus;
+  /** The new events. */
+  readonly history: readonly HistoryLine[];
+  /** The new samples of the write rate and latency. */
+  readonly samples: readonly ActivitySample[];
+}
+
+/** The update of the leader. If `status.term` has changed, `history` and `samples` replace all earlier ones. */
+export interface LeaderUpdate extends NodeUpdate {
+  /** The time since `status` was requested, in ms. It grows while no leader responds. */
+  readonly ageMs: number;
+}
+
+/** One line of the stream. */
+export interface StatusUpdate extends NodeUpdate {
+  /** The latest status that a leader, possibly this node, has provided; `null` if none has since the stream began. */
+  readonly leader: LeaderUpdate | null;
+  /** Why the leader's status could not be fetched for this line; otherwise `null`. */
+  readonly leaderError: string | null;
+  /** True if the caller may also change the cluster from the dashboard. */
+  readonly mayAct: boolean;
+  /** True on a host of `zlayer-groups`, which also serves `/raft/groups`. */
+  readonly hasGroups?: boolean;
+}
+
+type Cursor = RequestOf<'watch'>;
+
+const START: Cursor = { term: 0, eventNumber: 0, sampleNumber: 0 };
+
+const INTERVAL_MS = 1000;
+
+/** A leader that hangs delays a line by this long. The dashboard gives up on a node that is silent for 5 s. */
+const LEADER_TIMEOUT_MS = 2000;
+
+/** Resolves when the reader disconnects or loses access, or the node stops. A slow reader receives fewer lines. */
+export async function streamStatus(
+  raft: Raft<unknown, unknown>,
+  { mayAct, isWithdrawn }: { readonly mayAct: boolean; readonly isWithdrawn: () => boolean },
+  response: ServerResponse,
+): Promise<void> {
+  const { timers, hooks } = raft.runtime.context;
+  const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
+  response.once('close', onClosed);
+  response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });
+  const reader = new StatusReader(raft);
+  while (!response.destroyed) {
+    const update: StatusUpdate = { ...(await reader.next()), mayAct, hasGroups: hooks.groups !== undefined };
+    const isFlowing = response.write(`${JSON.stringify(update)}\n`);
+    if (update.status.state === 'shutdown') {
+      response.end();
+      return;
+    }
+    const { promise: isTime, resolve } = Promise.withResolvers<void>();
+    const timer = timers.setTimer(INTERVAL_MS, resolve);
+    const isDrained = isFlowing ? isTime : new Promise<void>((drained) => response.once('drain', drained));
+    await Promise.race([isClosed, Promise.all([isTime, isDrained])]);
+    timer.cancel();
+    if (isWithdrawn()) {
+      response.destroy();
+    }
+  }
+}
+
+/** Produces the lines of one stream. */
+export class StatusReader {
+  readonly #raft: Raft<unknown, unknown>;
+  #ownCursor = START;
+  #leaderCursor = START;
+  #leader: { readonly status: ClusterStatus; readonly requestedMs: number } | null = null;
+
+  constructor(raft: Raft<unknown, unknown>) {
+    this.#raft = raft;
+  }
+
+  async next(): Promise<Omit<StatusUpdate, 'mayAct'>> {
+    const { clock } = this.#raft.runtime.context;
+    const requestedMs = clock.nowMs();
+    let recorded: Omit<NodeUpdate, 'status'> = { history: [], samples: [] };
+    let leaderError: string | null = null;
+    try {
+      const update = await this.#fetchFromLeader();
+      const isSameTerm = update.status.term === this.#leaderCursor.term;
+      this.#leaderCursor = advance(isSameTerm ? this.#leaderCursor : START, update);
+      this.#leader = { status: update.status, requestedMs };
+      recorded = update;
+    } catch (error) {
+      if (!ConsensusError.is(error)) {
+        throw error;
+      }
+      leaderError = error.message;
+    }
+    const own = updateAfter(this.#raft, this.#ownCursor);
+    this.#ownCursor = advance(this.#ownCursor, own);
+    const leader = this.#leader && {
+      ...recorded,
+      status: this.#leader.status,
+      ageMs: Math.round(clock.nowMs() - this.#leader.requestedMs),
+    };
+    return { ...own, leader, leaderError };
+  }
+
+  async #fetchFromLeader(): Promise<NodeUpdate> {
+    const { runtime } = this.#raft;
+    runtime.assertRunning();
+    if (runtime.group.core.isLeader) {
+      return leaderUpdate(this.#raft, this.#leaderCursor);
+    }
+    const limit = { timeoutMs: LEADER_TIMEOUT_MS, signal: runtime.context.stopSignal };
+    // Safe: a node of this protocol version responds with `leaderUpdate`.
+    return (await runtime.forwarder.call('watch', this.#leaderCursor, limit)) as unknown as NodeUpdate;
+  }
+}
+
+/** Handles `watch` on the leader. A term has one leader, so a cursor from another term may refer to another process. */
+export function leaderUpdate(raft: Raft<unknown, unknown>, cursor: Cursor): NodeUpdate {
+  return updateAfter(raft, cursor.term === raft.runtime.status.term ? cursor : START);
+}
+
+function updateAfter(raft: Raft<unknown, unknown>, { eventNumber, sampleNumber }: Cursor): NodeUpdate {
+  const { context, activity } = raft.runtime;
+  return {
+    status: clusterStatus(raft),
+    history: context.observer.history.filter(({ number }) => number > eventNumber),
+    samples: activity.samples.filter(({ number }) => number > sampleNumber),
+  };
+}
+
+function advance(cursor: Cursor, { status, history, samples }: NodeUpdate): Cursor {
+  return {
+    term: status.term,
+    eventNumber: history.at(-1)?.number ?? cursor.eventNumber,
+    sampleNumber: samples.at(-1)?.number ?? cursor.sampleNumber,
+  };
+}

@@ -1,0 +1,87 @@
+/** Prepares a node to stop without interrupting the cluster: the drain, and the last steps before a shutdown. */
+
+import { Deadline, NO_OPTIONS } from '../base/deadline.ts';
+import { MembershipError } from '../base/errors.ts';
+import type { RaftMetrics } from '../base/telemetry/metrics.ts';
+import { voterIds } from '../core/membership/membership.ts';
+import { isLiveLeader } from './leadership.ts';
+import type { Runtime } from './runtime/runtime.ts';
+import { Wait } from './wait.ts';
+
+/** Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, and then leaves the cluster gracefully. */
+export function prepareShutdown(runtime: Runtime): Promise<void> {
+  runtime.leaderWork.close();
+  return runtime.leaderWork.handOver(() => leave(runtime));
+}
+
+/**
+ * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election. Takes
+ * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
+ */
+async function leave(runtime: Runtime): Promise<void> {
+  const { clock, config, logger, nodeId } = runtime.context;
+  const deadline = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
+  try {
+    if (isLiveLeader(runtime)) {
+      await transferLeadership(runtime, deadline);
+    }
+    if (runtime.metrics().pendingProposals > 0) {
+      // The next leader either commits them, or receives them again from this node.
+      await new Wait(runtime, deadline.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
+    }
+  } catch (error) {
+    logger.warn({ nodeId, error }, 'shutting down before the leadership transfer or pending proposals have finished');
+  }
+}
+
+async function transferLeadership(runtime: Runtime, deadline: Deadline): Promise<void> {
+  // Queued proposals are appended in the current tick. A transfer that started first would reject them.
+  await new Promise<void>((resolve) => runtime.context.timers.scheduleImmediate(resolve));
+  runtime.assertRunning();
+  if (runtime.status.isTransferring) {
+    await waitForNextLeader(runtime, deadline);
+  } else if (hasSuccessor(runtime)) {
+    await runtime.group.changes.transfer(runtime.coordinator.preferredSuccessor(), deadline.rest);
+  } else {
+    await new Wait(runtime, deadline.rest).metrics(({ pendingProposals }) => pendingProposals === 0, 'proposals');
+  }
+}
+
+/** Waits for a transfer that is already in progress, so that pending proposals can be forwarded to the next leader. */
+async function waitForNextLeader(runtime: Runtime, deadline: Deadline): Promise<void> {
+  const isOver = ({ state, currentLeader }: RaftMetrics): boolean => state !== 'leader' && currentLeader !== null;
+  await new Wait(runtime, deadline.rest).metrics(isOver, 'the next leader');
+}
+
+function hasSuccessor(runtime: Runtime): boolean {
+  const { replication, membership, id } = runtime.metrics();
+  return voterIds(membership.membership).some((voter) => voter !== id && replication?.get(voter)?.isReachable === true);
+}
+
+/**
+ * Resolves when the leader has given this node permission to stop. A draining leader first loses its leadership through
+ * its election priority; see `planTransfer`.
+ */
+export async function drain(runtime: Runtime, deadline: Deadline): Promise<void> {
+  const { reporter } = runtime;
+  const { nodeId, membership } = runtime.status;
+  if (voterIds(membership.membership).every((id) => id === nodeId)) {
+    throw new MembershipError(
+      `cannot drain node ${nodeId}: it is the only voter. Add other voters first, or shut it down`,
+    );
+  }
+  const isGranted = (): boolean => reporter.drain === 'granted';
+  reporter.requestDrain();
+  try {
+    await new Wait(runtime, deadline.rest).metrics(
+      isGranted,
+      'permission to stop: the other voters must form a healthy quorum',
+    );
+  } catch (error) {
+    // The permission may have arrived at the last moment, and cannot be withdrawn.
+    if (!isGranted()) {
+      reporter.cancelDrain();
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/** Lets an operator accept a log loss or a clock jump. Each call is rejected unless the node has detected one. */
+
+import { type CallOptions, timeLimit } from '../../base/deadline.ts';
+import { NotLeaderError, ProtocolError } from '../../base/errors.ts';
+import type { Input } from '../../core/input.ts';
+import type { Runtime } from '../runtime/runtime.ts';
+import { Wait } from '../wait.ts';
+
+/** See `ConsensusNode.acceptLogLoss`. */
+export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Promise<void> {
+  runtime.assertRunning();
+  const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
+  const { clock, config, hooks } = runtime.context;
+  if (lostUpTo === null) {
+    if (await hooks.acceptLossOfReplicas?.(options)) {
+      return;
+    }
+    throw new ProtocolError(`node ${nodeId} has lost no entries: use a node that reports LOG_INCOMPLETE`);
+  }
+  if (leaderId !== null && clock.nowMs() - electionResetMs <= config.electionTimeoutMaxMs) {
+    throw new ProtocolError(`node ${nodeId} is recovering its entries from leader ${leaderId}: wait for it to finish`);
+  }
+  await submit(runtime, { type: 'accept-log-loss' }, options, () => runtime.status.lostUpTo === null);
+}
+
+/** See `ConsensusNode.acceptClockJump`. Runs on the leader. */
+export async function acceptClockJump(runtime: Runtime, options: CallOptions): Promise<void> {
+  const { core } = runtime.group;
+  const { nodeId } = runtime.context;
+  if (core.heldClockJumpMs === 0) {
+    throw new ProtocolError(`leader ${nodeId} is not holding back a jump of the wall clocks`);
+  }
+  await submit(runtime, { type: 'accept-clock-jump' }, options, () => core.heldClockJumpMs === 0);
+  if (!core.isLeader) {
+    throw new NotLeaderError(nodeId, null, null);
+  }
+}
+
+async function submit(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
+  const wait = new Wait(runtime, timeLimit(options, runtime.context.config.proposeTimeoutMs));
+  options.signal?.throwIfAborted();
+  runtime.group.post(input);
+  await wait.metrics(isDone, input.type);
+}

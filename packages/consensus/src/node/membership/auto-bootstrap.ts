@@ -1,0 +1,309 @@
+/**
+ * Implements `bootstrapIfNeeded`. Every node may call it at every start, and the nodes may start in any order.
+ * Together, these calls create at most one cluster.
+ */
+
+import { gracePeriodMs } from '../../base/config.ts';
+import { CALL_OPTIONS, Deadline } from '../../base/deadline.ts';
+import { ConfigError, ConsensusError, TimeoutError } from '../../base/errors.ts';
+import { addressProblem, checkedMetadata } from '../../base/node-info.ts';
+import type { BootstrapInfo, HandshakeResponse } from '../../base/ports/network.ts';
+import type { OptionRules } from '../../base/validation.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { BasicNode, JsonValue } from '../../core/membership/membership.ts';
+import { waitUntil } from '../leadership.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import type { Runtime } from '../runtime/runtime.ts';
+import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
+import { type HandshakeRequest, handshake, ownPeer } from './verify-candidate.ts';
+
+/** The response of the node at one address, or the reason why there is none. */
+export type ProbeResult =
+  | { readonly addr: string; readonly response: HandshakeResponse }
+  | { readonly addr: string; readonly failure: string; readonly isUnreachable: boolean };
+
+/** The node that is deciding whether to create the cluster. */
+export interface LocalNode extends HandshakeResponse {
+  readonly addr: string;
+  readonly bootstrapInfo: BootstrapInfo;
+}
+
+export type BootstrapDecision =
+  /** This node creates the cluster with these voters. */
+  | { readonly type: 'form'; readonly members: ReadonlyMap<NodeId, BasicNode> }
+  /** This node must keep waiting. The reasons are reported in the `waiting` event. */
+  | { readonly type: 'wait'; readonly reasons: readonly string[] }
+  /** This node is a member, but with a different store (`instanceId`): its data directory was wiped or replaced. */
+  | { readonly type: 'lost-store'; readonly instanceId: string; readonly clusterId: string };
+
+/**
+ * Decides from the peers' responses whether to create the cluster. An empty local store is not sufficient, because the
+ * cluster may already exist on other nodes.
+ *
+ * The node with the lowest ID creates the cluster once all initial voters have responded, have the same peer list, can
+ * reach each other, and belong to no cluster. All of them are voters of the first membership, and a store joins only
+ * one cluster, so two clusters cannot both get a majority, even if messages are lost or duplicated.
+ */
+function decideBootstrap(own: LocalNode, results: readonly ProbeResult[], isStarting: boolean): BootstrapDecision {
+  const lost = findLostStore(own, results);
+  if (lost !== null) {
+    return lost;
+  }
+  const reasons: string[] = [];
+  const members = new Map<NodeId, BasicNode>([[own.nodeId, nodeOf(own, own.addr)]]);
+  for (const result of results) {
+    const problem = 'failure' in result ? failureOf(result, isStarting) : problemOf(own, result.response, result.addr);
+    if (problem !== null) {
+      reasons.push(problem);
+    }
+    if (!('response' in result)) {
+      continue;
+    }
+    const { addr, response } = result;
+    const other = members.get(response.nodeId);
+    if (other !== undefined) {
+      reasons.push(
+        `node ${response.nodeId} responds at ${other.addr} and at ${addr}: each node needs its own ID and address`,
+      );
+    }
+    members.set(response.nodeId, nodeOf(response, addr));
+  }
+  if (reasons.length > 0) {
+    return { type: 'wait', reasons };
+  }
+  const lowestId = Math.min(...members.keys());
+  if (lowestId === own.nodeId) {
+    return { type: 'form', members };
+  }
+  return { type: 'wait', reasons: [`node ${lowestId} at ${members.get(lowestId)?.addr} is about to form the cluster`] };
+}
+
+/**
+ * Detects that this node has lost its store: every responding peer that has a membership lists this node with an
+ * instance ID other than its current one. One such peer is not enough if others disagree, because it may not yet have
+ * learned that this node was removed and added again.
+ */
+function findLostStore(own: LocalNode, results: readonly ProbeResult[]): BootstrapDecision | null {
+  const known = results.flatMap((result) => ('response' in result ? [result.response] : []));
+  const withMembership = known.filter(({ members }) => members.size > 0);
+  const [first] = withMembership;
+  const instanceId = first?.members.get(own.nodeId);
+  if (first?.clusterId == null || instanceId === undefined) {
+    return null;
+  }
+  const isLost = withMembership.every(({ members }) => (members.get(own.nodeId) ?? own.instanceId) !== own.instanceId);
+  return isLost ? { type: 'lost-store', instanceId, clusterId: first.clusterId } : null;
+}
+
+/** While the nodes are starting, a refused connection is expected, and its error would look like a fault. */
+function failureOf(
+  { addr, failure, isUnreachable }: Extract<ProbeResult, { failure: string }>,
+  isStarting: boolean,
+): string {
+  return isStarting && isUnreachable ? `the node at ${addr} has not responded yet` : failure;
+}
+
+function problemOf(own: LocalNode, peer: HandshakeResponse, addr: string): string | null {
+  const who = `node ${peer.nodeId} at ${addr}`;
+  if (peer.clusterName !== own.clusterName) {
+    return `${who} has cluster name '${peer.clusterName}', but this node has '${own.clusterName}': use the same clusterName on all nodes`;
+  }
+  if (peer.members.size > 0) {
+    return peer.members.has(own.nodeId)
+      ? `${who} belongs to a cluster that includes this node, but its leader has not made contact yet`
+      : `${who} belongs to a cluster already: add this node there with addVoter(${own.nodeId}, '${own.addr}')`;
+  }
+  if (peer.clusterId !== null) {
+    return `${who} is joining cluster ${peer.clusterId}; if that cluster no longer exists, start node ${peer.nodeId}, which holds no data, with an empty store`;
+  }
+  if (peer.bootstrapInfo === null) {
+    return `${who} has not called bootstrapIfNeeded yet`;
+  }
+  if (peer.bootstrapInfo.peers.join() !== own.bootstrapInfo.peers.join()) {
+    return `${who} was given the peers ${peer.bootstrapInfo.peers.join(', ')}, but this node was given ${own.bootstrapInfo.peers.join(', ')}: use the same list on all nodes`;
+  }
+  const { unreached } = peer.bootstrapInfo;
+  return unreached.length === 0 ? null : `${who} has not reached ${unreached.join(', ')} yet`;
+}
+
+function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string): BasicNode {
+  return Object.freeze({ addr, instanceId, metadata: bootstrapInfo?.metadata ?? null });
+}
+
+/** The options of `ConsensusNode.bootstrapIfNeeded` and, without `peers`, of `ConsensusNode.bootstrap`. */
+export interface BootstrapOptions {
+  /**
+   * The addresses of all initial voters, including this node, in any order. All of them must use the same list. Once
+   * the cluster exists, the list does not affect the membership, but the node uses it to find members whose address has
+   * changed, so keep it up to date. A list with only this node's address creates a single-node cluster.
+   */
+  readonly peers: readonly string[];
+  /** Application data about this node, stored in the membership: JSON of at most 64 KiB. Default `null`. */
+  readonly metadata?: JsonValue | undefined;
+  /** Aborts the wait; the call rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+  /** How long to wait, in ms. Default: no limit for `bootstrapIfNeeded`, `proposeTimeoutMs` for `bootstrap`. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+
+const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
+
+/**
+ * Resolves once the cluster has a leader, with true if this node created the cluster. Resolves with false at once if
+ * the node already has a membership.
+ * @internal
+ */
+export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOptions): Promise<boolean> {
+  const { address, clock, config } = runtime.context;
+  const peers = checkPeers(options.peers, runtime.context);
+  const deadline = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
+  const metadata = checkedMetadata(options.metadata ?? null);
+  runtime.movedMembers.hint(peers);
+  if (knowsMembers(runtime)) {
+    return false;
+  }
+  const others = peers.filter((addr) => addr !== address);
+  runtime.context.identity.bootstrapInfo = { peers, unreached: others, metadata };
+  let hasFormedCluster = false;
+  let waitsFor: readonly string[] = [];
+  let pauseMs = config.heartbeatIntervalMs;
+  // The second half of a short timeout collects the errors for the `TimeoutError`.
+  const graceEndsMs = clock.nowMs() + Math.min(gracePeriodMs(config), deadline.remainingMs / 2);
+  try {
+    while (!isServing(runtime)) {
+      const isStarting = clock.nowMs() < graceEndsMs;
+      const reasons = knowsMembers(runtime)
+        ? WAITING_FOR_LEADER
+        : await tryToForm(runtime, others, deadline, isStarting);
+      hasFormedCluster ||= reasons === null;
+      const isSame = (reasons ?? WAITING_FOR_LEADER).join() === waitsFor.join();
+      waitsFor = reasons ?? WAITING_FOR_LEADER;
+      // The cluster may have formed during the handshakes.
+      if (!isSame && waitsFor !== WAITING_FOR_LEADER && !knowsMembers(runtime)) {
+        runtime.context.events.emit({ type: 'waiting', for: waitsFor });
+      }
+      pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
+      if (deadline.remainingMs === 0) {
+        throw timeoutError(deadline, waitsFor);
+      }
+      await waitUntil(runtime, () => isServing(runtime), {
+        signal: deadline.signal,
+        timeoutMs: Math.min(pauseMs, deadline.remainingMs),
+      });
+    }
+    return hasFormedCluster;
+  } finally {
+    runtime.context.identity.bootstrapInfo = null;
+  }
+}
+
+/** Probes every peer once. Returns what this node is waiting for, or `null` if it created the cluster. */
+async function tryToForm(
+  runtime: Runtime,
+  others: readonly string[],
+  deadline: Deadline,
+  isStarting: boolean,
+): Promise<readonly string[] | null> {
+  const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
+  const { bootstrapInfo } = runtime.context.identity;
+  // A concurrent call has finished, or a leader has contacted this node.
+  if (bootstrapInfo === null || knowsMembers(runtime)) {
+    return WAITING_FOR_LEADER;
+  }
+  const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
+  runtime.context.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
+  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, bootstrapInfo };
+  const decision = decideBootstrap(own, results, isStarting);
+  if (decision.type === 'lost-store') {
+    runtime.context.identity.noteEarlierStore(decision);
+    throw lostStoreError(runtime, decision);
+  }
+  // Repeat the handshakes with `caller` set, which makes each peer connect back to this node. Before this node creates
+  // the cluster, that verifies that every peer can reach it. If it is already a member, that tells the peers its
+  // current address, which may differ from the one in the membership.
+  const mustBeReached = isListedAsMember(own, results) || (decision.type === 'form' && !isInitialized(runtime));
+  const caller = ownPeer(runtime);
+  const callBacks = mustBeReached
+    ? await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline, caller })))
+    : [];
+  if (isInitialized(runtime)) {
+    const { clusterId } = runtime.context.identity.local;
+    return [
+      `cluster ${clusterId} has contacted this node, but has not sent its membership yet; if that cluster no longer exists, start this node with an empty store`,
+    ];
+  }
+  if (decision.type === 'wait') {
+    return decision.reasons;
+  }
+  const failures = callBacks.flatMap((call) => ('failure' in call ? [call.failure] : []));
+  if (failures.length > 0) {
+    return failures;
+  }
+  try {
+    await formCluster(runtime, decision.members, deadline);
+    return null;
+  } catch (error) {
+    // If the node has stopped, throw that error instead. The membership may or may not have been written;
+    // `bootstrapIfNeeded` handles both cases after a restart.
+    runtime.assertRunning();
+    if (ConsensusError.is(error) && error.code === 'ALREADY_INITIALIZED') {
+      return WAITING_FOR_LEADER;
+    }
+    throw error;
+  }
+}
+
+function isListedAsMember({ nodeId, instanceId }: HandshakeResponse, results: readonly ProbeResult[]): boolean {
+  return results.some((result) => 'response' in result && result.response.members.get(nodeId) === instanceId);
+}
+
+async function probePeer(runtime: Runtime, addr: string, request: HandshakeRequest): Promise<ProbeResult> {
+  try {
+    return { addr, response: await handshake(runtime, addr, request) };
+  } catch (error) {
+    runtime.assertRunning();
+    request.deadline.signal?.throwIfAborted();
+    if (!ConsensusError.is(error)) {
+      throw error;
+    }
+    return { addr, failure: error.message, isUnreachable: error.code === 'UNREACHABLE' };
+  }
+}
+
+function knowsMembers({ status }: Runtime): boolean {
+  return status.membership.membership.nodes.size > 0;
+}
+
+/** Returns true if a leader is known and this node has applied an entry of its term, so that calls can succeed. */
+function isServing(runtime: Runtime): boolean {
+  const { leaderId } = runtime.leaderHint();
+  return leaderId !== null && runtime.appliedLogId.term === runtime.status.term;
+}
+
+function timeoutError({ timeoutMs }: Deadline, waitsFor: readonly string[]): TimeoutError {
+  return new TimeoutError('forming the cluster', timeoutMs, `this node waits for: ${waitsFor.join('; ')}`);
+}
+
+/** @throws ConfigError */
+function checkPeers(peers: unknown, { address: own, network }: NodeContext): readonly string[] {
+  const invalid = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
+  if (!Array.isArray(peers)) {
+    throw invalid(`must list the addresses of all initial voters, such as ['${own}'] for a cluster of this node alone`);
+  }
+  const sorted: readonly unknown[] = peers.toSorted();
+  for (const [position, addr] of sorted.entries()) {
+    const problem = addressProblem(network, addr);
+    if (problem !== null) {
+      throw invalid(`each address ${problem}`);
+    }
+    if (addr === sorted[position - 1]) {
+      throw invalid(`${addr} is listed twice`);
+    }
+  }
+  if (!sorted.includes(own)) {
+    throw invalid(`must include the address of this node, spelled exactly ${own}; the list has ${sorted.join(', ')}`);
+  }
+  return sorted as readonly string[];
+}

@@ -1,0 +1,128 @@
+/** Creates a cluster: its ID and its first membership. */
+
+import type { Deadline } from '../../base/deadline.ts';
+import { AlreadyInitializedError, IdentityError, TimeoutError } from '../../base/errors.ts';
+import type { NodeInfo } from '../../base/node-info.ts';
+import type { LocalIdentity } from '../../base/ports/network.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { BasicNode, StoredMembership } from '../../core/membership/membership.ts';
+import { rejectionError } from '../../engine/calls/rejection-error.ts';
+import type { EarlierStore } from '../../engine/identity.ts';
+import type { Runtime } from '../runtime/runtime.ts';
+import { Wait } from '../wait.ts';
+import { resolveNodes } from './members.ts';
+
+/** A cluster ID consists of the instance ID of the store that generated it, this separator, and a random part. */
+const SEPARATOR = '/';
+
+/**
+ * Returns true if this node belongs to a cluster. A node with an empty log belongs to one only if it adopted its
+ * cluster ID from a leader. A locally generated ID is left over from an interrupted `initialize`, which may be retried.
+ */
+export function isInitialized(runtime: Runtime): boolean {
+  if (runtime.status.last.index > 0) {
+    return true;
+  }
+  return runtime.context.identity.local.clusterId !== null && !isClusterIdLocal(runtime.context.identity.local);
+}
+
+/** Returns true if this store generated the cluster ID. */
+function isClusterIdLocal({ clusterId, instanceId }: LocalIdentity): boolean {
+  return clusterId?.startsWith(instanceId + SEPARATOR) === true;
+}
+
+/**
+ * Creates a cluster. All nodes are verified first, and the cluster ID is durable before the first entry is written, so
+ * a node never has entries without knowing their cluster.
+ */
+export async function initialize(
+  runtime: Runtime,
+  nodes: ReadonlyMap<NodeId, NodeInfo>,
+  deadline: Deadline,
+): Promise<StoredMembership> {
+  const { nodeId } = runtime.context;
+  requireNew(runtime);
+  if (!nodes.has(nodeId)) {
+    throw notInMembersError(nodeId, [...nodes.keys()]);
+  }
+  return await formCluster(runtime, await resolveNodes(runtime, nodes, deadline), deadline);
+}
+
+/** Creates a cluster from members that have been verified. */
+export async function formCluster(
+  runtime: Runtime,
+  members: ReadonlyMap<NodeId, BasicNode>,
+  deadline: Deadline,
+): Promise<StoredMembership> {
+  deadline.signal?.throwIfAborted();
+  // Another cluster may have contacted this node during the verification.
+  requireNew(runtime);
+  const { random } = runtime.context;
+  const { instanceId, clusterId } = runtime.context.identity.local;
+  if (clusterId === null) {
+    await runtime.context.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+  }
+  runtime.assertRunning();
+  return await runtime.group.changes.initialize(members, deadline.rest);
+}
+
+function requireNew(runtime: Runtime): void {
+  runtime.assertRunning();
+  if (isInitialized(runtime)) {
+    const { last, term } = runtime.status;
+    throw new AlreadyInitializedError(runtime.context.nodeId, last, term);
+  }
+  const { earlierStore } = runtime.context.identity;
+  if (earlierStore !== null) {
+    throw lostStoreError(runtime, earlierStore);
+  }
+}
+
+/** The error for a node that is empty only because it lost its data. It must not create a second cluster. */
+export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
+  const { nodeId, address } = runtime.context;
+  return new IdentityError(
+    `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
+      `${runtime.context.identity.local.instanceId}: its data was lost or replaced. Restore its data directory, or replace it: on the ` +
+      `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
+    'data-lost',
+  );
+}
+
+function notInMembersError(ownId: NodeId, ids: readonly NodeId[]): Error {
+  const membership = { configs: [ids], nodes: new Map(), retainRemoved: false };
+  return rejectionError({ code: 'not-in-members', nodeId: ownId, membership }, ownId);
+}
+
+/**
+ * Creates a single-node cluster, and resolves when this node leads it. Resumes an earlier call that has not finished.
+ */
+export async function bootstrap(runtime: Runtime, own: NodeInfo, deadline: Deadline): Promise<void> {
+  const { nodeId } = runtime.context;
+  try {
+    await initialize(runtime, new Map([[nodeId, own]]), deadline);
+  } catch (error) {
+    if (!(error instanceof AlreadyInitializedError && isBeingFormed(runtime))) {
+      throw error;
+    }
+  }
+  try {
+    await new Wait(runtime, deadline.rest).metrics(
+      ({ state, currentTerm, lastApplied }) => state === 'leader' && lastApplied.term === currentTerm,
+      'the first leadership',
+    );
+  } catch (error) {
+    const outcome = 'the cluster is formed and this node continues its election';
+    if (error instanceof TimeoutError) {
+      throw new TimeoutError('bootstrap', deadline.timeoutMs, outcome);
+    }
+    throw deadline.afterChange(error, outcome);
+  }
+}
+
+/** Returns true if this node has created a single-node membership, but has not led the cluster yet. */
+function isBeingFormed(runtime: Runtime): boolean {
+  const { nodes } = runtime.status.membership.membership;
+  const isAlone = nodes.size === 1 && nodes.has(runtime.context.nodeId);
+  return isAlone && isClusterIdLocal(runtime.context.identity.local) && runtime.appliedLogId.term === 0;
+}

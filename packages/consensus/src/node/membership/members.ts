@@ -1,0 +1,329 @@
+/** Adds and removes members: verifies new nodes, submits the change, and waits for learners to catch up. */
+
+import { CALL_OPTIONS, type CallOptions, Deadline } from '../../base/deadline.ts';
+import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../../base/errors.ts';
+import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } from '../../base/node-info.ts';
+import { retry } from '../../base/retry.ts';
+import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
+import { BOOLEAN, checkNodeId, checkNodeIds, type OptionRules } from '../../base/validation.ts';
+import { faultTolerance } from '../../cluster/policies.ts';
+import { isNodeId, type NodeId } from '../../core/ids.ts';
+import {
+  type BasicNode,
+  isVoter,
+  type JsonValue,
+  type MembershipChange,
+  type StoredMembership,
+} from '../../core/membership/membership.ts';
+import type { ChangeManner } from '../../engine/calls/changes.ts';
+import { notLeaderError, rejectionError } from '../../engine/calls/rejection-error.ts';
+import { isCoreLeader, waitUntil } from '../leadership.ts';
+import { CHANGE_OPTIONS, type ChangeMembershipOptions } from '../raft-calls.ts';
+import type { Runtime } from '../runtime/runtime.ts';
+import { Wait } from '../wait.ts';
+import { verifyCandidate } from './verify-candidate.ts';
+
+/**
+ * Waits until a learner has caught up, in rounds (thesis §4.2.1). Each round replicates what the leader had at its
+ * start. The learner has caught up once a round takes less than an election timeout, so promoting it cannot stall
+ * writes for longer. The wait also ends if the learner is removed or this node stops leading.
+ * @throws TimeoutError with the progress so far; the node remains a learner and continues to catch up
+ */
+async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<RaftMetrics> {
+  const { clock, config } = runtime.context;
+  let roundStartMs = clock.nowMs();
+  let targetIndex = runtime.status.last.index;
+  const hasCaughtUp = ({ replication, lastLogIndex }: RaftMetrics): boolean => {
+    const status = replication?.get(learner);
+    // This node is no longer the leader, or the learner was removed.
+    if (status === undefined) {
+      return true;
+    }
+    if (status.matchIndex < targetIndex) {
+      return false;
+    }
+    const nowMs = clock.nowMs();
+    if (nowMs - roundStartMs < config.electionTimeoutMinMs) {
+      return true;
+    }
+    roundStartMs = nowMs;
+    targetIndex = lastLogIndex;
+    return status.matchIndex >= targetIndex;
+  };
+  try {
+    return await new Wait(runtime, deadline.rest).metrics(hasCaughtUp, `learner ${learner} to catch up`);
+  } catch (error) {
+    throw error instanceof TimeoutError ? catchUpTimeoutError(runtime.metrics(), learner, deadline.timeoutMs) : error;
+  }
+}
+
+/** Like `catchUp`, for a call that has added the learner, and whose errors must therefore report that change. */
+async function catchUpAdded(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<void> {
+  try {
+    const metrics = await catchUp(runtime, learner, deadline);
+    if (metrics.replication?.has(learner) !== true) {
+      throw catchUpInterruptedError(runtime, metrics, learner);
+    }
+  } catch (error) {
+    throw error instanceof TimeoutError ? error : deadline.afterChange(error, `node ${learner} is a learner now`);
+  }
+}
+
+function catchUpTimeoutError(
+  { replication, lastLogIndex }: RaftMetrics,
+  learner: NodeId,
+  timeoutMs: number,
+): TimeoutError {
+  const status = replication?.get(learner);
+  const reach = status?.isReachable === false ? ', and is not reachable' : '';
+  const progress = `it holds ${status?.matchIndex ?? 0} of ${lastLogIndex} entries${reach}`;
+  const outcome = `${progress}; it is a learner now and continues to catch up: wait for it in the metrics, or remove it`;
+  return new TimeoutError(`catching up of node ${learner}`, timeoutMs, outcome);
+}
+
+function catchUpInterruptedError(runtime: Runtime, { replication }: RaftMetrics, learner: NodeId): Error {
+  if (replication !== null) {
+    return new MembershipError(`node ${learner} was removed while it was catching up`);
+  }
+  const { leaderId, leaderNode } = runtime.leaderHint();
+  const reason = `this node lost its leadership while node ${learner}, which is a learner now, was catching up`;
+  return new IndeterminateError(reason, { leaderId, leaderNode });
+}
+
+/** The options of `addVoter`. */
+export interface AddMemberOptions extends CallOptions {
+  /** The application's own data about the node, stored in the membership. Default: its current metadata, or `null`. */
+  readonly metadata?: JsonValue | undefined;
+}
+
+/** The options of `addLearner`. */
+export interface AddLearnerOptions extends AddMemberOptions {
+  /** Wait until the learner has caught up. Default true. */
+  readonly blocking?: boolean | undefined;
+}
+
+const ADD_MEMBER_OPTIONS: OptionRules<AddMemberOptions> = { ...CALL_OPTIONS, metadata: true };
+const ADD_LEARNER_OPTIONS: OptionRules<AddLearnerOptions> = { ...ADD_MEMBER_OPTIONS, blocking: BOOLEAN };
+
+/** The options of `removeMember`. */
+export interface RemoveMemberOptions extends CallOptions, Pick<ChangeManner, 'force'> {}
+
+const REMOVE_OPTIONS: OptionRules<RemoveMemberOptions> = { ...CALL_OPTIONS, force: BOOLEAN };
+
+/** @internal */
+export class Members {
+  readonly #runtime: Runtime;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  async addLearner(
+    nodeId: NodeId,
+    address: string,
+    options: AddLearnerOptions,
+    metadata?: JsonValue,
+  ): Promise<StoredMembership> {
+    const deadline = this.#deadline(options, ADD_LEARNER_OPTIONS);
+    const node = { nodeId, address, metadata: options.metadata ?? metadata };
+    return await this.#addLearner(node, options.blocking ?? true, deadline);
+  }
+
+  /** The promotion is relative to the leader's current voters, so concurrent calls do not undo each other. */
+  async addVoter(nodeId: NodeId, address: string, options: AddMemberOptions): Promise<void> {
+    const deadline = this.#deadline(options, ADD_MEMBER_OPTIONS);
+    await this.#addLearner({ nodeId, address, metadata: options.metadata }, true, deadline);
+    try {
+      await this.#change(deadline, () => ({ type: 'add-voter-ids', ids: [nodeId] }));
+    } catch (error) {
+      throw deadline.afterChange(error, `node ${nodeId} is a learner now`);
+    }
+  }
+
+  /** Each attempt looks up the learners again, because an overlapping call may have demoted one of `ids`. */
+  async replaceVoters(ids: readonly NodeId[], options: ChangeMembershipOptions): Promise<void> {
+    const deadline = this.#deadline(options, CHANGE_OPTIONS);
+    checkNodeIds(ids);
+    const prepare = options.force === true ? undefined : () => this.#catchUpLearners(ids, deadline);
+    await this.#change(deadline, () => ({ type: 'replace-all-voters', ids }), options, prepare);
+  }
+
+  async remove(nodeId: NodeId, options: RemoveMemberOptions): Promise<void> {
+    checkNodeId(nodeId);
+    const makeChange = (): MembershipChange => {
+      const { membership } = this.#runtime.status.membership;
+      if (isVoter(membership, nodeId)) {
+        return { type: 'remove-voters', ids: [nodeId] };
+      }
+      if (membership.nodes.has(nodeId)) {
+        return { type: 'remove-nodes', ids: [nodeId] };
+      }
+      const members = [...membership.nodes.keys()].join(', ');
+      throw new MembershipError(`node ${nodeId} is not a member; the members are ${members}`);
+    };
+    await this.#change(this.#deadline(options, REMOVE_OPTIONS), makeChange, { force: options.force });
+  }
+
+  async #addLearner(
+    { nodeId, address, metadata }: { nodeId: NodeId; address: string; metadata: JsonValue | undefined },
+    isBlocking: boolean,
+    deadline: Deadline,
+  ): Promise<StoredMembership> {
+    const runtime = this.#runtime;
+    checkNode(runtime.context.network, nodeId, address);
+    checkedMetadata(metadata ?? null);
+    this.#requireLeader();
+    const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, deadline);
+    const stored = await this.#change(deadline, () => {
+      const known = runtime.status.membership.membership.nodes.get(nodeId);
+      const node = basicNode({ addr: address, metadata: metadata ?? known?.metadata }, instanceId);
+      // The handshake has proved that this is the known member, possibly at a new address.
+      return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
+    });
+    if (isBlocking && nodeId !== runtime.context.nodeId) {
+      await catchUpAdded(runtime, nodeId, deadline);
+    }
+    return stored;
+  }
+
+  /** Waits for those of `ids` that are learners or are being demoted, including any that are demoted meanwhile. */
+  async #catchUpLearners(ids: readonly NodeId[], deadline: Deadline): Promise<void> {
+    const runtime = this.#runtime;
+    const unchecked = new Set(ids.filter((id) => id !== runtime.context.nodeId));
+    const nextLearner = (): NodeId | undefined => {
+      const { nodes, configs } = runtime.status.membership.membership;
+      return [...unchecked].find((id) => nodes.has(id) && configs.at(-1)?.includes(id) !== true);
+    };
+    for (let id = nextLearner(); id !== undefined; id = nextLearner()) {
+      await catchUp(runtime, id, deadline);
+      this.#requireLeader();
+      unchecked.delete(id);
+    }
+  }
+
+  /** Submits a change, and retries it while another change is in progress. `prepare` precedes each attempt. */
+  async #change(
+    deadline: Deadline,
+    makeChange: () => MembershipChange,
+    manner: ChangeManner = {},
+    prepare?: () => Promise<void>,
+  ): Promise<StoredMembership> {
+    const runtime = this.#runtime;
+    const shouldRetry = (error: unknown): boolean => ConsensusError.is(error) && error.code === 'CHANGE_IN_PROGRESS';
+    // A node that loses leadership fails the call at once, so that the change is not made in a later term.
+    const isRetryDue = (): boolean => !isCoreLeader(runtime) || !runtime.status.isChanging;
+    const pause = ({ signal, remainingMs }: Deadline): Promise<boolean> =>
+      waitUntil(runtime, isRetryDue, {
+        signal,
+        timeoutMs: Math.min(remainingMs, runtime.context.config.heartbeatIntervalMs),
+      });
+    const stored = await retry(deadline, { shouldRetry, pause }, async () => {
+      this.#requireLeader();
+      if (prepare !== undefined) {
+        await prepare();
+      }
+      return await runtime.group.changes.changeMembership(makeChange(), manner, deadline.rest);
+    });
+    warnIfNoFaultTolerance(runtime);
+    return stored;
+  }
+
+  #requireLeader(): void {
+    if (!isCoreLeader(this.#runtime)) {
+      throw notLeaderError(this.#runtime);
+    }
+  }
+
+  #deadline(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
+    const { clock, config } = this.#runtime.context;
+    return new Deadline(clock, options, config.proposeTimeoutMs, names);
+  }
+}
+
+/**
+ * Adds to a change the instance ID of each node that it names. Without the ID, a member could lose its disk, return
+ * empty, and still be counted as holding the entries that it acknowledged. Writes nothing.
+ * @throws NotLeaderError before any node is contacted
+ * @throws MembershipError, UnreachableError or PeerRefusedError for a node that cannot be added
+ */
+export async function resolveInstanceIds(
+  runtime: Runtime,
+  change: MembershipChange<NodeInfo>,
+  deadline: Deadline,
+): Promise<MembershipChange> {
+  switch (change.type) {
+    case 'add-voters':
+    case 'add-nodes': {
+      const known = membersOf(runtime);
+      // These changes leave an existing member as it is, so it needs no handshake.
+      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, deadline, (id) => known.get(id)) };
+    }
+    case 'set-nodes':
+    case 'replace-all-nodes': {
+      const known = membersOf(runtime);
+      const same = (id: NodeId, { addr }: NodeInfo) => (known.get(id)?.addr === addr ? known.get(id) : undefined);
+      return { type: change.type, nodes: await resolveNodes(runtime, change.nodes, deadline, same) };
+    }
+    case 'batch': {
+      const changes = await Promise.all(change.changes.map((part) => resolveInstanceIds(runtime, part, deadline)));
+      return { type: 'batch', changes };
+    }
+    default:
+      return change;
+  }
+}
+
+type Known = (id: NodeId, info: NodeInfo) => BasicNode | undefined;
+
+/**
+ * Determines the instance IDs concurrently, by a handshake with every node except this one and those that are `known`.
+ */
+export async function resolveNodes(
+  runtime: Runtime,
+  nodes: ReadonlyMap<NodeId, NodeInfo>,
+  deadline: Deadline,
+  known: Known = () => undefined,
+): Promise<ReadonlyMap<NodeId, BasicNode>> {
+  for (const [nodeId, { addr }] of nodes) {
+    checkInfo(runtime, nodeId, addr);
+  }
+  const from = nodes.get(runtime.context.nodeId)?.addr;
+  const named = [...nodes].map(async ([nodeId, info]): Promise<[NodeId, BasicNode]> => {
+    const { instanceId } =
+      nodeId === runtime.context.nodeId
+        ? runtime.context.identity.local
+        : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, deadline)));
+    return [nodeId, basicNode(info, instanceId)];
+  });
+  return new Map(await Promise.all(named));
+}
+
+function membersOf(runtime: Runtime): ReadonlyMap<NodeId, BasicNode> {
+  const { role, membership } = runtime.status;
+  const { nodeId, ...hint } = runtime.leaderHint();
+  if (role !== 'leader') {
+    throw rejectionError({ code: 'not-leader', ...hint }, nodeId);
+  }
+  return membership.membership.nodes;
+}
+
+function checkInfo(runtime: Runtime, nodeId: NodeId, addr: string): void {
+  const problem = addressProblem(runtime.context.network, addr);
+  const reason = isNodeId(nodeId) ? problem && `the address ${problem}` : 'the id is not a positive safe integer';
+  if (reason !== null) {
+    throw rejectionError({ code: 'invalid-node', nodeId, reason }, runtime.context.nodeId);
+  }
+}
+
+/** Logs a warning after a membership change if the failure of one more voter would stall writes. */
+export function warnIfNoFaultTolerance({ context, coordinator }: Runtime): void {
+  const { nodeId, logger } = context;
+  const view = coordinator.view();
+  const voters = view?.membership.membership.configs.at(-1) ?? [];
+  if (view !== null && voters.length > 1 && faultTolerance(view) <= 0) {
+    logger.warn(
+      { nodeId, voters },
+      'the cluster cannot tolerate another voter failure: add a voter, or repair unhealthy ones',
+    );
+  }
+}

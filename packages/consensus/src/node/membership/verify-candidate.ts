@@ -1,0 +1,103 @@
+/** Verifies the identity of a node before it becomes a member. */
+
+import type { Deadline } from '../../base/deadline.ts';
+import { PeerRefusedError } from '../../base/errors.ts';
+import type { HandshakeResponse, LocalIdentity, Peer } from '../../base/ports/network.ts';
+import { probe } from '../../cluster/probe.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { Runtime } from '../runtime/runtime.ts';
+
+export interface Candidate {
+  readonly nodeId: NodeId;
+  readonly address: string;
+  /** The address at which the candidate must reach this node. Default: this node's address in the membership. */
+  readonly from?: string | undefined;
+}
+
+/**
+ * Returns the identity of the node at the address if it may become member `nodeId`. Writes nothing.
+ * @throws UnreachableError if no node responds
+ * @throws PeerRefusedError if the node has another ID, cluster or store than expected, runs a release that is too old,
+ *   or cannot connect back
+ */
+export async function verifyCandidate(
+  runtime: Runtime,
+  candidate: Candidate,
+  deadline: Deadline,
+): Promise<LocalIdentity> {
+  const { nodeId, address } = candidate;
+  const own = runtime.context.identity.local;
+  const identity = await handshake(runtime, address, { deadline });
+  if (identity.nodeId !== nodeId) {
+    const message = `node ${identity.nodeId} responds at ${address}, not node ${nodeId}: correct the ID or the address`;
+    throw new PeerRefusedError('node', message);
+  }
+  if (identity.clusterName !== own.clusterName) {
+    const message = `node ${nodeId} at ${address} has cluster name '${identity.clusterName}', but this node has '${own.clusterName}': use the same clusterName on all nodes`;
+    throw new PeerRefusedError('cluster', message);
+  }
+  if (identity.clusterId !== null && identity.clusterId !== own.clusterId) {
+    const message =
+      `node ${nodeId} at ${address} belongs to cluster ${identity.clusterId} already, not to ${String(own.clusterId)}. ` +
+      `To keep the data of that cluster, add node ${own.nodeId} there, with an empty store; to discard it, start node ${nodeId} with an empty store`;
+    throw new PeerRefusedError('cluster', message);
+  }
+  checkInstance(runtime, identity);
+  const { version } = runtime.context.stateMachine;
+  if (identity.versions.max < version) {
+    const known = `node ${nodeId} at ${address} supports request versions up to ${identity.versions.max}`;
+    throw new PeerRefusedError('version', `${known}, but the cluster uses ${version}: upgrade that node`);
+  }
+  if (nodeId !== own.nodeId) {
+    await handshake(runtime, address, { deadline, caller: ownPeer(runtime, candidate.from) });
+  }
+  return identity;
+}
+
+/**
+ * A member must still have the store with which it was added. With another store it has forgotten its votes and its
+ * log.
+ */
+function checkInstance(runtime: Runtime, { nodeId, instanceId }: LocalIdentity): void {
+  const known = runtime.status.membership.membership.nodes.get(nodeId)?.instanceId ?? null;
+  if (known === null || known === instanceId) {
+    return;
+  }
+  const message =
+    `node ${nodeId} is a member with store ${known}, but runs with store ${instanceId}: its data was lost or replaced. ` +
+    `Restore its data directory, or call removeMember(${nodeId}) and add it as new`;
+  throw new PeerRefusedError('instance', message);
+}
+
+/** Describes this node as its peers should find it. */
+export function ownPeer({ status, context }: Runtime, addr?: string): Peer {
+  const { nodeId, address } = context;
+  const known = status.membership.membership.nodes.get(nodeId)?.addr;
+  return { nodeId, instanceId: context.identity.local.instanceId, addr: addr ?? known ?? address };
+}
+
+export interface HandshakeRequest {
+  readonly deadline: Deadline;
+  /** See `ProbeOptions.caller`. */
+  readonly caller?: Peer | undefined;
+}
+
+/**
+ * Probes an address on behalf of a call, within both the call's deadline and `rpcTimeoutMs`. See `probe` for the
+ * errors.
+ */
+export async function handshake(
+  runtime: Runtime,
+  address: string,
+  { deadline, caller }: HandshakeRequest,
+): Promise<HandshakeResponse> {
+  const { network, timers, config } = runtime.context;
+  const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, deadline.remainingMs));
+  const limitMs = timeoutMs < config.rpcTimeoutMs ? deadline.timeoutMs : config.rpcTimeoutMs;
+  try {
+    return await probe({ network, timers }, address, { signal: deadline.signal, timeoutMs, limitMs, caller });
+  } catch (error) {
+    runtime.assertRunning();
+    throw error;
+  }
+}

@@ -1,0 +1,163 @@
+/** The `InboundHandler` of a node: receives handshakes, Raft messages and remote calls from the network adapter. */
+import { type ConsensusError, PeerRefusedError } from '../../base/errors.ts';
+import {
+  type Envelope,
+  type HandshakeResponse,
+  type InboundHandler,
+  type InboundRequestOptions,
+  isClientId,
+  type LocalIdentity,
+  type Peer,
+  type PeerRequest,
+  type PeerResponse,
+} from '../../base/ports/network.ts';
+import type { CopiedStore } from '../../cluster/copied-store.ts';
+import type { MovedMembers } from '../../cluster/moved-members.ts';
+import { callBack } from '../../cluster/probe.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { Membership } from '../../core/membership/membership.ts';
+import type { Message } from '../../core/message.ts';
+import { checkEnvelope, isForEarlierStore } from '../../engine/identity.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import { type RpcServer, undeliverableError } from './server.ts';
+
+/** Bounds the set of reported nodes, since a caller can claim any ID. */
+const REPORTED_MAX = 100;
+
+export interface InboundDeps
+  extends Pick<
+    NodeContext,
+    | 'nodeId'
+    | 'config'
+    | 'timers'
+    | 'network'
+    | 'logger'
+    | 'observer'
+    | 'identity'
+    | 'events'
+    | 'stopped'
+    | 'group'
+    | 'stateMachine'
+    | 'post'
+    | 'hooks'
+  > {
+  readonly movedMembers: MovedMembers;
+  readonly copiedStore: CopiedStore;
+  readonly server: RpcServer;
+}
+
+export class Inbound implements InboundHandler {
+  readonly #deps: InboundDeps;
+  /** The nodes of a superseded cluster whose rejection has been reported. */
+  readonly #superseded = new Set<NodeId>();
+
+  constructor(deps: InboundDeps) {
+    this.#deps = deps;
+  }
+
+  identity(): LocalIdentity {
+    return this.#deps.identity.local;
+  }
+
+  handshakeResponse(): HandshakeResponse {
+    const { identity, movedMembers, stateMachine } = this.#deps;
+    const { nodes } = this.#membership;
+    const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));
+    const addresses = [...nodes].map(([id, node]) => movedMembers.locate(id, node).addr);
+    return {
+      ...identity.local,
+      members,
+      addresses,
+      bootstrapInfo: identity.bootstrapInfo,
+      versions: stateMachine.versions,
+    };
+  }
+
+  async callBack(caller: Peer, { signal }: { readonly signal: AbortSignal }): Promise<void> {
+    this.#assertRunning();
+    await callBack(this.#deps, caller, signal);
+    await this.#deps.movedMembers.onFound(caller, caller.addr);
+  }
+
+  admit(envelope: Envelope): void {
+    const { identity, copiedStore } = this.#deps;
+    this.#assertRunning();
+    const { local } = identity;
+    // An envelope from this ID to another member can be this node's own, sent to an address that it has taken over.
+    const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
+    if (isOwnId && envelope.fromInstanceId === local.instanceId) {
+      copiedStore.onDetected('which connected to this one');
+      throw new PeerRefusedError('instance', `another process runs as node ${local.nodeId} with a copy of its store`);
+    }
+    if (isClientId(envelope.from) && local.clusterId === null) {
+      // Only a member may assign a cluster ID to this node.
+      throw new PeerRefusedError('cluster', `node ${local.nodeId} belongs to no cluster yet; use another node`);
+    }
+    const { toInstanceId: instanceId, clusterId } = envelope;
+    if (clusterId !== null && isForEarlierStore(envelope, local)) {
+      identity.noteEarlierStore({ instanceId, clusterId });
+    }
+    try {
+      checkEnvelope(envelope, local, this.#membership);
+    } catch (error) {
+      if (error instanceof PeerRefusedError && error.reason === 'superseded') {
+        this.#reportSuperseded(envelope.from, error);
+      }
+      throw error;
+    }
+    if (local.clusterId === null && envelope.clusterId !== null) {
+      identity.adopt(envelope.clusterId);
+    }
+  }
+
+  receive(from: NodeId, message: Message, reply: (message: Message) => void): void {
+    if (this.#deps.stopped() !== null || isClientId(from)) {
+      return;
+    }
+    const isRequest = message.type.endsWith('-request');
+    const replyId = isRequest ? this.#deps.group.calls.registerPeerRequest(reply) : 0;
+    this.#deps.post({ type: 'message', from, message, replyId });
+  }
+
+  async request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
+    this.#assertRunning();
+    const { hooks, server } = this.#deps;
+    return await (hooks.intercept?.(from, request, options) ?? server.handle(from, request, options));
+  }
+
+  undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {
+    return undeliverableError(method, response, cause);
+  }
+
+  /** Counts only members, which bounds the number of counters. */
+  countBytes(peer: NodeId, direction: 'sent' | 'received', bytes: number): void {
+    if (this.#membership.nodes.has(peer)) {
+      this.#deps.observer.count(`${direction}.${peer}.bytes`, bytes);
+    }
+  }
+
+  /** Reports, once per node, that a node still runs the cluster from whose data this one was restored. */
+  #reportSuperseded(peer: NodeId, error: PeerRefusedError): void {
+    const { nodeId, logger, events } = this.#deps;
+    if (this.#superseded.has(peer)) {
+      return;
+    }
+    if (this.#superseded.size >= REPORTED_MAX) {
+      this.#superseded.clear();
+    }
+    this.#superseded.add(peer);
+    logger.error({ nodeId, peer }, error.message);
+    events.emit({ type: 'peer-refused', peer, error });
+  }
+
+  get #membership(): Membership {
+    return this.#deps.group.status.membership.membership;
+  }
+
+  #assertRunning(): void {
+    const stopped = this.#deps.stopped();
+    if (stopped !== null) {
+      throw stopped;
+    }
+  }
+}

@@ -1,0 +1,92 @@
+/** The handlers of the methods that members call on each other. */
+
+import type { ConsensusConfig } from '../../base/config.ts';
+import { PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
+import type { Clock } from '../../base/ports/clock.ts';
+import type { TraceCarrier, Tracing } from '../../base/ports/telemetry.ts';
+import type { ResponseOf } from '../../codec/rpc/methods.ts';
+import { isActivation, needsSessions, requestHeaderOf } from '../../codec/session-bytes.ts';
+import type { LogId } from '../../core/ids.ts';
+import type { CheckedCodec } from '../../engine/apply/checked-codec.ts';
+import type { ResultCodec } from '../../engine/apply/result-codec.ts';
+import { ForwardHandler } from '../../engine/calls/forward-batch.ts';
+import { LEADER_ONLY, type Route } from '../../engine/calls/proposals.ts';
+import type { Group } from '../../engine/group.ts';
+import type { NodeHooks } from '../runtime/node-hooks.ts';
+import type { Handlers } from './server.ts';
+
+export interface LeaderHandlersDeps {
+  readonly clock: Clock;
+  readonly config: ConsensusConfig;
+  readonly group: Group;
+  readonly responses: ResultCodec;
+  readonly codec: CheckedCodec;
+  readonly hooks: Pick<NodeHooks, 'prepareRequest'>;
+  readonly supportsSessions: boolean;
+  readonly tracing: () => Tracing | null;
+}
+
+const FOR_CLIENT: Route = Object.freeze({ ...LEADER_ONLY, isRemote: true });
+
+/** Returns the handlers for writes and reads that other nodes send to the leader. */
+export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | 'forward' | 'readIndex'> {
+  const { clock, config, group, responses } = deps;
+  const check = (payload: Uint8Array): unknown => {
+    checkPayload(deps, payload);
+    return group.check(payload, 0, payload.byteLength);
+  };
+  const forwarded = new ForwardHandler({ clock, config, group, responses, check });
+  const traced = <T>(trace: TraceCarrier | undefined, run: () => Promise<T>): Promise<T> => {
+    const tracing = deps.tracing();
+    return trace === undefined || tracing === null ? run() : tracing.trace('append', trace, run);
+  };
+  return {
+    propose: ({ payload, trace }, context) =>
+      traced(trace, () => {
+        const add = (ready: Uint8Array): Promise<ResponseOf<'propose'>> => {
+          checkPayload(deps, ready);
+          return group.proposals.add(ready, context, toResponse, FOR_CLIENT);
+        };
+        const { prepareRequest } = deps.hooks;
+        return prepareRequest === undefined ? add(payload) : prepared(deps, prepareRequest, payload).then(add);
+      }),
+    forward: (request, context) => traced(request.trace, () => forwarded.handle(request, context)),
+    readIndex: async (_request, context) => (await group.reads.positionFor(context.from, context)).readLogId,
+  };
+}
+
+/** Replaces the request in a client's payload, and keeps its session header. */
+async function prepared(
+  deps: LeaderHandlersDeps,
+  prepare: (request: unknown) => Promise<unknown>,
+  payload: Uint8Array,
+): Promise<Uint8Array> {
+  checkPayload(deps, payload);
+  const header = requestHeaderOf(payload);
+  if (header === null) {
+    return payload;
+  }
+  const request = await prepare(deps.codec.decodeAt(payload, header.byteLength, payload.byteLength));
+  return Buffer.concat([header, deps.codec.encode(request)]);
+}
+
+function toResponse(logId: LogId, encoded: unknown): ResponseOf<'propose'> {
+  // Safe: the route is remote.
+  return { logId, payload: encoded as Uint8Array };
+}
+
+/** @throws ProtocolError or PayloadTooLargeError for a payload that no caller may append */
+function checkPayload({ config, supportsSessions }: LeaderHandlersDeps, payload: Uint8Array): void {
+  const { maxRequestBytes } = config;
+  if (!supportsSessions && needsSessions(payload)) {
+    throw new ProtocolError(
+      'clients need sessions, but the durable state machine of this cluster does not store `records`',
+    );
+  }
+  if (isActivation(payload)) {
+    throw new ProtocolError('only the leader may propose the activation of a request version');
+  }
+  if (payload.byteLength > maxRequestBytes) {
+    throw new PayloadTooLargeError(payload.byteLength, maxRequestBytes);
+  }
+}

@@ -1,0 +1,297 @@
+/** Dispatches the remote calls that a node receives: access check, validation, routing to the leader, handler. */
+
+import type { CallOptions } from '../../base/deadline.ts';
+import {
+  type ConsensusError,
+  IndeterminateError,
+  NotLeaderError,
+  PeerRefusedError,
+  ProtocolError,
+} from '../../base/errors.ts';
+import {
+  type Caller,
+  checkRole,
+  type Identity,
+  includesRole,
+  permissionDenied,
+  type Role,
+  requestAccess,
+} from '../../base/ports/access.ts';
+import {
+  type InboundRequestOptions,
+  isClientId,
+  type PeerRequest,
+  type PeerResponse,
+} from '../../base/ports/network.ts';
+import { isError } from '../../base/realm.ts';
+import type { Events } from '../../base/telemetry/events.ts';
+import {
+  type AdminMethod,
+  type AdminOptions,
+  decodeReply,
+  decodeRequest,
+  encodeReply,
+  isAdminMethod,
+  isMethodName,
+  METHODS,
+  type MethodName,
+  type PeerMethod,
+  type RequestOf,
+  type ResponseOf,
+  splitForwarded,
+  withForwarded,
+} from '../../codec/rpc/methods.ts';
+import { unwrapRequests, withOwner } from '../../codec/session-bytes.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { CheckedCodec } from '../../engine/apply/checked-codec.ts';
+import type { Forwarder } from '../../engine/calls/forwarder.ts';
+import type { LeaderHint } from '../../engine/calls/rejection-error.ts';
+import type { Group } from '../../engine/group.ts';
+import { AuditLog } from './audit-log.ts';
+
+/** The caller and the limits of a call. */
+export interface CallContext {
+  readonly from: NodeId;
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+  /** Absent for a call of this node itself. */
+  readonly caller?: Caller | undefined;
+}
+
+/** A handler for each of the methods `Names`. The caller receives what a handler returns or throws. */
+export type Handlers<Names extends MethodName, Context = CallContext> = {
+  readonly [Name in Names]: (
+    request: RequestOf<Name>,
+    context: Context,
+  ) => ResponseOf<Name> | Promise<ResponseOf<Name>>;
+};
+
+/** The methods that a `Raft` serves even without a `ConsensusNode`. */
+export type EngineMethod = PeerMethod | 'propose';
+
+/** The methods that a `ConsensusNode` adds. */
+export interface Service {
+  readonly handlers: Handlers<Exclude<MethodName, EngineMethod>>;
+  /** Throws if the node is shutting down or belongs to no cluster. */
+  assertAvailable(): void;
+  /** Returns the role that a `call` with this argument needs. */
+  roleOf(argument: unknown): Role;
+  /** Runs an `admin` method for a local or HTTP caller, on the leader if necessary. */
+  admin<Name extends AdminMethod>(
+    method: Name,
+    args: RequestOf<Name>,
+    options: AdminOptions,
+    onBehalfOf?: Identity,
+  ): Promise<void>;
+}
+
+export interface RpcServerDeps {
+  readonly group: Group;
+  readonly codec: Pick<CheckedCodec, 'decodeRequest'>;
+  readonly events: Pick<Events, 'emit'>;
+  readonly forwarder: Forwarder;
+  readonly leaderHint: () => LeaderHint;
+  readonly handlers: Handlers<EngineMethod>;
+}
+
+/** The sender of a call on a network that admits only trusted senders. */
+const TRUSTED: Caller = { identity: { name: 'trusted', role: 'peer', address: 'unknown' }, isAnonymous: false };
+
+export class RpcServer {
+  readonly #deps: RpcServerDeps;
+  readonly #audit: AuditLog;
+  #service: Service | null = null;
+  #handlers: Partial<Handlers<MethodName>>;
+
+  constructor(deps: RpcServerDeps) {
+    this.#deps = deps;
+    this.#audit = new AuditLog(deps.events);
+    this.#handlers = deps.handlers;
+  }
+
+  /** Starts serving clients. */
+  serve(service: Service): void {
+    this.#service = service;
+    this.#handlers = { ...this.#deps.handlers, ...service.handlers };
+  }
+
+  /** Handles a call from the network. See `InboundHandler.request`. */
+  async handle(
+    from: NodeId,
+    { method, body, timeoutMs }: PeerRequest,
+    { signal, caller = TRUSTED }: InboundRequestOptions,
+  ): Promise<Uint8Array> {
+    const { group, leaderHint } = this.#deps;
+    if (!isMethodName(method)) {
+      throw new ProtocolError(`unknown method "${method.slice(0, 100)}"; the caller may run a newer release`);
+    }
+    this.#checkSender(from, caller, method);
+    let request = decodeRequest(method, body);
+    // The member that relays a client's request has already set the session's owner in it.
+    const isRelayed = !isClientId(from) && caller.identity.role === 'peer';
+    if (method === 'propose' && 'payload' in request && !isRelayed) {
+      request = { ...request, payload: withOwner(request.payload, caller.identity.name) };
+    }
+    const decision = this.#authorize(caller, method, request);
+    if (decision !== null) {
+      await decision;
+    }
+    const context = { from, signal, timeoutMs: Math.max(1, timeoutMs), caller };
+    const result = await (isAdminMethod(method)
+      ? // Safe: the request was decoded for this method.
+        this.#routeAdmin(method, request as RequestOf<AdminMethod>, context, caller.identity)
+      : this.#route(method, request, context));
+    const leader = group.core.isLeader ? null : (leaderHint().leaderNode?.addr ?? null);
+    return encodeReply(method, { result, leader });
+  }
+
+  /**
+   * Handles an `admin` call that arrived over HTTP, like a call of the node's own method.
+   * @throws ConsensusError (`PERMISSION_DENIED`), and the errors of the method
+   */
+  async handleAction<Name extends AdminMethod>(
+    caller: Caller,
+    method: Name,
+    request: RequestOf<Name>,
+    options: CallOptions,
+  ): Promise<void> {
+    const { identity } = caller;
+    const { args } = splitForwarded(request);
+    await requestAccess(caller, [{ method, role: METHODS[method].access, argument: args }]);
+    const service = this.#requireService();
+    await this.#audit.run({ identity, via: null, action: method, args }, () =>
+      service.admin(method, args, options, identity),
+    );
+  }
+
+  /** The checks that need no request, so that nothing is decoded for a caller whose role is too low. */
+  #checkSender(from: NodeId, caller: Caller, method: MethodName): void {
+    const { access, leaderOnly } = METHODS[method];
+    // The role of a `call` depends on its argument, and is at least `read`.
+    checkRole(caller, { method, role: method === 'call' ? 'read' : access });
+    // Nodes without credentials must be able to join and to forward changes, but never make these calls.
+    if (caller.isAnonymous && access === 'admin' && !leaderOnly) {
+      throw permissionDenied(caller.identity, method, 'the call needs a credential');
+    }
+    if (isClientId(from)) {
+      if (access === 'peer') {
+        throw permissionDenied(caller.identity, method, 'only a member may, not a client');
+      }
+      // A new node learns the membership from its first snapshot, so it cannot check the sender of that.
+    } else if (method !== 'snapshot' && !this.#deps.group.status.membership.membership.nodes.has(from)) {
+      throw new PeerRefusedError('node', `node ${from} is not a member of this cluster; send the call to a member`);
+    }
+  }
+
+  /** Authorizes a call on the node that receives it. The leader trusts the member that forwards it. */
+  #authorize<Name extends MethodName>(caller: Caller, method: Name, request: RequestOf<Name>): Promise<unknown> | null {
+    const { access } = METHODS[method];
+    const needsArguments = caller.authorize !== undefined || method === 'call';
+    if (!needsArguments || includesRole(caller.identity.role, 'peer')) {
+      checkRole(caller, { method, role: access });
+      return null;
+    }
+    const calls = this.#argumentsOf(method, request).map((argument) => {
+      const role = method === 'call' ? this.#requireService().roleOf(argument) : access;
+      return { method, role, argument };
+    });
+    return requestAccess(caller, calls);
+  }
+
+  /** Returns the application's requests in a call. The registration of a session has none. */
+  #argumentsOf(method: MethodName, request: RequestOf<MethodName>): readonly unknown[] {
+    const { codec } = this.#deps;
+    if (!('payload' in request)) {
+      return [isAdminMethod(method) ? splitForwarded(request).args : undefined];
+    }
+    return (method === 'propose' ? unwrapRequests(request.payload) : [request.payload]).map((bytes) =>
+      codec.decodeRequest(bytes),
+    );
+  }
+
+  #routeAdmin(
+    action: AdminMethod,
+    request: RequestOf<AdminMethod>,
+    context: CallContext,
+    sender: Identity,
+  ): Promise<ResponseOf<AdminMethod>> {
+    const { args, onBehalfOf } = splitForwarded(request);
+    const via = isClientId(context.from) ? null : context.from;
+    const identity = via === null ? sender : (onBehalfOf ?? sender);
+    return this.#audit.run({ identity, via, action, args }, async () => {
+      try {
+        return await this.#route(action, args, context, identity);
+      } catch (error) {
+        // Invalid arguments must not look like a failure of this node, which would leave the outcome unknown.
+        throw isError(error, TypeError) || isError(error, RangeError) ? new ProtocolError(error.message, error) : error;
+      }
+    });
+  }
+
+  /** @param onBehalfOf Sent along with an `admin` call that is relayed to the leader. */
+  #route<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    context: CallContext,
+    onBehalfOf?: Identity,
+  ): ResponseOf<Name> | Promise<ResponseOf<Name>> {
+    const { group, forwarder, leaderHint, handlers } = this.#deps;
+    const { leaderOnly, access } = METHODS[method];
+    const isClient = isClientId(context.from);
+    if (!isClient && (leaderOnly || access !== 'peer')) {
+      // The member has a caller waiting, so the leader must stop deferring its appends.
+      group.post({ type: 'peer-waits', peer: context.from });
+    }
+    if (isClient || !(method in handlers)) {
+      this.#requireService().assertAvailable();
+    }
+    if (!leaderOnly) {
+      return this.#run(method, request, context);
+    }
+    if (isClient) {
+      const isLeader = group.core.isLeader;
+      return forwarder.untilIsolated(
+        isLeader
+          ? this.#run(method, request, context)
+          : forwarder.relay(method, withForwarded(request, onBehalfOf), context),
+      );
+    }
+    // Calls from members are never relayed, so they cannot circle between nodes that disagree about the leader.
+    if (!group.core.isLeader) {
+      const { nodeId, leaderId, leaderNode } = leaderHint();
+      throw new NotLeaderError(nodeId, leaderId, leaderNode);
+    }
+    return this.#run(method, request, context);
+  }
+
+  #run<Name extends MethodName>(
+    method: Name,
+    request: RequestOf<Name>,
+    context: CallContext,
+  ): ResponseOf<Name> | Promise<ResponseOf<Name>> {
+    // Safe: `#route` has checked that the service is present if the method needs it.
+    return (this.#handlers as Handlers<MethodName>)[method](request, context);
+  }
+
+  #requireService(): Service {
+    if (this.#service === null) {
+      throw new ProtocolError('this node runs a Raft without a ConsensusNode and serves no clients; use another node');
+    }
+    return this.#service;
+  }
+}
+
+/** See `InboundHandler.undeliverable`. */
+export function undeliverableError(method: string, response: PeerResponse, cause: ConsensusError): ConsensusError {
+  if (isMethodName(method) && METHODS[method].idempotent) {
+    return cause;
+  }
+  if (method === 'propose' && response.type === 'ok') {
+    const { logId } = decodeReply(method, response.body).result;
+    return new IndeterminateError(`the request was applied, but its response cannot be sent: ${cause.message}`, {
+      logId,
+      isApplied: true,
+    });
+  }
+  return new IndeterminateError(cause.message);
+}

@@ -1,0 +1,179 @@
+/** One node's view of the cluster, as JSON-serializable data. */
+
+import type { NodeHealth } from '../../base/telemetry/health-reason.ts';
+import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
+import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
+import type { ClusterView, MemberHealth } from '../../cluster/cluster-view.ts';
+import { canStop, faultTolerance } from '../../cluster/policies.ts';
+import type { NodeReport } from '../../codec/rpc/node-report.ts';
+import type { NodeId } from '../../core/ids.ts';
+import type { Membership } from '../../core/membership/membership.ts';
+import { type LeaderInfo, leaderInfo } from '../leadership.ts';
+import type { Raft } from '../raft.ts';
+
+/**
+ * `joining` and `leaving` occur during joint consensus: the member is a voter only in the new, or only in the old,
+ * config.
+ */
+export type MemberRole = 'voter' | 'learner' | 'joining' | 'leaving';
+
+/** The status that a member has reported about itself. */
+export interface MemberDetails {
+  /** The version of zlayer-consensus that it runs. */
+  readonly libraryVersion: string;
+  /** The highest request version that its state machine supports. */
+  readonly maxRequestVersion: number;
+  /** The reasons of its `health()`, such as `DRAINING` or `STATE_DIVERGED`. A newer release may have further codes. */
+  readonly reasons: readonly { readonly code: string; readonly message: string }[];
+  readonly appliedIndex: number;
+  /** The last index in its newest snapshot; 0 if it has none. */
+  readonly snapshotIndex: number;
+  /** See `RaftMetrics.freeDiskBytes`. */
+  readonly freeDiskBytes: number | null;
+  /** See `RaftMetrics.usedDiskBytes`. */
+  readonly usedDiskBytes: number | null;
+}
+
+/**
+ * The status of one member. Only a leader knows the lag and reachability of other members; elsewhere they are `null`.
+ */
+export interface MemberStatus {
+  readonly id: NodeId;
+  readonly address: string;
+  readonly role: MemberRole;
+  /** The number of entries that the member lacks. */
+  readonly lag: number | null;
+  /** The time since the member's last response, in ms. */
+  readonly contactAgeMs: number | null;
+  readonly isReachable: boolean | null;
+  /** The member may have lost entries that it acknowledged, and has not received all of them again. */
+  readonly isRecovering: boolean;
+  /** The leader has approved the member's drain. The member counts as stopped until it has restarted. */
+  readonly isDrained: boolean;
+  /** True if writes would continue without delay if the member stopped now. */
+  readonly canStop: boolean | null;
+  /** The leader's assessment, on which `faultTolerance` is based; `null` on other nodes. */
+  readonly health: MemberHealth | null;
+  /** The leader is sending the member a snapshot. */
+  readonly isReceivingSnapshot: boolean;
+  /** `null` if this node has no recent report from the member. Only a leader receives the reports of others. */
+  readonly details: MemberDetails | null;
+}
+
+/** Latency histograms since the node started. `bucketEndsMs` are upper bounds; the last bucket is unbounded. */
+export interface Durations {
+  readonly bucketEndsMs: readonly number[];
+  readonly counts: Readonly<Record<string, readonly number[]>>;
+}
+
+/** What `zlayer-consensus status` and the dashboard show. */
+export interface ClusterStatus {
+  /** The time of this status by the node's wall clock, in ms since 1970. */
+  readonly atMs: number;
+  readonly clusterName: string;
+  /** Distinguishes clusters that have the same name; `null` until the node has joined one. */
+  readonly clusterId: string | null;
+  readonly nodeId: NodeId;
+  readonly address: string;
+  readonly state: RaftMetrics['state'];
+  readonly term: number;
+  readonly leader: LeaderInfo | null;
+  /** When the node learned of this leader, in ms since 1970. */
+  readonly leaderSinceMs: number | null;
+  readonly lastIndex: number;
+  readonly committedIndex: number;
+  readonly appliedIndex: number;
+  readonly snapshotIndex: number;
+  /** The request version that this node currently applies. */
+  readonly requestVersion: number;
+  readonly health: NodeHealth;
+  /** The number of further voter failures that the cluster tolerates; `null` unless this node is the leader. */
+  readonly faultTolerance: number | null;
+  readonly members: readonly MemberStatus[];
+  readonly durations: Durations;
+  /** The timers and effects; `null` unless the node runs an application. */
+  readonly app: RaftMetrics['app'];
+}
+
+const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.late.ms'] as const;
+
+/** Returns the status without I/O. Also works on a stopped node. */
+export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
+  const { runtime } = raft;
+  const metrics = raft.metrics();
+  const { clock, observer, config, address, stateMachine } = runtime.context;
+  const { durations, leaderSinceMs } = observer;
+  const view = runtime.coordinator.view();
+  return {
+    atMs: clock.wallMs(),
+    clusterName: config.clusterName,
+    clusterId: runtime.context.identity.local.clusterId,
+    nodeId: metrics.id,
+    address,
+    state: metrics.state,
+    term: metrics.currentTerm,
+    leader: metrics.stopped === null ? leaderInfo(runtime) : null,
+    leaderSinceMs,
+    lastIndex: metrics.lastLogIndex,
+    committedIndex: metrics.committed.index,
+    appliedIndex: metrics.lastApplied.index,
+    snapshotIndex: metrics.snapshot.index,
+    requestVersion: stateMachine.version,
+    health: raft.health(),
+    faultTolerance: view && faultTolerance(view),
+    app: metrics.app,
+    members: membersOf(metrics, view, { ...runtime.reporter.report(), details: runtime.reporter.details() }),
+    durations: {
+      bucketEndsMs: BUCKET_ENDS_MS,
+      counts: Object.fromEntries(SHOWN_DURATIONS.map((name) => [name, durations.get(name)?.counts ?? []])),
+    },
+  };
+}
+
+function membersOf(metrics: RaftMetrics, view: ClusterView | null, ownReport: NodeReport): MemberStatus[] {
+  const { id: ownId, replication, lastLogIndex } = metrics;
+  const { membership } = metrics.membership;
+  return [...membership.nodes].map(([id, { addr }]) => {
+    const known = replication?.get(id);
+    const own = id === ownId ? { lag: 0, contactAgeMs: 0, isReachable: true } : null;
+    const peer = known && {
+      lag: Math.max(0, lastLogIndex - known.matchIndex),
+      contactAgeMs: Math.round(known.contactAgeMs),
+      isReachable: known.isReachable,
+    };
+    const unknown = { lag: null, contactAgeMs: null, isReachable: null };
+    const role = roleOf(membership, id);
+    const viewed = view?.members.find((member) => member.id === id);
+    return {
+      id,
+      address: addr,
+      role,
+      ...(own ?? peer ?? unknown),
+      isRecovering: known?.isRecovering === true,
+      isDrained: metrics.draining.includes(id),
+      canStop: view && canStop(view, id),
+      health: viewed?.health ?? null,
+      isReceivingSnapshot: known?.state === 'snapshot',
+      details: detailsOf(id === ownId ? ownReport : (viewed?.report ?? null)),
+    };
+  });
+}
+
+function detailsOf(report: NodeReport | null): MemberDetails | null {
+  if (report?.details === undefined) {
+    return null;
+  }
+  const { latencyCounts: _latencyCounts, ...details } = report.details;
+  return { ...details, maxRequestVersion: report.maxVersion, appliedIndex: report.appliedIndex };
+}
+
+function roleOf({ configs }: Membership, id: NodeId): MemberRole {
+  const votes = configs.filter((voters) => voters.includes(id)).length;
+  if (votes === 0) {
+    return 'learner';
+  }
+  if (votes === configs.length) {
+    return 'voter';
+  }
+  return configs.at(-1)?.includes(id) === true ? 'joining' : 'leaving';
+}

@@ -1,0 +1,190 @@
+/** Turns events into log messages for operators. */
+
+import type { Logger } from '../../base/ports/telemetry.ts';
+import type { NodeEvent } from '../../base/telemetry/events.ts';
+import type { HealthCode } from '../../base/telemetry/health-reason.ts';
+import type { NodeId } from '../../core/ids.ts';
+import { isVoter } from '../../core/membership/membership.ts';
+import type { Status } from '../../core/status.ts';
+
+export interface EventLine {
+  readonly level: keyof Logger;
+  /**
+   * The key for rate limiting: of frequent lines with the same subject, only the newest is logged. Audit
+   * lines have none, so each is logged.
+   */
+  readonly subject: string | null;
+  readonly message: string;
+  readonly fields?: object;
+}
+
+/** The node that emits the events. */
+export interface EventSource {
+  readonly nodeId: NodeId;
+  /** True if the node's membership lists it without a vote. */
+  readonly isLearner: () => boolean;
+}
+
+export function eventSource(group: { readonly status: Status }): EventSource {
+  const { nodeId } = group.status;
+  const isLearner = (): boolean => {
+    const { membership } = group.status.membership;
+    return membership.nodes.has(nodeId) && !isVoter(membership, nodeId);
+  };
+  return { nodeId, isLearner };
+}
+
+/** Returns `null` for events that are not logged. */
+export function lineOf(event: NodeEvent, source: EventSource): EventLine | null {
+  // Safe: the function under each key handles events of that type.
+  const describe = LINES[event.type] as (event: NodeEvent, source: EventSource) => EventLine | null;
+  return describe(event, source);
+}
+
+/** All other reasons are errors. */
+const REASON_LEVELS: Partial<Record<HealthCode, keyof Logger>> = {
+  // These occur at every restart or upgrade.
+  DRAINING: 'info',
+  CATCHING_UP: 'info',
+  VERSION_BLOCKED: 'info',
+  // This is expected during a long migration.
+  LONG_WRITE_LEASE: 'warn',
+  BACKUP_FAILS: 'warn',
+};
+
+const SLOW = {
+  disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
+  apply: 'apply is slow: if it recurs, make requests smaller',
+  snapshot: 'writes wait while a snapshot is built: see "Snapshots of in-memory state" in docs/operations/running.md',
+  'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
+  leader: 'the disk of this leader is slower than those of its followers: transferring leadership',
+} as const;
+
+const LINES: {
+  readonly [Type in NodeEvent['type']]: (event: NodeEvent & { type: Type }, source: EventSource) => EventLine | null;
+} = {
+  'role-changed': ({ role, term, leaderId }, { nodeId, isLearner }) => {
+    // Candidates are not logged. `EventLog` reports a missing leader once it has lasted longer than an election.
+    if (leaderId === null) {
+      return null;
+    }
+    // A new node has the role of a learner until it receives its membership, even if that makes it a voter.
+    if (role === 'learner' && !isLearner()) {
+      return null;
+    }
+    const message = role === 'leader' ? `node ${nodeId} leads` : `node ${nodeId} is a ${role} of node ${leaderId}`;
+    return { level: 'info', subject: 'role', message: `${message} in term ${term}`, fields: { role, term, leaderId } };
+  },
+  'membership-changed': ({ isCommitted, membership: { membership } }) => {
+    if (!isCommitted) {
+      return null;
+    }
+    const voters = membership.configs.map((config) => config.join(', ')).join(' and ');
+    const message = `the members are ${[...membership.nodes.keys()].join(', ')}; the voters are ${voters}`;
+    return { level: 'info', subject: 'membership', message };
+  },
+  'members-managed': ({ promoted, replaced, reason }) => ({
+    level: replaced === null ? 'info' : 'warn',
+    subject: 'autopilot',
+    message: `node ${promoted} votes${replaced === null ? '' : ` in the place of node ${replaced}`}: ${reason}`,
+    fields: { promoted, replaced },
+  }),
+  'action-requested': ({ type: _type, message, ...fields }) => ({ level: 'info', subject: null, message, fields }),
+  'action-completed': ({ type: _type, message, ...fields }) => ({ level: 'info', subject: null, message, fields }),
+  waiting: ({ for: reasons }) => ({
+    level: 'info',
+    // Shares its subject with membership changes, so that a delayed line is dropped once the cluster has formed.
+    subject: 'membership',
+    message: `waiting to form the cluster: ${reasons.join('; ')}`,
+    fields: { waitingFor: reasons },
+  }),
+  'snapshot-built': () => null,
+  'snapshot-pauses-writes': ({ reason }) => ({
+    level: 'warn',
+    subject: 'snapshot pause',
+    message: `writes wait while a snapshot is built, because ${reason}: see "Snapshots of in-memory state" in docs/operations/running.md`,
+  }),
+  'snapshot-installed': ({ from }) => ({
+    level: 'info',
+    subject: 'snapshot',
+    message: `installed a snapshot from node ${from}`,
+  }),
+  'snapshot-failed': ({ peer, error }) => {
+    const what = peer === null ? 'a snapshot could not be built' : `a snapshot could not be sent to node ${peer}`;
+    const message = `${what}; the log is kept and grows until one succeeds: ${error.message}`;
+    return { level: 'warn', subject: 'snapshot', message, fields: { peer, error } };
+  },
+  'request-failed': ({ logId: { term, index }, isUndone, error }) => {
+    const rest = isUndone ? 'nothing of it was applied' : 'the state may be half changed';
+    const message = `apply threw for the request of entry ${term}:${index}; ${rest}, identically on every node`;
+    return { level: isUndone ? 'info' : 'warn', subject: 'apply', message, fields: { error } };
+  },
+  'effect-failed': ({ effect, key, attempt, isDead, error }) => ({
+    level: isDead ? 'error' : 'warn',
+    subject: `${isDead ? 'dead' : 'failed'} effect ${effect}`,
+    message: `attempt ${attempt} of the effect '${effect}' failed; ${isDead ? 'it is now a dead letter' : 'it will be retried'}`,
+    fields: { effect, key, attempt, error },
+  }),
+  'effect-unhandled': ({ effect }) => ({
+    level: 'error',
+    subject: `unhandled effect ${effect}`,
+    message: `this leader has no effect '${effect}'; those that were emitted wait for a leader that defines it`,
+    fields: { effect },
+  }),
+  'timer-delayed': ({ key, error }) => ({
+    level: 'warn',
+    subject: 'timer',
+    message: 'a timer is due but cannot fire; it stays pending, and is tried again',
+    fields: { key, error },
+  }),
+  'log-purged': () => null,
+  'peer-reachable': ({ peer }) => ({
+    level: 'info',
+    subject: `node ${peer}`,
+    message: `node ${peer} is back`,
+    fields: { peer },
+  }),
+  'peer-unreachable': ({ peer, error }) => ({
+    level: 'warn',
+    subject: `node ${peer}`,
+    message: `node ${peer} can't be reached: ${error.message}`,
+    fields: { peer, error },
+  }),
+  'peer-refused': ({ peer, error }) => ({
+    level: 'error',
+    subject: `node ${peer}`,
+    message: `node ${peer} and this node rejected each other: ${error.message}`,
+    fields: { peer, error },
+  }),
+  'peer-recovering': ({ peer }) => ({
+    level: 'warn',
+    subject: `recovery ${peer}`,
+    message: `node ${peer} may have lost entries that it acknowledged, and is receiving them again; check its disk`,
+    fields: { peer },
+  }),
+  'states-differ': ({ at, checksums }) => {
+    const message = `nodes ${[...checksums.keys()].join(', ')} do not all have the same state after entry ${at.term}:${at.index}`;
+    return { level: 'error', subject: 'states', message, fields: { at, checksums: Object.fromEntries(checksums) } };
+  },
+  'clock-wrong': ({ nodeId, aheadMs }) => ({
+    level: 'warn',
+    subject: `clock ${nodeId}`,
+    message: `the clock of node ${nodeId} is ${Math.abs(aheadMs)} ms ${aheadMs > 0 ? 'ahead of' : 'behind'} the median of the voters' clocks, and not used: synchronise it`,
+    fields: { nodeId, aheadMs },
+  }),
+  slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
+  'reason-stated': ({ reason: { code, message } }) => ({
+    level: REASON_LEVELS[code] ?? 'error',
+    subject: code,
+    message,
+    fields: { code },
+  }),
+  'reason-withdrawn': ({ code }) => ({ level: 'info', subject: code, message: `${code} is over`, fields: { code } }),
+  overflow: () => null,
+  stopped: ({ error }) => {
+    if (error === null) {
+      return { level: 'info', subject: 'stopped', message: 'the node was shut down' };
+    }
+    return { level: 'error', subject: 'stopped', message: 'the node stopped after a fatal error', fields: { error } };
+  },
+};

@@ -1,0 +1,139 @@
+/**
+ * Accumulates a node's counters, histograms and recent events, and forwards measurements to the application's observer.
+ */
+
+import type { Clock } from '../../base/ports/clock.ts';
+import type { Logger, Observer } from '../../base/ports/telemetry.ts';
+import type { Events, NodeEvent } from '../../base/telemetry/events.ts';
+import { Histogram } from '../../base/telemetry/histogram.ts';
+import type { NodeId } from '../../core/ids.ts';
+import { type EventSource, lineOf } from './event-messages.ts';
+
+/** Receives each duration as it is measured, in ms. */
+type RecordListener = (name: string, ms: number) => void;
+
+/** A recent event, worded as in the log. */
+export interface HistoryLine {
+  /** Counts up from 1 while the node runs. */
+  readonly number: number;
+  /** In ms since 1970, by the clock of the node. */
+  readonly atMs: number;
+  readonly level: keyof Logger;
+  readonly message: string;
+}
+
+/** The number of lines retained. */
+const HISTORY_MAX = 200;
+
+/** These events can occur every second and would displace elections and faults, so identical lines are rate-limited. */
+const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
+  'slow',
+  'action-requested',
+  'action-completed',
+  'effect-failed',
+  'timer-delayed',
+]);
+const RECURRING_MS = 60_000;
+
+export class MetricsRegistry implements Observer {
+  /** The days until the node's certificate expires; `null` if it has none. */
+  certificateDays: number | null = null;
+  /** Returns how long a transaction has held the write lease; `null` unless the node belongs to zlayer-sqlite. */
+  writeLeaseHeldMs: (() => number) | null = null;
+  /** Returns the lag of the continuous backup, if there is one; `null` unless the node belongs to zlayer-sqlite. */
+  backupLagMs: (() => number | null) | null = null;
+  readonly #observer: Observer;
+  readonly #counts = new Map<string, number>();
+  readonly #durations = new Map<string, Histogram>();
+  readonly #listeners = new Set<RecordListener>();
+  #leaderId: NodeId | null = null;
+  #leaderSinceMs: number | null = null;
+  readonly #history: HistoryLine[] = [];
+  #lines = 0;
+
+  constructor(observer: Observer) {
+    this.#observer = observer;
+  }
+
+  /** The counters, by name. */
+  get counts(): ReadonlyMap<string, number> {
+    return this.#counts;
+  }
+
+  /** The histograms, by name. */
+  get durations(): ReadonlyMap<string, Histogram> {
+    return this.#durations;
+  }
+
+  count(name: string, count: number): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + count);
+    this.#observer.count(name, count);
+  }
+
+  record(name: string, value: number): void {
+    let histogram = this.#durations.get(name);
+    if (histogram === undefined) {
+      histogram = new Histogram();
+      this.#durations.set(name, histogram);
+    }
+    histogram.add(value);
+    this.#observer.record(name, value);
+    if (this.#listeners.size > 0) {
+      for (const listener of this.#listeners) {
+        listener(name, value);
+      }
+    }
+  }
+
+  /** Subscribes to durations. Returns a function that unsubscribes. */
+  listen(listener: RecordListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** The most recent events, oldest first. */
+  get history(): readonly HistoryLine[] {
+    return this.#history;
+  }
+
+  /** When this node learned of its leader, in ms since 1970; `null` while it knows none. */
+  get leaderSinceMs(): number | null {
+    return this.#leaderSinceMs;
+  }
+
+  /** Counts the node's events, and retains the most recent ones. */
+  follow(events: Events, node: EventSource & { readonly clock: Pick<Clock, 'wallMs'> }): void {
+    events.listen((event) => {
+      const atMs = node.clock.wallMs();
+      this.count(`event.${event.type}`, 1);
+      this.#noteLeader(event, atMs);
+      // Failed requests can be numerous, and say nothing about the health of the cluster.
+      const line = event.type === 'request-failed' ? null : lineOf(event, node);
+      if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
+        this.#lines += 1;
+        this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });
+      }
+      if (this.#history.length > HISTORY_MAX) {
+        this.#history.shift();
+      }
+    });
+  }
+
+  #isRecent(message: string, nowMs: number): boolean {
+    return this.#history.some((line) => line.message === message && Math.abs(nowMs - line.atMs) < RECURRING_MS);
+  }
+
+  #noteLeader(event: NodeEvent, atMs: number): void {
+    if (event.type !== 'role-changed') {
+      return;
+    }
+    const { leaderId } = event;
+    if (leaderId === null || this.#leaderSinceMs === null || leaderId !== this.#leaderId) {
+      this.#leaderSinceMs = leaderId === null ? null : atMs;
+    }
+    if (leaderId !== null && leaderId !== this.#leaderId) {
+      this.#leaderId = leaderId;
+      this.count('leader.changed', 1);
+    }
+  }
+}

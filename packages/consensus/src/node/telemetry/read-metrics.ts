@@ -1,0 +1,71 @@
+/** Gathers the metrics of a node. */
+
+import type { RaftMetrics, ReplicationStatus } from '../../base/telemetry/metrics.ts';
+import { frozen } from '../../core/frozen.ts';
+import { type LogId, logId, type NodeId } from '../../core/ids.ts';
+import type { CoreView } from '../../engine/group.ts';
+import type { Peers } from '../../engine/replication/peers.ts';
+import type { NodeContext } from '../runtime/context.ts';
+import type { Components } from '../runtime/wiring.ts';
+
+export function readMetrics(context: NodeContext, { peers, coordinator, diskSpace }: Components): RaftMetrics {
+  const { group, cache } = context;
+  const [nowMs, identity, stopped] = [context.clock.nowMs(), context.identity.local, context.stopped()];
+  const { core, status, calls, admission } = group;
+  const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
+  return {
+    stopped,
+    id: status.nodeId,
+    clusterId: identity.clusterId,
+    instanceId: identity.instanceId,
+    currentTerm: status.term,
+    votedFor: status.votedFor,
+    isRecovering: status.lostUpTo !== null,
+    state: stopped === null ? status.role : 'shutdown',
+    currentLeader: stopped === null ? status.leaderId : null,
+    lastLogIndex: status.last.index,
+    durableIndex: status.durableIndex,
+    committed: status.committed,
+    lastApplied: copyOf(group.applyQueue.applied),
+    snapshot: copyOf(status.snapshot),
+    purged: copyOf(status.purged),
+    membership: status.membership,
+    committedMembership: status.committedMembership,
+    millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
+    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: context.clock.wallMs() }) : 0,
+    replication: stopped === null ? readReplication(core, peers, nowMs) : null,
+    draining: coordinator.drainedIds,
+    pendingProposals: calls.requestCount,
+    pendingReads: calls.readCount,
+    uncommittedBytes: admission.bytes,
+    logCacheBytes: cache.bytes,
+    freeDiskBytes: diskSpace.freeBytes,
+    usedDiskBytes: diskSpace.usedBytes,
+    app: context.hooks.appStatus?.() ?? null,
+  };
+}
+
+/** The node keeps changing its own LogId objects, so callers get a copy. */
+function copyOf({ term, index }: LogId): LogId {
+  return logId(term, index);
+}
+
+function readReplication(core: CoreView, lines: Peers, nowMs: number): ReadonlyMap<NodeId, ReplicationStatus> | null {
+  if (core.status.role !== 'leader') {
+    return null;
+  }
+  const peers = new Map<NodeId, ReplicationStatus>();
+  for (const [peer, { matchIndex, state, contactMs, isMember, isRecovering }] of core.peers()) {
+    if (!isMember) {
+      continue;
+    }
+    peers.set(peer, {
+      matchIndex,
+      state,
+      contactAgeMs: nowMs - contactMs,
+      isReachable: !lines.isUnreachable(peer),
+      isRecovering,
+    });
+  }
+  return frozen(peers);
+}

@@ -1,8 +1,0 @@
-/**
- * An in-memory log store, snapshot store and state machine.
- *
- * @module zlayer-consensus/storage/memory
- */
-export type { ApplyContext, Synchronous } from '../../ports/apply-function.ts';
-export { MemStateMachine, type MemStateMachineOptions } from './mem-state-machine.ts';
-export { MemLogStore, MemSnapshotStore, MemStorage } from './mem-storage.ts';

@@ -1,0 +1,310 @@
+import assert from 'node:assert/strict';
+import crypto from 'node:crypto';
+import { createServer } from 'node:http';
+import { syncBuiltinESMExports } from 'node:module';
+import { describe, type TestContext, test } from 'node:test';
+import { heartbeat, neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
+import { upgrade } from '../../../../src/adapters/network/http/handshake.ts';
+import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
+import { type RaftServiceOptions, resolveNetworkOptions } from '../../../../src/adapters/network/http/options.ts';
+import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import { ConfigError, ConsensusError, PeerRefusedError, UnreachableError } from '../../../../src/base/errors.ts';
+import type { InboundHandler } from '../../../../src/base/ports/network.ts';
+import { withTuning } from '../../../../src/base/tuning.ts';
+import { closeServer, listen, type Served, serve } from './http-fixture.ts';
+import { call, GOOD_HEADERS, headerLines, requestStream, sendBytes, without } from './raw-http.ts';
+
+async function start(
+  t: TestContext,
+  options: RaftServiceOptions = {},
+): Promise<Served & { readonly handler: RecordingHandler }> {
+  const handler = new RecordingHandler(2);
+  handler.onMessage = ({ message, reply }) => reply(message);
+  const served = await serve(handler, options);
+  t.after(async () => await served.close());
+  return { ...served, handler };
+}
+
+function bearer(token: string): Record<string, string> {
+  return { ...GOOD_HEADERS, authorization: `Bearer ${token}` };
+}
+
+const UPGRADE_LINE =
+  'GET /raft/stream HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
+
+describe('admission of peers', () => {
+  test("N-02 validates all of a request's claims about its sender before it reaches the node", async (t) => {
+    const { addr, handler, service, server } = await start(t, { authToken: 'the-cluster-secret' });
+    service.attach(server);
+    const good = bearer('the-cluster-secret');
+    const cases: readonly [string, Record<string, string>, handshake: number, stream: number][] = [
+      ['no token', { ...GOOD_HEADERS }, 401, 401],
+      ['another token', bearer('The-cluster-secret'), 401, 401],
+      ['a longer token', bearer('the-cluster-secrets'), 401, 401],
+      ['an empty token', bearer(''), 401, 401],
+      ['another scheme', { ...GOOD_HEADERS, authorization: 'Basic the-cluster-secret' }, 401, 401],
+      ['the token', good, 200, 101],
+      ['no version', without(good, 'x-zlayer-protocol'), 426, 426],
+      ['the same version', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
+      ['an overlapping range', { ...good, 'x-zlayer-protocol': '1-9' }, 200, 101],
+      ['a later version', { ...good, 'x-zlayer-protocol': '6-7' }, 426, 426],
+      ['no range', { ...good, 'x-zlayer-protocol': '1' }, 426, 426],
+      // A handshake does not check the intended receiver.
+      ['another cluster', { ...good, 'x-zlayer-cluster': 'cluster-b' }, 200, 409],
+      ['another node', { ...good, 'x-zlayer-to': '3' }, 200, 409],
+      ['another instance', { ...good, 'x-zlayer-to-instance': 'wiped' }, 200, 409],
+      ['no cluster yet', without(good, 'x-zlayer-cluster'), 200, 101],
+    ];
+    let admitted = 0;
+    for (const [what, headers, handshake, stream] of cases) {
+      assert.equal((await call(addr, { headers })).status, handshake, what);
+      assert.equal(await requestStream(addr, headers), stream, what);
+      admitted += stream === 101 ? 1 : 0;
+      assert.equal(handler.admitted.items.length, admitted, `${what}: a rejected request must not reach the node`);
+    }
+    const { rejected } = service.stats();
+    assert.deepEqual([rejected.unauthenticated, rejected.version, rejected.cluster, rejected.node], [10, 6, 1, 1]);
+  });
+
+  test('N-02 opens a stream only for an HTTP/1.1 GET', async (t) => {
+    const { addr, handler, service, server } = await start(t);
+    service.attach(server);
+    for (const line of [UPGRADE_LINE.replace('GET', 'POST'), UPGRADE_LINE.replace('HTTP/1.1', 'HTTP/1.0')]) {
+      assert.match(await sendBytes(addr, `${line}${headerLines(GOOD_HEADERS)}\r\n`), /^HTTP\/1\.1 (400|501) /, line);
+    }
+    assert.equal(handler.admitted.items.length, 0);
+    assert.equal(service.stats().openStreams, 0);
+  });
+
+  test('N-02 reports a version mismatch on both sides, with the supported range', async (t) => {
+    const { addr } = await start(t);
+    const { body } = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
+    const { code, message } = JSON.parse(body.toString());
+    assert.equal(code, 'PEER_REFUSED');
+    assert.match(message, /protocol version mismatch.*7-9.*this side supports 1-1/);
+    // A peer with another release would respond like this.
+    const other = createServer((_request, response) => {
+      response.writeHead(426, { 'x-zlayer-protocol': '7-9' });
+      response.end(body);
+    });
+    const otherAddr = await listen(other);
+    t.after(async () => await closeServer(other));
+    const network = new HttpNetwork();
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    await assert.rejects(network.handshake(otherAddr, { signal: neverAborted() }), (error) => {
+      assert.ok(error instanceof PeerRefusedError && error.reason === 'version');
+      return /protocol version mismatch/.test(error.message);
+    });
+    const events = new RecordingEvents();
+    network.connect({ nodeId: 2, addr: otherAddr, instanceId: 'instance-2' }, events).send(heartbeat(1));
+    assert.match((await events.unreachable.first()).message, /protocol version mismatch/);
+  });
+
+  test('checks the protocol version of successful responses too', async (t) => {
+    const other = createServer((_request, response) => {
+      response.writeHead(200, { 'x-zlayer-protocol': '7-9' });
+      response.end();
+    });
+    const addr = await listen(other);
+    t.after(async () => await closeServer(other));
+    const network = new HttpNetwork();
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    await assert.rejects(network.handshake(addr, { signal: neverAborted() }), { code: 'PEER_REFUSED' });
+  });
+
+  test('sends only to the intended node, even if another node would accept the stream', async (t) => {
+    const cases = [
+      { own: new RecordingHandler(3), reason: 'node' },
+      { own: new RecordingHandler(2, { instanceId: 'wiped' }), reason: 'instance' },
+      { own: new RecordingHandler(2, { clusterId: 'cluster-b' }), reason: 'cluster' },
+    ] as const;
+    for (const { own, reason } of cases) {
+      own.admit = () => undefined;
+      const served = await serve(own);
+      const network = new HttpNetwork();
+      t.after(async () => {
+        await network.close();
+        await served.close();
+      });
+      await network.open(new RecordingHandler(1));
+      const events = new RecordingEvents();
+      const peer = { nodeId: 2, addr: served.addr, instanceId: 'instance-2' };
+      network.connect(peer, events).send(heartbeat(1));
+      const error = await events.unreachable.first();
+      assert.ok(error instanceof PeerRefusedError, String(error));
+      assert.equal(error.reason, reason);
+      assert.equal(own.messages.items.length, 0);
+    }
+  });
+
+  test('reveals nothing about the node in a 401', async (t) => {
+    const { addr } = await start(t, { authToken: 'the-cluster-secret' });
+    for (const path of ['/raft/handshake', '/raft/stream']) {
+      const method = path === '/raft/stream' ? 'GET' : 'POST';
+      const { status, headers, body } = await call(addr, { path, method });
+      assert.equal(status, 401);
+      assert.deepEqual(
+        Object.keys(headers).filter((name) => name.startsWith('x-zlayer')),
+        [],
+      );
+      assert.doesNotMatch(body.toString(), /cluster-a|instance-2|version/);
+    }
+  });
+
+  test('treats a 401 from a server that is not a node as retryable', async (t) => {
+    const network = new HttpNetwork({ authToken: 'the-cluster-secret' });
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    for (const body of ['', '<html>no</html>', '{"code":"LOGIN","message":"log in"}']) {
+      const other = createServer((_request, response) => response.writeHead(401).end(body));
+      const addr = await listen(other);
+      t.after(async () => await closeServer(other));
+      const expected = { code: 'UNREACHABLE', retry: 'safe', message: /not a node.*\(401\)/ };
+      await assert.rejects(network.handshake(addr, { signal: neverAborted() }), expected);
+    }
+  });
+
+  test('treats a 401 from a proxy to an upgrade as retryable', async (t) => {
+    const proxy = createServer((_request, response) => response.writeHead(401).end());
+    const addr = await listen(proxy);
+    t.after(async () => await closeServer(proxy));
+    const config = resolveNetworkOptions({});
+    const attempt = { config, addr, expected: { clusterName: 'test', nodeId: null }, signal: neverAborted() };
+    await assert.rejects(upgrade(attempt, null), {
+      code: 'UNREACHABLE',
+      message: /the upgrade to a stream failed \(HTTP 401\)/,
+    });
+  });
+
+  test('rotates tokens without downtime by accepting both and calling the function on each use', async (t) => {
+    const accepted = ['the-old-cluster-secret', 'the-new-cluster-secret'];
+    const { addr } = await start(t, { authToken: () => accepted });
+    let sent = 'the-old-cluster-secret';
+    const network = new HttpNetwork({ authToken: () => sent });
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    const handshake = async (): Promise<number> => (await network.handshake(addr, { signal: neverAborted() })).nodeId;
+    assert.equal(await handshake(), 2);
+    sent = 'the-new-cluster-secret';
+    assert.equal(await handshake(), 2);
+    accepted.shift();
+    assert.equal(await handshake(), 2);
+    sent = 'the-old-cluster-secret';
+    await assert.rejects(handshake(), (error) => {
+      assert.ok(ConsensusError.is(error) && error.code === 'UNAUTHENTICATED' && error.retry === 'never');
+      return /401.*authToken/.test(error.message);
+    });
+  });
+
+  test('reports a wrong token once and does not retry immediately', async (t) => {
+    const { addr, service } = await start(t, { authToken: 'the-cluster-secret' });
+    const network = new HttpNetwork(withTuning({ authToken: 'wrong', backoffMinMs: 1, backoffMaxMs: 1 }));
+    t.after(async () => await network.close());
+    await network.open(new RecordingHandler(1));
+    const events = new RecordingEvents();
+    const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
+    for (let round = 1; round <= 20; round += 1) {
+      connection.send(heartbeat(round));
+      await events.unreachable.first();
+      await assert.rejects(network.handshake(addr, { signal: neverAborted() }), { code: 'UNAUTHENTICATED' });
+    }
+    assert.equal(events.unreachable.items.length, 1);
+    assert.equal(service.stats().rejected.unauthenticated, 21);
+  });
+
+  test('compares token digests in constant time, against every accepted token', async (t) => {
+    const { hasToken } = await import('../../../../src/adapters/network/http/tokens.ts');
+    const compare = t.mock.method(crypto, 'timingSafeEqual');
+    syncBuiltinESMExports();
+    t.after(() => {
+      compare.mock.restore();
+      syncBuiltinESMExports();
+    });
+    for (const [header, isRight] of [
+      ['Bearer a-secret-of-16-characters', true],
+      ['Bearer another-secret-that-is-longer', true],
+      ['Bearer c', false],
+      ['nonsense', false],
+      [undefined, false],
+    ] as const) {
+      compare.mock.resetCalls();
+      assert.equal(hasToken(header, ['a-secret-of-16-characters', 'another-secret-that-is-longer']), isRight);
+      assert.equal(compare.mock.callCount(), 2, 'no early exit');
+      for (const { arguments: operands } of compare.mock.calls) {
+        assert.deepEqual(
+          operands.map((operand) => operand.byteLength),
+          [32, 32],
+          'the lengths reveal nothing',
+        );
+      }
+    }
+  });
+
+  test('responds with 503 until the node is ready, and the peer retries', async (t) => {
+    const handler = new RecordingHandler(2);
+    const target: { inbound: InboundHandler | null } = { inbound: null };
+    const service = raftService(target);
+    const server = createServer(service);
+    const addr = await listen(server);
+    const network = new HttpNetwork(withTuning({ prefix: '/raft', backoffMinMs: 1, backoffMaxMs: 1 }));
+    t.after(async () => {
+      await network.close();
+      await service.close();
+      await closeServer(server);
+    });
+    await network.open(new RecordingHandler(1));
+    const response = await call(addr);
+    assert.equal(response.status, 503);
+    const events = new RecordingEvents();
+    const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
+    connection.send(heartbeat(1));
+    const error = await events.unreachable.first();
+    assert.ok(error instanceof UnreachableError);
+    assert.match(error.message, /starting or stopping/);
+    target.inbound = handler;
+    connection.send(heartbeat(2));
+    assert.equal((await handler.messages.first()).from, 1);
+  });
+});
+
+describe('options', () => {
+  test('lists all invalid network options at once, without showing the token', () => {
+    assert.throws(
+      () =>
+        new HttpNetwork({
+          authToken: 'with space',
+          prefix: 'raft/',
+          rpcTimeoutMs: 0,
+          connectTimeoutMs: Number.NaN,
+          maxQueueBytes: 10,
+        }),
+      (error) => {
+        assert.ok(error instanceof ConfigError);
+        assert.deepEqual(error.problems.map(({ field }) => field).sort(), [
+          'authToken',
+          'connectTimeoutMs',
+          'maxQueueBytes',
+          'prefix',
+          'rpcTimeoutMs',
+        ]);
+        return !error.message.includes('with space');
+      },
+    );
+  });
+
+  test('lists all invalid service options at once', () => {
+    const options = { authToken: [], prefix: '', maxQueueBytes: -1, maxStreams: 0 };
+    assert.throws(
+      () => raftService({ inbound: null }, options),
+      (error) => {
+        assert.ok(error instanceof ConfigError);
+        const fields = error.problems.map(({ field }) => field).sort();
+        assert.deepEqual(fields, ['authToken', 'maxQueueBytes', 'maxStreams', 'prefix']);
+        return true;
+      },
+    );
+  });
+});

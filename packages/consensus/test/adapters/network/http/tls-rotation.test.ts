@@ -1,0 +1,124 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
+import { heartbeat, neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
+import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
+import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
+import { TlsRotation } from '../../../../src/adapters/network/http/tls.ts';
+import { reportExpiry } from '../../../../src/features/operations/certificate-expiry.ts';
+import { SILENT, startCluster } from '../../../support/cluster.ts';
+import { FakeTime } from '../../../support/fake-time.ts';
+import { serve } from './http-fixture.ts';
+import { type Certificate, makeCertificate } from './self-signed.ts';
+
+const [first, second] = [makeCertificate('first'), makeCertificate('second')];
+const both = [first.cert, second.cert];
+
+async function start(t: TestContext) {
+  const time = new FakeTime({ immediates: 'real' });
+  const state = { options: { ...first, ca: both } as SecureContextOptions, wallMs: Date.UTC(2030, 0) };
+  const warn = t.mock.fn();
+  const clock = { wallMs: () => state.wallMs };
+  const rotation = new TlsRotation({
+    source: () => state.options,
+    needsCa: true,
+    logger: { ...SILENT, warn },
+    clock,
+    timers: time,
+  });
+  const server = createServer({ ...rotation.current, requestCert: true, rejectUnauthorized: true });
+  rotation.serve(server);
+  rotation.start(neverAborted());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const open = async (own: Certificate): Promise<{ readonly shown: unknown; readonly accepted: TLSSocket }> => {
+    const client = connect({ ...own, ca: both, host: '127.0.0.1', port: (server.address() as AddressInfo).port });
+    t.after(() => client.destroy());
+    client.on('error', () => undefined);
+    const [[accepted]] = await Promise.all([once(server, 'secureConnection'), once(client, 'secureConnect')]);
+    return { shown: client.getPeerCertificate().subject.CN, accepted: accepted.on('error', () => undefined) };
+  };
+  return { time, state, warn, open };
+}
+
+test('a server shows a new certificate, and keeps the previous one while the source is invalid', async (t) => {
+  const { time, state, warn, open } = await start(t);
+  state.options = { ca: both, cert: second.cert, key: first.key };
+  time.tick(3000);
+  assert.equal((await open(first)).shown, 'first');
+  assert.equal(warn.mock.callCount(), 1);
+  state.options = { ...second, ca: both };
+  time.tick(1000);
+  assert.equal((await open(first)).shown, 'second');
+});
+
+test('a server closes connections whose authority is removed or whose certificate expires', async (t) => {
+  const { time, state, open } = await start(t);
+  const all = [await open(first), await open(second)];
+  state.options = { ...first, ca: second.cert };
+  time.tick(1000);
+  assert.deepEqual(
+    all.map(({ accepted }) => accepted.destroyed),
+    [true, false],
+  );
+  state.wallMs = Date.UTC(2050, 1);
+  time.tick(1000);
+  assert.deepEqual(
+    all.map(({ accepted }) => accepted.destroyed),
+    [true, true],
+  );
+});
+
+test('a connection moves to a new stream when its token changes, so the old token can be withdrawn', async (t) => {
+  const time = new FakeTime({ immediates: 'real' });
+  let tokens = ['the-old-cluster-secret', 'the-new-cluster-secret'];
+  const options = { authToken: () => tokens, clock: time, timers: time };
+  const handler = new RecordingHandler(2);
+  handler.onMessage = ({ message, reply }) => reply(message);
+  const served = await serve(handler, options);
+  const network = new HttpNetwork({ ...options, connectTimeoutMs: 60_000, rpcTimeoutMs: 60_000 });
+  t.after(() => network.close().then(() => served.close()));
+  await network.open(new RecordingHandler(1));
+  const events = new RecordingEvents();
+  const connection = network.connect({ nodeId: 2, addr: served.addr, instanceId: 'instance-2' }, events);
+  let round = 0;
+  const beat = async (): Promise<void> => {
+    round += 1;
+    connection.send(heartbeat(round));
+    await events.messages.reach(round);
+  };
+  await beat();
+  tokens = tokens.toReversed();
+  while (handler.admitted.items.length < 2 || served.service.stats().openStreams > 1) {
+    time.tick(10);
+    await beat();
+  }
+  tokens = tokens.slice(0, 1);
+  time.tick(2000);
+  await beat();
+  assert.deepEqual(events.unreachable.items, []);
+});
+
+test('a node warns 14 days before its certificate expires, or in the last tenth of a shorter lifetime', async (t) => {
+  const node = (await startCluster(t, { ids: [1] })).node(1);
+  const { context } = node.raft.runtime;
+  const dayMs = 86_400_000;
+  for (const [lifetime, left, warns] of [
+    [365, 15, false],
+    [365, 13, true],
+    [10, 2, false],
+    [10, 0.5, true],
+  ] as const) {
+    const { health, observer } = context;
+    const clock = { nowMs: () => 0, wallMs: () => 0 };
+    reportExpiry({ clock, health, observer }, { fromMs: (left - lifetime) * dayMs, toMs: left * dayMs });
+    assert.equal(observer.certificateDays, left);
+    assert.equal(
+      node.health().reasons.some(({ code }) => code === 'CERTIFICATE_EXPIRING'),
+      warns,
+    );
+    assert.ok(node.health().ready);
+  }
+});

@@ -1,0 +1,51 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
+import { FileLogStore } from '../../../../src/adapters/storage/index.ts';
+import { LogView } from '../../../../src/adapters/storage/wal/log-view.ts';
+import { logId } from '../../../../src/core/ids.ts';
+
+const OWNER = { nodeId: 1, clusterName: 'test', newInstanceId: 'a' };
+
+test('restarts a read when segments are recycled during it, even if the log was not in use at first', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'zlayer-view-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const open = async (): Promise<FileLogStore> => {
+    const store = new FileLogStore({ directory, segmentBytes: 4096 });
+    await store.open(OWNER);
+    return store;
+  };
+  const first = await open();
+  for (let index = 1; index <= 60; index += 1) {
+    await first.append([sampleEntry(1, index, 200)]);
+  }
+  await first.close();
+  let runs = 0;
+  const found = await LogView.use(directory, false, async (view) => {
+    runs += 1;
+    const indexes: number[] = [];
+    for await (const records of view.from(view.log.image.bounds.lastPurged.index + 1)) {
+      if (runs === 1 && indexes.length === 0) {
+        const store = await open();
+        for (let index = 61; index <= 120; index += 1) {
+          await store.append([sampleEntry(1, index, 200)]);
+          await store.purge(logId(1, index - 10));
+        }
+        await store.close();
+      }
+      for (const { type, index } of records) {
+        assert.equal(type, 'record');
+        indexes.push(index);
+      }
+    }
+    return indexes;
+  });
+  assert.equal(runs, 2);
+  assert.deepEqual(
+    found,
+    Array.from({ length: 10 }, (_, at) => 111 + at),
+  );
+});

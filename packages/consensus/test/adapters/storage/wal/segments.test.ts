@@ -1,0 +1,287 @@
+/** How a log uses its disk: batching, preallocation, recycling and syncing. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { sampleEntries, sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
+import { FileLogStore } from '../../../../src/adapters/storage/index.ts';
+import { BATCH_HEADER_BYTES } from '../../../../src/adapters/storage/wal/log-format.ts';
+import { PREALLOCATED_SEGMENTS_MAX } from '../../../../src/adapters/storage/wal/segment-writer.ts';
+import { logId } from '../../../../src/core/ids.ts';
+import { DIRECTORY, diskFixture } from './conformance-fixtures.ts';
+import { LogFixture } from './log-fixture.ts';
+
+describe('FileLogStore', () => {
+  test('serves concurrent reads from more segments than it keeps open', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const entries = sampleEntries(1, 1, 21, 3000);
+    for (const entry of entries) {
+      await fixture.store.append([entry]);
+    }
+    const found = await Promise.all(entries.map(({ logId: { index } }) => fixture.store.read(index, index + 1, 1)));
+    assert.deepEqual(found.flat(), entries);
+  });
+
+  test('reports its size in a directory that it has locked itself', async (t) => {
+    const fixture = diskFixture();
+    const store = await fixture.make();
+    await store.open({ nodeId: 1, clusterName: 'test', newInstanceId: 'instance' });
+    t.after(() => store.close().then(fixture.remove));
+    assert.ok(((await store.usedBytes?.()) ?? 0) > 0);
+  });
+
+  test('batches all calls of one tick into one device write', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    fixture.operations = [];
+    await Promise.all([
+      fixture.store.saveHardState({ term: 2, votedFor: 1, promiseMs: 0, lostUpTo: null }),
+      fixture.store.truncate(1),
+      fixture.store.append(sampleEntries(2, 1, 4)),
+      fixture.store.purge(logId(2, 1)),
+    ]);
+    assert.deepEqual(
+      fixture.operations.filter(({ path }) => !path.endsWith('high-water')).map(({ type }) => type),
+      ['write', 'sync'],
+    );
+  });
+
+  test('reports a purged segment that cannot be removed, and continues', async (t) => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 30; index += 1) {
+      await fixture.store.append([sampleEntry(1, index, 3000)]);
+    }
+    t.mock.method(fixture.fileSystem, 'remove', () => Promise.reject(new Error('the file is in use')));
+    await fixture.store.purge(logId(1, 29));
+    await fixture.store.append([sampleEntry(1, 31)]);
+    await fixture.store.close();
+    assert.match(fixture.cleanupFailures.join(), /\.log/);
+  });
+
+  test('finds each of several entries that were appended together', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const lists = [0, 1, 2].map((list) => [1, 2, 3].map((at) => sampleEntry(1, 3 * list + at, 10 * list + at)));
+    await fixture.store.append(lists.flat());
+    const readEach = () =>
+      Promise.all(lists.flat().map(({ logId: { index } }) => fixture.store.read(index, index + 1, 1)));
+    assert.deepEqual((await readEach()).flat(), lists.flat());
+    await fixture.killAndOpen();
+    assert.deepEqual((await readEach()).flat(), lists.flat());
+  });
+
+  test('piggybacks the commit position on the next write', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    await fixture.store.append(sampleEntries(1, 1, 4));
+    fixture.operations = [];
+    const noted = fixture.store.saveCommitted(logId(1, 3));
+    await fixture.store.append([sampleEntry(1, 4)]);
+    await noted;
+    assert.equal(fixture.operations.filter(({ type }) => type === 'sync').length, 1);
+    assert.deepEqual((await fixture.killAndOpen()).committed, logId(1, 3));
+  });
+
+  test('does not write the commit position before the entries that it covers', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const first = fixture.store.append([sampleEntry(1, 1, 700_000)]);
+    const rest = [fixture.store.append([sampleEntry(1, 2, 700_000)]), fixture.store.saveCommitted(logId(1, 2))];
+    await first;
+    fixture.isSyncFailing = true;
+    await Promise.allSettled(rest);
+    const { committed, lastLogId } = await fixture.killAndOpen();
+    assert.ok(committed.index <= lastLogId.index, `${committed.index} is committed, of ${lastLogId.index}`);
+  });
+
+  test('recycles purged segments, so that disk usage stays bounded', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const sizes: number[] = [];
+    for (let round = 0; round < 12; round += 1) {
+      for (let index = 1; index <= 20; index += 1) {
+        await fixture.store.append([sampleEntry(1, 20 * round + index, 200)]);
+      }
+      await fixture.store.purge(logId(1, 20 * round + 15));
+      sizes.push(fixture.fileSystem.usedBytes);
+    }
+    assert.ok(Math.max(...sizes) <= 6 * 4096, `bytes taken after each round: ${sizes.join(', ')}`);
+    assert.deepEqual(await fixture.readAll(), sampleEntries(1, 236, 241, 200));
+  });
+
+  test('zero-fills each new segment only once', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 100; index += 1) {
+      await fixture.store.append([sampleEntry(1, index, 200)]);
+    }
+    const filled = fixture.operations.filter(({ type, path }) => type === 'write' && path.endsWith('/spare')).length;
+    // One more file may be preallocated for the next segment.
+    assert.ok(filled <= fixture.segments.length + 1, `${filled} for ${fixture.segments.length} segments`);
+  });
+
+  test('preallocates in few large steps while a write is waiting', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    fixture.operations = [];
+    await fixture.store.append([sampleEntry(1, 1, 6 * 1024 * 1024)]);
+    const untilNamed = fixture.operations.slice(
+      0,
+      fixture.operations.findIndex(({ type }) => type === 'rename'),
+    );
+    assert.equal(untilNamed.filter(({ type }) => type === 'write').length, 2);
+  });
+
+  test('preallocates no new files when each purge frees several segments', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    const filled: number[] = [];
+    for (let round = 0; round < 8; round += 1) {
+      fixture.operations = [];
+      for (let index = 1; index <= 40; index += 1) {
+        await fixture.store.append([sampleEntry(1, 40 * round + index, 200)]);
+      }
+      await fixture.store.purge(logId(1, 40 * round + 40));
+      filled.push(fixture.operations.filter(({ type, path }) => type === 'write' && path.endsWith('/spare')).length);
+    }
+    // During the first rounds, the log is still creating the files that it needs.
+    assert.deepEqual(filled.slice(5), [0, 0, 0], `filled in each round: ${filled.join(', ')}`);
+  });
+
+  test('removes purged segments that were left by a crash, except those it recycles', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 360; index += 1) {
+      await fixture.store.append([sampleEntry(1, index, 200)]);
+    }
+    const before = fixture.segments.length;
+    // The process is killed before the background removal has finished.
+    await fixture.store.purge(logId(1, 360));
+    await fixture.killAndOpen();
+    const after = fixture.segments.length;
+    assert.ok(
+      before > 2 * PREALLOCATED_SEGMENTS_MAX && after <= 1 + PREALLOCATED_SEGMENTS_MAX,
+      `${before} segments, then ${after}`,
+    );
+  });
+
+  test('reads only the headers of older segments on open', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 100; index += 1) {
+      await fixture.store.append([sampleEntry(1, index, 200)]);
+    }
+    await fixture.store.close();
+    fixture.operations = [];
+    await fixture.open();
+    const last = fixture.segments.at(-1);
+    const older = fixture.operations.filter(({ type, path }) => type === 'read' && path !== last);
+    assert.ok(older.length >= 5 && older.every(({ bytes }) => bytes === 64), JSON.stringify(older));
+  });
+
+  test('fails when the disk has no space for the next segment, and resumes once it has', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    await fixture.store.append(sampleEntries(1, 1, 3, 200));
+    fixture.fileSystem.capacityBytes = fixture.fileSystem.usedBytes;
+    let last = 2;
+    const failure = await (async () => {
+      for (;;) {
+        await fixture.store.append([sampleEntry(1, last + 1, 200)]);
+        last += 1;
+      }
+    })().catch((error: unknown) => error);
+    assert.match(String(failure), /\/node\/log\/.*: cannot write it: .*ENOSPC/);
+    await assert.rejects(fixture.store.saveHardState({ term: 1, votedFor: 1, promiseMs: 0, lostUpTo: null }), {
+      code: 'STORAGE',
+    });
+    assert.deepEqual(
+      fixture.fileSystem.filePaths(),
+      [...fixture.segments, '/node/log/high-water'],
+      'a partially preallocated file was left behind',
+    );
+    await fixture.store.close();
+    // Opening an existing log needs no additional space.
+    assert.deepEqual((await fixture.open()).lastLogId, logId(1, last));
+    assert.equal(await fixture.store.freeBytes(), 0);
+    assert.equal(await fixture.store.usedBytes(), fixture.fileSystem.usedBytes);
+    await fixture.store.close();
+    fixture.fileSystem.capacityBytes = Number.POSITIVE_INFINITY;
+    await fixture.open();
+    await fixture.store.append([sampleEntry(1, last + 1, 200)]);
+    assert.deepEqual(await fixture.readAll(), sampleEntries(1, 1, last + 2, 200));
+  });
+
+  test('recovers when a power failure has cut the last file right after the last write', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    await fixture.store.append(sampleEntries(1, 1, 4, 200));
+    const [path = ''] = fixture.segments;
+    const file = await fixture.fileSystem.openForWriting(path);
+    const bytes = await file.read(0, await file.sizeBytes());
+    // Keep the end marker, which is part of the batch's write and may end in zeros.
+    await file.truncate(bytes.findLastIndex((byte) => byte !== 0) + 1 + BATCH_HEADER_BYTES);
+    const { warning, lastLogId } = await fixture.killAndOpen();
+    assert.deepEqual([warning, lastLogId], [undefined, logId(1, 3)]);
+    await fixture.store.append([sampleEntry(1, 4, 200)]);
+    await fixture.store.close();
+    await fixture.open();
+    assert.deepEqual(await fixture.readAll(), sampleEntries(1, 1, 5, 200));
+  });
+
+  test('syncs every file name before it relies on it', async () => {
+    for (let count = 1; count <= 40; count += 1) {
+      const fixture = new LogFixture();
+      await fixture.open();
+      for (let index = 1; index <= count; index += 1) {
+        await fixture.store.append([sampleEntry(1, index, 200)]);
+      }
+      // All unsynced data is lost.
+      fixture.fileSystem = fixture.fileSystem.crash();
+      assert.deepEqual((await fixture.open()).lastLogId, logId(1, count));
+    }
+  });
+
+  test('rewrites data that a failed sync left only in the page cache, before reporting it', async () => {
+    // Varying the count makes the failure hit both ordinary batches and segment rotation.
+    for (let count = 0; count < 40; count += 1) {
+      const fixture = new LogFixture();
+      await fixture.open();
+      for (let index = 1; index <= count; index += 1) {
+        await fixture.store.append([sampleEntry(1, index, 200)]);
+      }
+      fixture.isSyncFailing = true;
+      await assert.rejects(fixture.store.append([sampleEntry(1, count + 1, 200)]), { code: 'STORAGE' });
+      const { lastLogId } = await fixture.killAndOpen();
+      assert.ok(lastLogId.index >= count);
+      fixture.fileSystem = fixture.fileSystem.crash();
+      assert.deepEqual((await fixture.open()).lastLogId, lastLogId);
+      assert.equal((await fixture.readAll()).length, lastLogId.index);
+    }
+  });
+
+  test('rejects invalid options', () => {
+    assert.throws(() => new FileLogStore({ directory: DIRECTORY, segmentBytes: 100 }), RangeError);
+    assert.throws(() => new FileLogStore({ directory: '' }), TypeError);
+  });
+
+  test('opens a segment again after a read failed to open it', async (t) => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    await fixture.store.append([sampleEntry(1, 1, 200)]);
+    t.mock.method(fixture.fileSystem, 'openForReading', () => Promise.reject(new Error('EMFILE')), { times: 1 });
+    await assert.rejects(fixture.readAll(), /EMFILE/);
+    assert.equal((await fixture.readAll()).length, 1);
+  });
+
+  test('preallocates another file when the preallocated file was deleted', async () => {
+    const fixture = new LogFixture();
+    await fixture.open();
+    for (let index = 1; index <= 120; index += 1) {
+      await fixture.fileSystem.remove('/node/log/spare');
+      await fixture.store.append([sampleEntry(1, index, 200)]);
+    }
+    assert.ok(fixture.segments.length > 3);
+    assert.equal((await fixture.killAndOpen()).lastLogId.index, 120);
+  });
+});

@@ -1,0 +1,106 @@
+/** A sample request and result for every remote method. The compiler rejects a method without one. Also seeds the fuzzer. */
+
+import type { PeerRequest } from '../../../src/base/ports/network.ts';
+import { encodeBatch } from '../../../src/codec/batch.ts';
+import {
+  encodeReply,
+  encodeRequest,
+  isMethodName,
+  METHODS,
+  type MethodName,
+  type RequestOf,
+  type ResponseOf,
+} from '../../../src/codec/rpc/methods.ts';
+import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
+
+const logId = { term: 1, index: 7 };
+const payload = Uint8Array.of(1, 0, 255);
+const checksum = { at: logId, method: 'crc32', value: '0x1234' };
+const membership = { index: 7, memberIds: [1, 2, 3] };
+const meta = { id: 's', lastLogId: logId, lastTimeMs: 0, membership: NO_MEMBERSHIP };
+const header = {
+  purpose: 'install',
+  offer: { term: 1, epoch: 2, meta },
+  snapshot: { meta, sizeBytes: 9, checksum: 1, codecId: 'x' },
+} as const;
+const error = { code: 'BUSY', message: 'overloaded', details: { limit: 'maxQueueDelayMs', retryAfterMs: 5 } };
+
+export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>, ResponseOf<Name>] } = {
+  forward: [
+    {
+      term: 1,
+      batch: encodeBatch({ nodeId: 2, startId: 3, sequence: 4 }, [payload, payload]),
+      count: 2,
+      oldestSequence: 4,
+      wantsResults: true,
+    },
+    { type: 'appended', firstIndex: 7, results: [{ payload }, { error }] },
+  ],
+  readIndex: [{}, logId],
+  snapshot: [
+    { header, offsetBytes: 6, bytes: payload },
+    { type: 'snapshot-settled', message: { type: 'snapshot-response', term: 1, epoch: 2, matchIndex: 7 } },
+  ],
+  report: [
+    {
+      term: 3,
+      hasDiskSpace: false,
+      appliedIndex: 7,
+      applyLoad: 0.25,
+      isFarBehind: false,
+      maxVersion: 2,
+      leaderPriority: 1,
+      mayLead: true,
+      autoPromote: true,
+      drain: 'requested',
+      checksums: [checksum],
+      divergedFrom: null,
+      details: {
+        libraryVersion: '1.2.3',
+        reasons: [{ code: 'DRAINING', message: 'node 2 is draining' }],
+        freeDiskBytes: 4096,
+        usedDiskBytes: null,
+        snapshotIndex: 5,
+        latencyCounts: [0, 3],
+      },
+    },
+    { isDrainGranted: true, majority: checksum },
+  ],
+  propose: [
+    { payload, trace: { traceparent: '00-1-2-01' } },
+    { payload, logId },
+  ],
+  call: [{ payload }, { payload }],
+  query: [{ payload, consistency: 'stale', maxAgeMs: 100 }, { payload }],
+  status: [{}, { nodeId: 1, members: [] }],
+  watch: [
+    { term: 3, eventNumber: 7, sampleNumber: 9 },
+    { status: { nodeId: 1 }, history: [], samples: [] },
+  ],
+  addLearner: [{ id: 4, address: 'd:9000', metadata: { zone: 'a' }, blocking: false }, membership],
+  addVoter: [{ id: 4, address: 'd:9000' }, membership],
+  changeMembership: [{ ids: [1, 2], retain: true, force: false }, membership],
+  removeMember: [{ id: 3, force: true }, membership],
+  transferLeadership: [{ id: 2 }, {}],
+  acceptClockJump: [{}, {}],
+  acceptLogLoss: [{}, {}],
+  drain: [{}, {}],
+  buildSnapshot: [{}, {}],
+};
+
+export interface EncodedSample {
+  readonly method: MethodName;
+  readonly request: PeerRequest;
+  readonly reply: Uint8Array;
+}
+
+export const ENCODED_SAMPLES: readonly EncodedSample[] = Object.keys(METHODS).filter(isMethodName).map(encodeSample);
+
+function encodeSample<Name extends MethodName>(method: Name): EncodedSample {
+  const [request, result] = SAMPLES[method];
+  return {
+    method,
+    request: encodeRequest(method, request, 1000),
+    reply: encodeReply(method, { result, leader: 'a:9000' }),
+  };
+}

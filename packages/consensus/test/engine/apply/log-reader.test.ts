@@ -1,0 +1,30 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { logOf } from '../../../src/node/log-reader.ts';
+import { startCluster } from '../../support/cluster.ts';
+
+test('rejects a node that accepts sessions', async (t) => {
+  const node = (await startCluster(t, { ids: [1] })).node(1);
+  assert.throws(() => logOf(node.raft.runtime), /accepts sessions/);
+});
+
+test('starts within a batch, gives each request its own log ID, and fails once it is purged', async (t) => {
+  const node = (await startCluster(t, { ids: [1], config: { maxInSnapshotLogToKeep: 0 } })).node(1);
+  const { runtime } = node.raft;
+  Object.assign(runtime.context.stateMachine, { supportsSessions: false });
+  const before = node.metrics().lastApplied.index;
+  const read = () => logOf(runtime).read(before + 2, { timeoutMs: 10_000 });
+  // Requests that are proposed in one iteration of the event loop share an entry.
+  await Promise.all(['a', 'b', 'c'].map((key) => node.propose({ key, value: 1 })));
+  const { requests } = await read();
+  assert.deepEqual(
+    requests.map(({ logId, payload }) => [logId.index - before, runtime.context.codec.decodeRequest(payload)]),
+    [
+      [2, { key: 'b', value: 1 }],
+      [3, { key: 'c', value: 1 }],
+    ],
+  );
+  await node.raft.trigger().snapshot();
+  await node.wait().metrics(({ purged }) => purged.index >= before + 2, 'the purge');
+  await assert.rejects(read(), { code: 'COMPACTED' });
+});

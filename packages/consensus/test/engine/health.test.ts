@@ -1,0 +1,96 @@
+/** The readiness that a node reports to load balancers. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { StorageError } from '../../src/base/errors.ts';
+import type { NodeEvent } from '../../src/base/telemetry/events.ts';
+import { type KvNode, startCluster } from '../support/cluster.ts';
+import { ScriptedPeers } from '../support/scripted-peers.ts';
+
+const codes = (node: { health(): ReturnType<KvNode['health']> }): readonly string[] => {
+  const { ready, reasons } = node.health();
+  assert.equal(ready, reasons.length === 0);
+  return reasons.map(({ code }) => code);
+};
+
+describe('health', () => {
+  test('reports members of a cluster with a leader as ready, and a node without a cluster as not ready', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2], learners: [3], spares: [4] });
+    for (const id of [1, 2, 3]) {
+      assert.deepEqual(codes(cluster.node(id)), []);
+    }
+    const [reason] = cluster.node(4).health().reasons;
+    assert.equal(reason?.code, 'NO_CLUSTER');
+    assert.match(reason?.message ?? '', /addVoter/);
+  });
+
+  test('reports no node as ready without a quorum', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await Promise.all([2, 3].map((id) => cluster.stop(id)));
+    await cluster
+      .node(1)
+      .wait()
+      .metrics(() => !cluster.node(1).health().ready, 'this node to lose its quorum');
+    assert.deepEqual(codes(cluster.node(1)), ['NO_LEADER']);
+  });
+
+  test('reports NOT_MEMBER on a removed member', async (t) => {
+    const cluster = await startCluster(t, { ids: [1, 2, 3] });
+    await cluster.node(1).removeMember(3);
+    await cluster
+      .node(3)
+      .wait()
+      .metrics(() => !cluster.node(3).health().ready, 'node 3 to learn it');
+    assert.deepEqual(codes(cluster.node(3)), ['NOT_MEMBER']);
+  });
+
+  test('distinguishes a shutdown from a fatal error', async (t) => {
+    const onApply = ({ value }: { value: unknown }, id: number): void => {
+      if (value === 'bad' && id === 2) {
+        throw new StorageError('no such file');
+      }
+    };
+    const cluster = await startCluster(t, { ids: [1, 2, 3], onApply, fatalApplyErrors: true });
+    await cluster.node(1).propose({ key: 'a', value: 'bad' });
+    await cluster
+      .node(2)
+      .wait()
+      .metrics(({ stopped }) => stopped !== null, 'node 2 to stop')
+      .catch(() => undefined);
+    assert.deepEqual(codes(cluster.node(2)), ['FATAL']);
+    assert.match(cluster.node(2).health().reasons[0]?.message ?? '', /no such file/);
+    await cluster.node(3).shutdown();
+    assert.deepEqual(codes(cluster.node(3)), ['STOPPED']);
+  });
+
+  test('reports NO_LEADER on a follower that cannot campaign', async () => {
+    const { node, time } = await new ScriptedPeers().follow();
+    const { health } = node.runtime.context;
+    assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
+    node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
+    await time.advance(node.runtime.context.config.electionTimeoutMaxMs + 1);
+    assert.deepEqual(
+      health.read().reasons.map(({ code }) => code),
+      ['NO_LEADER'],
+    );
+  });
+
+  test('emits one event for a repeated reason, and keeps the reason until it is withdrawn', async () => {
+    const { node } = await new ScriptedPeers().lead();
+    const { health, events } = node.runtime.context;
+    const seen: NodeEvent[] = [];
+    events.listen((event) => seen.push(event));
+    health.state('NOT_MEMBER', 'reported by a component');
+    health.state('NOT_MEMBER', 'reported by a component');
+    assert.deepEqual(health.read(), {
+      ready: false,
+      reasons: [{ code: 'NOT_MEMBER', message: 'reported by a component' }],
+    });
+    health.withdraw('NOT_MEMBER');
+    health.withdraw('NOT_MEMBER');
+    assert.equal(health.read().ready, true);
+    assert.deepEqual(
+      seen.map(({ type }) => type),
+      ['reason-stated', 'reason-withdrawn'],
+    );
+  });
+});

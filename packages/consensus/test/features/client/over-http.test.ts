@@ -1,0 +1,123 @@
+/** A client that reaches its nodes over HTTP, as in production. */
+
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { describe, type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
+import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
+import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
+import { HttpNetwork } from '../../../src/adapters/network/http/index.ts';
+import { MAX_FRAME_BYTES } from '../../../src/base/ports/network.ts';
+import { ConsensusClient } from '../../../src/features/client/index.ts';
+import { BACKOFF_MS } from '../../../src/features/client/node-selector.ts';
+import { type CommonNodeOptions, ConfigError, startNode } from '../../../src/index.ts';
+import { makeCertificate } from '../../adapters/network/http/self-signed.ts';
+import { SILENT } from '../../support/cluster.ts';
+import { FakeTime } from '../../support/fake-time.ts';
+
+async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authToken' | 'tls' | 'config'>) {
+  const [address = ''] = await freeAddresses(1);
+  const node = await startNode({
+    ...options,
+    id: 1,
+    address,
+    peers: [address],
+    logger: SILENT,
+    initialState: (): string[] => [],
+    apply: (lines, line: string) => lines.push(line),
+  });
+  t.after(() => node.shutdown());
+  node.onQuery((lines, from: number) => lines.slice(from));
+  return { address, node };
+}
+
+describe('a client over HTTP', () => {
+  test('requires the token of the cluster', async (t) => {
+    const { address } = await startOne(t, { authToken: 'the-cluster-secret' });
+    const wrong = new ConsensusClient({ endpoints: [address], authToken: 'wrong' });
+    t.after(() => wrong.close());
+    await assert.rejects(wrong.propose('a'), { code: 'UNAUTHENTICATED' });
+    const client = new ConsensusClient<string, number>({ endpoints: [address], authToken: 'the-cluster-secret' });
+    t.after(() => client.close());
+    const answers = await Promise.all(['a', 'b', 'c'].map((line) => client.propose(line)));
+    assert.deepEqual(answers, [1, 2, 3]);
+    assert.deepEqual(await client.query(1), ['b', 'c']);
+    assert.equal((await client.status()).address, address);
+  });
+
+  test('authenticates with a certificate, and rejects a node of another cluster', async (t) => {
+    const config = { clusterName: 'shop' };
+    const { cert, key } = makeCertificate('node', 'zlayer-consensus:/shop/1');
+    const own = makeCertificate('client', 'zlayer-consensus:/shop/99');
+    const ca = [cert, own.cert];
+    const { address } = await startOne(t, { config, tls: { cert, key, ca } });
+    const client = new ConsensusClient<string, number>({
+      endpoints: [address],
+      clusterName: 'shop',
+      tls: { ...own, ca },
+    });
+    t.after(() => client.close());
+    assert.equal(await client.propose('a'), 1);
+    const limit = { timeoutMs: BACKOFF_MS / 2 };
+    // The deadline passes only once the node has been refused, and the client pauses before its next attempt.
+    const callAsOutsider = async (call: (outsider: ConsensusClient) => Promise<unknown>): Promise<unknown> => {
+      const time = new FakeTime({ immediates: 'real' });
+      const network = new HttpNetwork({ tls: { ...own, ca }, connectTimeoutMs: 60_000 });
+      const outsider = new ConsensusClient({ endpoints: [address], network, clock: time, timers: time });
+      t.after(() => outsider.close());
+      const isPaused = time.whenSet(BACKOFF_MS);
+      const calling = call(outsider);
+      await Promise.race([isPaused, calling]);
+      time.tick(limit.timeoutMs);
+      return await calling;
+    };
+    const message = /nothing was changed \(the certificate was issued to node 1 of the cluster "shop"/;
+    await assert.rejects(
+      callAsOutsider((outsider) => outsider.propose('b', limit)),
+      { code: 'TIMEOUT', message },
+    );
+    await assert.rejects(
+      callAsOutsider((outsider) => outsider.query(1, limit)),
+      { code: 'PEER_REFUSED', reason: 'cluster' },
+    );
+  });
+
+  test('rejects an oversized response with a remedy, without retrying', async (t) => {
+    const { address, node } = await startOne(t, { authToken: 'the-cluster-secret' });
+    let asked = 0;
+    node.onQuery(() => {
+      asked += 1;
+      return new Uint8Array(MAX_FRAME_BYTES);
+    });
+    const network = new HttpNetwork({ authToken: 'the-cluster-secret' });
+    const client = new ConsensusClient({ endpoints: [address], network });
+    t.after(() => client.close());
+    const message = /than the frame limit \(33554432\); request less data at a time/;
+    await assert.rejects(client.query('all'), { code: 'PAYLOAD_TOO_LARGE', message });
+    assert.equal(asked, 1);
+  });
+
+  test('throws for invalid options', () => {
+    const make = (options: object) => () => new ConsensusClient(options as never);
+    assert.throws(make({ endpoints: [] }), ConfigError);
+    assert.throws(make({ endpoints: ['no port'] }), ConfigError);
+    assert.throws(make({ endpoints: ['a:1'], authToken: undefined }), ConfigError);
+    assert.throws(make({ endpoints: ['a:1'], timeoutMs: 0 }), ConfigError);
+    assert.throws(make({ endpoints: ['a:1'], timeout: 1 }), TypeError);
+  });
+});
+
+test('keeps the process alive until a call ends, even if no node is reachable', async () => {
+  const program = `
+    import { ConsensusClient } from 'zlayer-consensus/client';
+    const client = new ConsensusClient({ endpoints: ['127.0.0.1:9'] });
+    client.query('a', { timeoutMs: 300 }).catch(({ code }) => console.log(code));
+  `;
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    ...SOURCE_FLAGS,
+    '--input-type=module',
+    '--eval',
+    program,
+  ]);
+  assert.equal(stdout, 'UNREACHABLE\n');
+});

@@ -1,0 +1,83 @@
+/** Nodes that add themselves to a cluster, without an operator. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { type JoinClient, joinCluster } from '../../src/features/join-cluster.ts';
+import { startNode } from '../../src/index.ts';
+import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
+
+/** Provides the client's methods by calling a node directly. */
+function clientOf(node: KvNode): JoinClient {
+  return {
+    status: async () => {
+      const { replication, membership } = node.metrics();
+      const ageOf = (id: number): number | null => replication?.get(id)?.contactAgeMs ?? null;
+      return { members: [...membership.membership.nodes.keys()].map((id) => ({ id, contactAgeMs: ageOf(id) })) };
+    },
+    addLearner: (id, address, options) => node.addLearner(id, address, options),
+    removeMember: (id) => node.removeMember(id),
+  };
+}
+
+test('adds a new node as a learner, and leaves an existing member unchanged', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2], spares: [3] });
+  const client = clientOf(cluster.node(1));
+  await joinCluster(cluster.node(3).raft.runtime, client);
+  await cluster.node(3).wait().appliedIndexAtLeast(3);
+  assert.deepEqual([cluster.node(1).voterIds(), cluster.node(1).learnerIds()], [[1, 2], [3]]);
+  const { lastLogIndex } = cluster.node(1).metrics();
+  await joinCluster(cluster.node(2).raft.runtime, client);
+  assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex);
+});
+
+test('replaces the old membership of a node that lost its data, once that member has been unreachable long enough', async (t) => {
+  const cluster = await startCluster(t, { ids: [1, 2, 3] });
+  const leader = cluster.node(1);
+  const removed: number[] = [];
+  const client = clientOf(leader);
+  const watched: JoinClient = {
+    ...client,
+    removeMember: async (id) => {
+      removed.push(leader.metrics().replication?.get(id)?.contactAgeMs ?? 0);
+      await client.removeMember(id);
+    },
+  };
+  await cluster.stop(3);
+  const node = await cluster.startNode(3, { isNew: true });
+  await joinCluster(node.raft.runtime, watched, { oldMemberTimeoutMs: 1000 });
+  assert.ok(removed.length === 1 && (removed[0] ?? 0) >= 1000);
+  await node.wait().appliedIndexAtLeast(5);
+  assert.deepEqual([leader.voterIds(), leader.learnerIds()], [[1, 2], [3]]);
+});
+
+test('makes the second of two nodes with the same ID wait, and logs why', async (t) => {
+  const peers = await freeAddresses(3);
+  const logged = Promise.withResolvers<void>();
+  const stop = new AbortController();
+  const start = async (id: number, address = '') => {
+    const node = await startNode({
+      id,
+      address,
+      peers: peers.slice(0, 1),
+      join: true,
+      signal: stop.signal,
+      logger: {
+        ...SILENT,
+        info: (_fields, message) => message.includes('give each node its own ID') && logged.resolve(),
+      },
+      config: REAL_TIME_CONFIG,
+      initialState: () => ({}),
+      apply: () => null,
+    });
+    t.after(() => node.shutdown());
+    return node;
+  };
+  const leader = await start(1, peers[0]);
+  await start(2, peers[1]);
+  const twin = start(2, peers[2]);
+  await logged.promise;
+  assert.equal(leader.metrics().membership.membership.nodes.get(2)?.addr, peers[1]);
+  stop.abort();
+  await assert.rejects(twin, { name: 'AbortError' });
+});

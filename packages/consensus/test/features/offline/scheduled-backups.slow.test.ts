@@ -1,0 +1,231 @@
+/** Scheduled backups and their retention. */
+
+import assert from 'node:assert/strict';
+import { cp, mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
+import { basename, join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import timers from 'node:timers';
+import { inspectBackup } from '../../../src/features/offline/backup.ts';
+import { inspectStorage } from '../../../src/features/offline/inspect.ts';
+import {
+  type BackedUpNode,
+  type BackupIntoReport,
+  backupInto,
+  backupName,
+  newestMs,
+  type StartBackupsOptions,
+  selectExpired,
+  startBackups,
+} from '../../../src/features/offline/scheduled-backups.ts';
+import { addressOf, SILENT } from '../../support/cluster.ts';
+import { compact, type KvNode, snapshotForBackup, Workspace, write } from './durable-cluster.ts';
+
+const DAY_MS = 86_400_000;
+const NOW_MS = Date.UTC(2026, 2, 1, 3, 30);
+
+test('retains backups by count or by age, and ignores files with other names', () => {
+  const names = [1, 2, 3, 10]
+    .map((days) => backupName(NOW_MS - days * DAY_MS))
+    .concat('backup-of-mine', 'the new addresses');
+  assert.equal(names[0], 'backup-20260228T033000Z');
+  assert.equal(newestMs(names, NOW_MS), NOW_MS - DAY_MS);
+  assert.equal(newestMs(['notes'], NOW_MS), null);
+  assert.deepEqual(selectExpired(names, {}, NOW_MS), []);
+  assert.deepEqual(selectExpired(names, { keepCount: 2 }, NOW_MS), [names[3], names[2]]);
+  assert.deepEqual(selectExpired(names, { keepCount: 1, keepMs: 3 * DAY_MS + 1 }, NOW_MS), [names[3]]);
+});
+
+test('ignores backups dated in the future, both for retention and for scheduling', () => {
+  const names = [-1, 0, 400, 401].map((days) => backupName(NOW_MS + days * DAY_MS));
+  assert.deepEqual(selectExpired(names, { keepCount: 1 }, NOW_MS), [names[0]]);
+  assert.equal(newestMs(names, NOW_MS), NOW_MS);
+});
+
+test('backs up a running node with its newest writes, and deletes the oldest backup', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
+  await write(node, 7);
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  await mkdir(folder);
+  const old = [30, 20].map((days) => backupName(Date.now() - days * DAY_MS));
+  for (const name of old) {
+    await writeFile(join(folder, name), 'old');
+  }
+  const sent = Promise.withResolvers<BackupIntoReport>();
+  const stop = startBackups(node, {
+    directory,
+    folder,
+    keepCount: 2,
+    send: async (report) => sent.resolve(report),
+  });
+  const report = await sent.promise;
+  stop();
+  assert.equal(report.header.lastLogId.index, node.metrics().lastLogIndex);
+  assert.deepEqual([report.removed, (await readdir(folder)).length], [[old[0]], 2]);
+  assert.deepEqual((await inspectBackup({ file: report.file })).header, report.header);
+});
+
+/**
+ * Returns the first `count` delays of the scheduler, skipping each wait. No node runs, so there are no other timers.
+ */
+async function schedulerDelays(
+  t: TestContext,
+  { count, snapshot, ...options }: StartBackupsOptions & { readonly count: number; snapshot(): Promise<null> },
+): Promise<readonly number[]> {
+  const identity = { local: (await inspectStorage({ directory: options.directory })).identity };
+  const pauses: number[] = [];
+  const done = Promise.withResolvers<void>();
+  const { mock } = t.mock.method(timers, 'setTimeout', (end: () => void, ms: number) => {
+    queueMicrotask(pauses.push(ms) < count ? end : done.resolve);
+  });
+  syncBuiltinESMExports();
+  const ignore = (): void => undefined;
+  const host = { nodeId: 1, identity, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
+  const node: BackedUpNode = {
+    read: async () => null,
+    health: () => ({ ready: true, reasons: [] }),
+    metrics: () => ({ lastApplied: { index: 1 } }),
+    raft: { shutdownSignal: new AbortController().signal, runtime: { context: host }, trigger: () => ({ snapshot }) },
+  };
+  const stop = startBackups(node, options);
+  await done.promise;
+  stop();
+  mock.restore();
+  syncBuiltinESMExports();
+  return pauses;
+}
+
+test('retries a failed backup with exponential backoff, from one second up to an hour', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const running = await workspace.single(1);
+  await compact(running.node);
+  await workspace.stop(running);
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  let attempts = 0;
+  const snapshot = async (): Promise<null> => (++attempts <= 13 ? assert.fail('not yet') : null);
+  const pauses = await schedulerDelays(t, { directory, folder, snapshot, count: 15 });
+  const seconds = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 3600, 3600, 3600];
+  assert.deepEqual([pauses.map((ms) => ms / 1000), attempts, (await readdir(folder)).length], [seconds, 14, 1]);
+});
+
+test('retries a failed send with the same backup, so that new ones do not displace old ones', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const running = await workspace.single(1);
+  await compact(running.node);
+  await workspace.stop(running);
+  const [directory, folder] = [workspace.directory(1), workspace.at('backups')];
+  const snapshot = t.mock.fn(async () => null);
+  let attempts = 0;
+  const send = async (): Promise<void> => assert.ok(++attempts > 2);
+  const pauses = await schedulerDelays(t, { directory, folder, snapshot, send, count: 4 });
+  assert.deepEqual([pauses, attempts, snapshot.mock.callCount()], [[1000, 2000, 3_600_000, 3_600_000], 3, 1]);
+});
+
+test('removes abandoned partial files even if the backup fails, but keeps recent ones', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const folder = workspace.at('backups');
+  await mkdir(folder);
+  const [dead, written, other] = [backupName(0), backupName(1000), 'mine'].map((name) => `${name}.1f-2e.partial`);
+  for (const name of [dead, written, other, backupName(0)]) {
+    await writeFile(join(folder, `${name}`), '');
+    if (name !== written) {
+      await utimes(join(folder, `${name}`), 0, 0);
+    }
+  }
+  await assert.rejects(
+    backupInto({ directory: workspace.at('nothing'), folder, minIndex: 1, clusterId: 'a' }),
+    /does not exist/,
+  );
+  assert.deepEqual((await readdir(folder)).sort(), [backupName(0), written, other]);
+});
+
+test('rejects an interval below one second', async (t) => {
+  const { node } = await (await Workspace.prepare(t)).single(1);
+  const options = { directory: 'data', folder: 'backups', everyMs: 0 };
+  assert.throws(() => startBackups(node, options), /everyMs must be an integer of at least 1000, not 0/);
+});
+
+test('deletes no backup if the new one fails', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const folder = workspace.at('backups');
+  await mkdir(folder);
+  const old = backupName(0);
+  await writeFile(join(folder, old), 'old');
+  await assert.rejects(
+    backupInto({ directory: workspace.at('nothing'), folder, keepCount: 1, minIndex: 1, clusterId: 'a' }),
+    /does not exist/,
+  );
+  assert.deepEqual(await readdir(folder), [old]);
+});
+
+test('creates the backup folder', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const current = await snapshotForBackup((await workspace.single(1)).node);
+  const folder = workspace.at('not/there/yet');
+  await backupInto({ directory: workspace.directory(1), folder, ...current });
+  assert.equal((await readdir(folder)).length, 1);
+});
+
+/** Runs `startBackups` until it logs its first error, and checks that the folder is unchanged. Returns the message. */
+async function failedBackup(workspace: Workspace, node: KvNode, directory: string): Promise<string> {
+  const [folder, old] = [workspace.at('backups'), backupName(0)];
+  await mkdir(folder);
+  await writeFile(join(folder, old), 'old');
+  const { promise, resolve } = Promise.withResolvers<string>();
+  const logger = { ...SILENT, error: (_fields: object, message: string) => resolve(message) };
+  const { raft, nodeId } = node;
+  const observed: BackedUpNode = {
+    read: (query) => node.read(query, { timeoutMs: 2000 }),
+    health: () => node.health(),
+    metrics: () => node.metrics(),
+    raft: {
+      shutdownSignal: raft.shutdownSignal,
+      runtime: { context: { nodeId, logger, identity: raft.runtime.context.identity } },
+      trigger: () => raft.trigger(),
+    },
+  };
+  const stop = startBackups(observed, { directory, folder, keepCount: 1, send: async () => resolve('sent') });
+  const message = await promise.finally(stop);
+  assert.deepEqual(await readdir(folder), [old]);
+  return message;
+}
+
+test('a partitioned node reports an error and deletes no backup', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const [, , { node }] = await workspace.three();
+  workspace.hub.isolate(addressOf(3));
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
+});
+
+test('a removed node reports an error and deletes no backup', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const [leader, , { node }] = await workspace.three();
+  await leader.node.removeMember(3);
+  await node.wait().voterIds([1, 2]);
+  assert.match(await failedBackup(workspace, node, workspace.directory(3)), /^backup of node 3 failed: /);
+});
+
+test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
+  node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
+  assert.match(await failedBackup(workspace, node, workspace.directory(1)), /not ready: its state differs/);
+});
+
+test('a backup of an outdated copy of the directory is rejected', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const { node } = await workspace.single(1);
+  await node.raft.trigger().snapshot();
+  const filter = (path: string): boolean => !basename(path).startsWith('lock');
+  await cp(workspace.directory(1), workspace.at('copy'), { recursive: true, filter });
+  await write(node, 5);
+  assert.match(await failedBackup(workspace, node, workspace.at('copy')), /but the cluster has committed index \d+/);
+});
+
+test('a backup of a directory of another cluster is rejected', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  await workspace.stop(await workspace.single(9, { directory: workspace.at('other') }));
+  const { node } = await workspace.single(1);
+  assert.match(await failedBackup(workspace, node, workspace.at('other')), /belongs to cluster/);
+});
