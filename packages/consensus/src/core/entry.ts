@@ -38,7 +38,7 @@ export const MAX_ENTRY_COUNT = 65_536;
 const NO_PAYLOAD = new Uint8Array(0);
 
 /** The bytes that size limits count for each entry, in addition to its payload. */
-export const ENTRY_OVERHEAD_BYTES = 48;
+const ENTRY_OVERHEAD_BYTES = 48;
 
 /** The bytes that size limits count for each node in a membership entry. */
 const MEMBER_BYTES = 128;

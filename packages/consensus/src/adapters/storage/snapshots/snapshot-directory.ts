@@ -132,7 +132,7 @@ export async function verifySnapshotFile(
 }
 
 /** Runs `read`. Returns the message of the `CorruptionError` that it throws, or `null` if it succeeds. */
-export async function findProblem(read: () => Promise<void>): Promise<string | null> {
+async function findProblem(read: () => Promise<void>): Promise<string | null> {
   try {
     await read();
     return null;

@@ -163,7 +163,7 @@ export function writeBlockHeader(block: Uint8Array, header: FileHeader, offset: 
 }
 
 /** Verifies the block at the start of `bytes`, and returns a view of its payload. */
-export function decodeBlock(bytes: Uint8Array, header: FileHeader, offset: number, corrupt: MakeError): Uint8Array {
+function decodeBlock(bytes: Uint8Array, header: FileHeader, offset: number, corrupt: MakeError): Uint8Array {
   const reader = new ByteReader(bytes, corrupt);
   const expectedCrc = reader.u32();
   const length = reader.u32();
@@ -214,7 +214,7 @@ function decodeTrailer(bytes: Uint8Array, header: FileHeader, corrupt: MakeError
 }
 
 /** Returns a factory for `CorruptionError`s that name a file and an offset. */
-export function corruptionAt(path: string, offset: number): MakeError {
+function corruptionAt(path: string, offset: number): MakeError {
   return (problem, cause) =>
     new CorruptionError(`snapshot file '${path}' is corrupt at byte ${offset}: ${problem}`, cause);
 }
@@ -265,7 +265,7 @@ export async function openSnapshotFile(fileSystem: FileSystem, path: string): Pr
 }
 
 /** @throws CorruptionError, or StorageError if the file cannot be read */
-export async function readHeader(file: OpenFile, path: string): Promise<FileHeader> {
+async function readHeader(file: OpenFile, path: string): Promise<FileHeader> {
   const length = headerLength(await file.read(0, HEADER_FIXED_BYTES), path);
   return decodeHeader(await file.read(0, length), path);
 }
