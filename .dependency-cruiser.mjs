@@ -6,8 +6,8 @@ const folder = (name) => `${source}${name}/`;
 
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
-  '^packages/[^/]+/src/(index|(app|client|core|node|offline|ports|storage(/memory)?|network/[^/]+|telemetry)/index)\\.ts$';
-const internal = `${source}(internal|host/index)\\.ts$`;
+  '^packages/[^/]+/src/(index|(core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
+const internal = `${source}(internal|features/host/index)\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
 const shared = '^packages/testing/src/(seeded-random|linearizability/render/text)\\.ts$';
@@ -15,25 +15,24 @@ const shared = '^packages/testing/src/(seeded-random|linearizability/render/text
 // The part of core that all may know at run time too: plain data and its factories. Of the rest, only types.
 const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effect|options|rejection|membership/membership)\\.ts$`;
 
-const config = `${source}config\\.ts$`;
-const [core, base, ports, codec, system] = ['core', 'base', 'ports', 'codec', 'system'].map(folder);
-const [storage, network, offline] = ['storage', 'network', 'offline'].map(folder);
-const middle = folder('(app|apply|snapshot|engine|rpc|cluster|client|node|host|telemetry)');
+// A folder imports only itself and the folders before it.
+const order = ['core', 'base', 'codec', 'engine', 'cluster', 'node', 'adapters', 'features'];
+const [core, base, codec, adapters] = ['core', 'base', 'codec', 'adapters'].map(folder);
 
 const layers = [
-  { name: 'core', from: core, mayImport: [core] },
-  { name: 'base', from: base, mayImport: [core, base, ports], coreTypesOnly: true },
-  { name: 'ports', from: ports, mayImport: [core, base, ports], coreTypesOnly: true },
-  { name: 'codec', from: codec, mayImport: [core, base, ports, codec], coreTypesOnly: true },
-  { name: 'system', from: system, mayImport: [base, ports, system] },
-  { name: 'config', from: config, mayImport: [base, ports] },
-  { name: 'storage', from: storage, mayImport: [core, base, ports, codec, system, storage], coreTypesOnly: true },
-  { name: 'network', from: network, mayImport: [core, base, ports, codec, system, network], coreTypesOnly: true },
-  { name: 'middle', from: middle, mayImport: [core, base, config, ports, codec, system, storage, network, middle] },
+  ...order.map((name, position) => ({
+    name,
+    from: folder(name),
+    mayImport: order.slice(0, position + 1).map(folder),
+    coreTypesOnly: name === 'base' || name === 'codec',
+  })),
+  { name: 'unlisted-folder', from: folder(`(?!(?:${order.join('|')})/)[^/]+`), mayImport: [] },
+  // These two work without a running node.
+  { name: 'adapters-without-node', from: adapters, mayImport: [core, base, codec, adapters], coreTypesOnly: true },
   {
     name: 'offline',
-    from: offline,
-    mayImport: [core, base, ports, codec, system, storage, offline],
+    from: folder('features/offline'),
+    mayImport: [core, base, codec, folder('adapters/(storage|system)'), folder('features/offline')],
     coreTypesOnly: true,
   },
   // The packages know one another by name, and of this one what it shows them.
@@ -58,7 +57,7 @@ const layers = [
 const layerRules = layers.map(({ name, from, mayImport }) => ({
   name: `layer-${name}`,
   severity: 'error',
-  comment: `${name} may not import this folder (see the table in CONTRIBUTING.md)`,
+  comment: `${name} may not import this folder (see "Layers" in docs/internals/architecture.md)`,
   from: { path: from },
   to: { path: '^(packages|test)/', pathNot: mayImport },
 }));

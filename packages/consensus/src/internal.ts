@@ -35,7 +35,6 @@ export {
 export { LogView } from './adapters/storage/wal/log-view.ts';
 export type { DirectoryLock } from './adapters/system/directory-lock.ts';
 export { LOCK_OPTIONS, lockDirectory } from './adapters/system/directory-lock.ts';
-export { CORRUPTION_HINT } from './adapters/system/file-io.ts';
 export { fileModeFor } from './adapters/system/file-modes.ts';
 export type { Retry } from './adapters/system/system-file-system.ts';
 export {
@@ -46,7 +45,7 @@ export {
 } from './adapters/system/system-file-system.ts';
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
-export { describeValue } from './base/errors.ts';
+export { CORRUPTION_HINT, describeValue } from './base/errors.ts';
 export type { Caller, Identity } from './base/ports/access.ts';
 export { checkAccess, checkRole, limitRole, PendingDecision, requestAccess } from './base/ports/access.ts';
 export { assertSynchronous, entryFailure } from './base/ports/apply-function.ts';

@@ -1,6 +1,6 @@
 /**
  * Bans real time and randomness where they would break deterministic replay. The simulator runs the whole library from
- * one seed, so only the adapters in src/system/ may use the machine's clock, timers and random source. The core is a
+ * one seed, so only the `system` folders may use the machine's clock, timers and random source. The core is a
  * synchronous function, so it may not use promises or I/O either.
  */
 
@@ -106,7 +106,7 @@ function zoneOf(pathInRepository: string): Zone {
   if (path.startsWith('src/core/')) {
     return 'core';
   }
-  if (path.startsWith('src/system/')) {
+  if (/^src\/(base\/|adapters\/)?system\//.test(path)) {
     return 'system';
   }
   return /^src\/|^tools\/simulator\/(?!cli\/|main)/.test(path) ? 'source' : 'other';

@@ -523,3 +523,11 @@ export class StoppedError extends ConsensusError {
 export function fatalError(nodeId: NodeId, cause: unknown): FatalError {
   return new FatalError(nodeId, isError(cause) ? cause.message : String(cause), cause);
 }
+
+/**
+ * The remedy in every corruption error. It warns against restoring a backup, because a backup that is restored while
+ * the cluster is still running creates a second cluster.
+ */
+export const CORRUPTION_HINT: string =
+  'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost; ' +
+  'keep these files until the other nodes have a leader, as they may hold the only copy of some writes';

@@ -85,7 +85,7 @@ export class Health {
   }
 
   /**
-   * A node must reach the commit index that its leader had when they made contact; `CatchingUp` detects later lag. A new
+   * A node must reach the commit index that its leader had when they made contact; `Reporter` detects later lag. A new
    * leader's commit index may itself be out of date, so the node must also have applied an entry of its term (§8).
    */
   #notCaughtUp(): HealthReason | null {

@@ -10,12 +10,21 @@
  */
 
 import type { Term } from '../core/ids.ts';
-import type { NodeHooks } from '../node/runtime/node-hooks.ts';
 import type { Group } from './group.ts';
+
+export interface HibernationHooks {
+  /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
+  canHibernate?: () => boolean;
+  /**
+   * Awaited when a hibernating replica has applied its whole log, before it drops its promise not to vote. The
+   * hibernation may still be abandoned afterwards. A rejection is fatal for the replica.
+   */
+  beforeHibernate?: () => Promise<void>;
+}
 
 export interface HibernationDeps {
   readonly group: Group;
-  readonly hooks: Pick<NodeHooks, 'beforeHibernate' | 'canHibernate'>;
+  readonly hooks: HibernationHooks;
   /** True while a caller waits, or a snapshot is being built, sent or received. */
   readonly isBusy: () => boolean;
   readonly onHibernated: () => void;

@@ -1,8 +1,8 @@
 /** How a node runs an application of `zlayer-consensus/app`. These are only types, so a plain node loads none of it. */
 
+import type { ApplyContext } from '../base/ports/apply-function.ts';
 import type { Clock, Timers } from '../base/ports/clock.ts';
 import type { StateMachine } from '../base/ports/state-machine.ts';
-import type { ApplyGuard } from '../features/determinism/apply-guard.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
 /** Defines the state of a node with an application. */
@@ -23,7 +23,15 @@ export interface AppHost {
   readonly timers?: Timers | undefined;
   readonly guardsQueries?: boolean | undefined;
   /** Set by `startNode` and the test kit. @internal */
-  readonly guard?: ApplyGuard | undefined;
+  readonly guard?: ApplyWrapper | undefined;
+}
+
+/** Adds checks to an `apply` function. `ApplyGuard` implements it. @internal */
+interface ApplyWrapper {
+  wrap<State, Request, Context extends ApplyContext, Response>(
+    apply: (state: State, request: Request, context: Context) => Response,
+    subject: { readonly isInMemory: boolean; readonly isRejected?: (response: Response) => boolean },
+  ): (state: State, request: Request, context: Context) => Response;
 }
 
 /** One replica of an application. */

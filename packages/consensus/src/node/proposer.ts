@@ -1,4 +1,4 @@
-/** Turns the options of `ConsensusNode.propose` into a route of the write path (`engine/proposals.ts`). */
+/** Turns the options of `ConsensusNode.propose` into a route of the write path (`engine/calls/proposals.ts`). */
 
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS, type TimeLimit, timeLimit } from '../base/deadline.ts';
 import type { Tracing } from '../base/ports/telemetry.ts';

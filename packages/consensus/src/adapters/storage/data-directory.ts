@@ -2,7 +2,7 @@
 
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { CorruptionError, StorageError } from '../../base/errors.ts';
+import { CORRUPTION_HINT, CorruptionError, StorageError } from '../../base/errors.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../base/ports/log-store.ts';
 import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import { isError } from '../../base/realm.ts';
@@ -10,7 +10,7 @@ import { storeName } from '../../base/storage/store-identity.ts';
 import { BOOLEAN, checkOptions, required, SIGNAL, STRING } from '../../base/validation.ts';
 import { isNodeId, type NodeId } from '../../core/ids.ts';
 import { type DirectoryLock, LOCK_OPTIONS, type LockOptions, lockDirectory } from '../system/directory-lock.ts';
-import { CORRUPTION_HINT, isMissing, storageFailure } from '../system/file-io.ts';
+import { isMissing, storageFailure } from '../system/file-io.ts';
 import { setDirectoryAccess } from '../system/file-modes.ts';
 import { retryTransient, systemFileSystem } from '../system/system-file-system.ts';
 import { FileSnapshotStore } from './snapshots/file-snapshot-store.ts';

@@ -2,14 +2,6 @@
 import { ConsensusError, StorageError } from '../../base/errors.ts';
 import type { FileSystem, OpenFile } from '../../base/ports/file-system.ts';
 
-/**
- * The remedy in every corruption error. It warns against restoring a backup, because a backup that is restored while
- * the cluster is still running creates a second cluster.
- */
-export const CORRUPTION_HINT: string =
-  'remove this node from the cluster and add it as new; restore a backup only if the whole cluster is lost; ' +
-  'keep these files until the other nodes have a leader, as they may hold the only copy of some writes';
-
 const HINTS = new Map<unknown, string>([
   ['EPERM', 'permission denied (EPERM): grant the process write access'],
   ['EACCES', 'permission denied (EACCES): grant the process write access'],

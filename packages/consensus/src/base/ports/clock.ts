@@ -1,4 +1,4 @@
-/** Time, timers and randomness. `system/` has the real implementations; simulators provide deterministic ones. */
+/** Time, timers and randomness. `base/system` has the real implementations; simulators provide deterministic ones. */
 
 /** The source of the current time. */
 export interface Clock {

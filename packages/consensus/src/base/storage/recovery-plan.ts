@@ -1,6 +1,6 @@
 /**
  * The rules that reconcile a node's log with its snapshot and its state machine after a restart. A start executes the
- * plan (`engine/recovery.ts`), and the offline tools report it (`offline/scan.ts`), so the two cannot disagree.
+ * plan (`engine/recovery`), and the offline tools report it (`features/offline`), so the two cannot disagree.
  *
  * The first step is to restore the newest snapshot, if `shouldRestore` says so; a corrupt block in it stops the start.
  * `planRecovery` then compares the log with the last applied entry:
@@ -17,9 +17,9 @@
  * having lost entries. In all other cases the log may be an old copy, which has forgotten votes and acknowledged entries.
  */
 
-import { CORRUPTION_HINT } from '../../adapters/system/file-io.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import { COUNTER_MAX, isSameLogId, type LogId, type LogIndex } from '../../core/ids.ts';
+import { CORRUPTION_HINT } from '../errors.ts';
 
 /** The contents of a node's stores once the snapshot, if any, has been restored. */
 export interface RecoveryInput {

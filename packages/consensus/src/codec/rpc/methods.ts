@@ -2,12 +2,13 @@
  * The table of all remote methods: what nodes call on each other, and what clients and the HTTP actions call on nodes.
  *
  * To add a method, add its types to `Signatures` and a row to `METHODS`. The compiler then requires a handler, in
- * `engine/wiring.ts` for the access level `peer` and in `service.ts` for the others. The handlers are not in the table
+ * `wiring.ts` for the access level `peer` and in `service.ts` for the others. The handlers are not in the table
  * because clients load it too, and must not load the engine.
  */
 
 import { CALL_OPTIONS, type CallOptions } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../../base/errors.ts';
+import type { Caller } from '../../base/ports/access.ts';
 import { type Identity, ROLES, type Role } from '../../base/ports/access.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../../base/ports/network.ts';
 import type { SnapshotHeader } from '../../base/ports/snapshot-store.ts';
@@ -442,4 +443,13 @@ export async function callPeer<Name extends MethodName>(
     throw callError(method, error, peerAddr);
   });
   return unwrapResponse(method, response, peerAddr).result;
+}
+
+/** The caller and the limits of a call. */
+export interface CallContext {
+  readonly from: NodeId;
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+  /** Absent for a call of this node itself. */
+  readonly caller?: Caller | undefined;
 }

@@ -43,7 +43,7 @@ export interface NodeReport {
   readonly divergedFrom: StateChecksum | null;
   /** Added when the report is sent. Changes to these fields do not trigger a report. */
   readonly details?: NodeDetails | undefined;
-  /** Some recent results, if the node samples them (`apply/result-samples.ts`). Also added when the report is sent. */
+  /** Some recent results, if the node samples them (`result-samples.ts`). Also added when the report is sent. */
   readonly results?: readonly ResultSample[] | undefined;
 }
 

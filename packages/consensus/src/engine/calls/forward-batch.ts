@@ -3,7 +3,7 @@
  *
  * The call names a term, and the leader appends the batch in that term or not at all. It decides each batch once, and
  * repeats the decision if the batch arrives again. A follower can therefore resend a batch whose response was lost.
- * If the leader is gone, the follower learns the outcome from the log (`engine/batch-tracker.ts`).
+ * If the leader is gone, the follower learns the outcome from the log (`batch-tracker.ts`).
  *
  * The follower normally obtains the results by applying the batch. The response carries them only if a caller does not
  * wait for that, if the request is traced, or if the follower lags so far that it may receive a snapshot instead of the
@@ -17,11 +17,10 @@ import type { RemoteFailure } from '../../base/ports/network.ts';
 import { isLeaderChange, sleep } from '../../base/retry.ts';
 import { type BatchTag, requestsOf, tagOf } from '../../codec/batch.ts';
 import { protocolErrorIn } from '../../codec/bytes.ts';
-import type { ForwardResult, RequestOf, ResponseOf } from '../../codec/rpc/methods.ts';
+import type { CallContext, ForwardResult, RequestOf, ResponseOf } from '../../codec/rpc/methods.ts';
 import { fromRemoteFailure, toRemoteFailure } from '../../codec/rpc/remote-error.ts';
 import { extendedTailEntries } from '../../core/handler/install-snapshot.ts';
 import { type LogId, type LogIndex, logId, type NodeId, type Term } from '../../core/ids.ts';
-import type { CallContext } from '../../node/rpc/server.ts';
 import { EncodedResponse, RejectedResult, type ResultCodec } from '../apply/result-codec.ts';
 import type { CoreView, Group } from '../group.ts';
 import { Batch } from './batch-tracker.ts';

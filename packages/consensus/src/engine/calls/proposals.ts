@@ -4,7 +4,7 @@
  * 1. It is encoded, and waits in one queue until the next step in which a leader is available. A local request with
  *    the default codec, no session and no tracing is encoded into the node's `RequestBuffer`.
  * 2. The step seals the queued proposals into batches. No proposal is ever delayed to fill a batch.
- * 3. A leader appends each batch as one entry. A follower forwards it (`rpc/forward-batch.ts`).
+ * 3. A leader appends each batch as one entry. A follower forwards it (`forward-batch.ts`).
  * 4. The caller gets its result when this node applies the batch (`batch-tracker.ts`). The proposals of a batch that is
  *    lost in a leader change return to the queue.
  *

@@ -1,7 +1,6 @@
-/** Opens the stores of a node and executes the recovery plan (`storage/recovery-plan.ts`), before the network opens. */
+/** Opens the stores of a node and executes the recovery plan (`recovery-plan.ts`), before the network opens. */
 
-import { CORRUPTION_HINT } from '../../adapters/system/file-io.ts';
-import { ConsensusError, CorruptionError, fatalError } from '../../base/errors.ts';
+import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
 import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
@@ -14,7 +13,6 @@ import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../../core/ent
 import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
-import type { CheckedDeps } from '../../node/runtime/runtime-deps.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
@@ -43,7 +41,7 @@ export interface OpenedStores {
  * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
  * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
  */
-export async function openStores(deps: CheckedDeps): Promise<OpenedStores> {
+export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot'>): Promise<OpenedStores> {
   const lateFailure = Promise.withResolvers<unknown>();
   const { nodeId, config, logger, logStore, snapshotStore, stateMachine, random } = deps;
   const { clusterName, storageTimeoutMs } = config;

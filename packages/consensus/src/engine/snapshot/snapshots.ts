@@ -6,10 +6,9 @@ import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { PeerConnection } from '../../base/ports/network.ts';
 import type { SnapshotHeader, SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
-import type { ContentChecksum } from '../../base/ports/state-machine.ts';
+import type { ContentChecksum, StateChecksum } from '../../base/ports/state-machine.ts';
 import { isError } from '../../base/realm.ts';
 import type { Events } from '../../base/telemetry/events.ts';
-import { StateCheck } from '../../cluster/state-check.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { Applier } from '../apply/applier.ts';
@@ -38,8 +37,12 @@ export interface SnapshotsDeps {
   readonly cache: LogCache;
   readonly applier: Applier;
   readonly connection: (peer: NodeId) => PeerConnection | null;
-  /** Called when the state checksum that this node reports to its leader has changed. */
-  readonly onChecksumChange: () => void;
+  readonly stateCheck: {
+    /** Receives the checksum of a snapshot at an index at which all nodes build one. */
+    onBuilt(checksum: StateChecksum): void;
+    /** Called after a leader's snapshot has replaced this node's state. */
+    onReplaced(): void;
+  };
 }
 
 /** The snapshot and the applied position that the node started with. */
@@ -54,7 +57,6 @@ export class Snapshots {
   readonly builder: SnapshotBuilder;
   readonly sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
-  readonly stateCheck: StateCheck;
   readonly #deps: SnapshotsDeps;
   /** The number of consecutive failed builds. */
   #failures = 0;
@@ -62,22 +64,11 @@ export class Snapshots {
   #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
 
   constructor(deps: SnapshotsDeps, found: FoundSnapshot) {
-    const { nodeId, events, health, group, stateMachine, snapshotStore, onChecksumChange } = deps;
     const lock = new StoreLock();
     this.#deps = deps;
     this.builder = this.#createBuilder(lock, found);
     this.receiver = this.#createReceiver(lock);
     this.sender = this.#createSender();
-    this.stateCheck = new StateCheck({
-      nodeId,
-      events,
-      health,
-      group,
-      stateMachine,
-      snapshotStore,
-      sendState: (to) => this.sender.sendState(to, group.status.term),
-      onChange: onChecksumChange,
-    });
   }
 
   /** True while a snapshot is being built, sent or received. */
@@ -180,7 +171,7 @@ export class Snapshots {
     this.#clearFailures();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     if (checksum !== null && isCommon) {
-      this.stateCheck.onBuilt({ at: lastLogId, ...checksum });
+      this.#deps.stateCheck.onBuilt({ at: lastLogId, ...checksum });
     }
   }
 
@@ -195,7 +186,7 @@ export class Snapshots {
   #onReplaced({ meta, sizeBytes }: StoredSnapshot, from: NodeId): void {
     this.builder.onInstalled(meta.lastLogId.index, sizeBytes);
     this.#clearRejection(meta.lastLogId.index);
-    this.stateCheck.onReplaced();
+    this.#deps.stateCheck.onReplaced();
     this.#clearFailures();
     this.#deps.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
   }

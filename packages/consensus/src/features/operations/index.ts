@@ -16,6 +16,7 @@ export type {
   MemberDetails,
   MemberRole,
   MemberStatus,
+  NodeUpdate,
 } from '../../node/telemetry/cluster-status.ts';
 export type { HistoryLine } from '../../node/telemetry/metrics-registry.ts';
 export type { OpenTelemetryMeter } from './open-telemetry.ts';
@@ -24,6 +25,6 @@ export type { OperationsOptions, OperationsService, OperationsTarget } from './o
 export { operationsService } from './operations-service.ts';
 export type { PromClientRegistry } from './prom-client.ts';
 export { registerMetrics } from './prom-client.ts';
-export type { LeaderUpdate, NodeUpdate, StatusUpdate } from './status-stream.ts';
+export type { LeaderUpdate, StatusUpdate } from './status-stream.ts';
 export type { OpenTelemetryApi, TracedClient } from './trace-requests.ts';
 export { traceRequests } from './trace-requests.ts';

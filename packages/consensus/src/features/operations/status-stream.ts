@@ -4,20 +4,15 @@
  */
 import type { ServerResponse } from 'node:http';
 import { ConsensusError } from '../../base/errors.ts';
-import type { ActivitySample } from '../../cluster/activity.ts';
-import type { RequestOf } from '../../codec/rpc/methods.ts';
 import type { Raft } from '../../node/raft.ts';
-import { type ClusterStatus, clusterStatus } from '../../node/telemetry/cluster-status.ts';
-import type { HistoryLine } from '../../node/telemetry/metrics-registry.ts';
-
-/** The status of one node, and what it has recorded since the previous line. The first line has all that is retained. */
-export interface NodeUpdate {
-  readonly status: ClusterStatus;
-  /** The new events. */
-  readonly history: readonly HistoryLine[];
-  /** The new samples of the write rate and latency. */
-  readonly samples: readonly ActivitySample[];
-}
+import {
+  type ClusterStatus,
+  type Cursor,
+  FIRST_CURSOR,
+  leaderUpdate,
+  type NodeUpdate,
+  updateAfter,
+} from '../../node/telemetry/cluster-status.ts';
 
 /** The update of the leader. If `status.term` has changed, `history` and `samples` replace all earlier ones. */
 export interface LeaderUpdate extends NodeUpdate {
@@ -36,10 +31,6 @@ export interface StatusUpdate extends NodeUpdate {
   /** True on a host of `zlayer-groups`, which also serves `/raft/groups`. */
   readonly hasGroups?: boolean;
 }
-
-type Cursor = RequestOf<'watch'>;
-
-const START: Cursor = { term: 0, eventNumber: 0, sampleNumber: 0 };
 
 const INTERVAL_MS = 1000;
 
@@ -78,8 +69,8 @@ export async function streamStatus(
 /** Produces the lines of one stream. */
 export class StatusReader {
   readonly #raft: Raft<unknown, unknown>;
-  #ownCursor = START;
-  #leaderCursor = START;
+  #ownCursor = FIRST_CURSOR;
+  #leaderCursor = FIRST_CURSOR;
   #leader: { readonly status: ClusterStatus; readonly requestedMs: number } | null = null;
 
   constructor(raft: Raft<unknown, unknown>) {
@@ -94,7 +85,7 @@ export class StatusReader {
     try {
       const update = await this.#fetchFromLeader();
       const isSameTerm = update.status.term === this.#leaderCursor.term;
-      this.#leaderCursor = advance(isSameTerm ? this.#leaderCursor : START, update);
+      this.#leaderCursor = advance(isSameTerm ? this.#leaderCursor : FIRST_CURSOR, update);
       this.#leader = { status: update.status, requestedMs };
       recorded = update;
     } catch (error) {
@@ -123,20 +114,6 @@ export class StatusReader {
     // Safe: a node of this protocol version responds with `leaderUpdate`.
     return (await runtime.forwarder.call('watch', this.#leaderCursor, limit)) as unknown as NodeUpdate;
   }
-}
-
-/** Handles `watch` on the leader. A term has one leader, so a cursor from another term may refer to another process. */
-export function leaderUpdate(raft: Raft<unknown, unknown>, cursor: Cursor): NodeUpdate {
-  return updateAfter(raft, cursor.term === raft.runtime.status.term ? cursor : START);
-}
-
-function updateAfter(raft: Raft<unknown, unknown>, { eventNumber, sampleNumber }: Cursor): NodeUpdate {
-  const { context, activity } = raft.runtime;
-  return {
-    status: clusterStatus(raft),
-    history: context.observer.history.filter(({ number }) => number > eventNumber),
-    samples: activity.samples.filter(({ number }) => number > sampleNumber),
-  };
 }
 
 function advance(cursor: Cursor, { status, history, samples }: NodeUpdate): Cursor {

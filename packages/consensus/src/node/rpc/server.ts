@@ -25,6 +25,7 @@ import {
 } from '../../base/ports/network.ts';
 import { isError } from '../../base/realm.ts';
 import type { Events } from '../../base/telemetry/events.ts';
+import type { CallContext } from '../../codec/rpc/methods.ts';
 import {
   type AdminMethod,
   type AdminOptions,
@@ -48,15 +49,6 @@ import type { Forwarder } from '../../engine/calls/forwarder.ts';
 import type { LeaderHint } from '../../engine/calls/rejection-error.ts';
 import type { Group } from '../../engine/group.ts';
 import { AuditLog } from './audit-log.ts';
-
-/** The caller and the limits of a call. */
-export interface CallContext {
-  readonly from: NodeId;
-  readonly signal: AbortSignal;
-  readonly timeoutMs: number;
-  /** Absent for a call of this node itself. */
-  readonly caller?: Caller | undefined;
-}
 
 /** A handler for each of the methods `Names`. The caller receives what a handler returns or throws. */
 export type Handlers<Names extends MethodName, Context = CallContext> = {

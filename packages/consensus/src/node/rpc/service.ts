@@ -12,6 +12,7 @@ import type { Caller, Identity, Role } from '../../base/ports/access.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { isLeaderChange } from '../../base/retry.ts';
 import { BOOLEAN, checkFunction, checkOptions, type OptionRules, SYNC_FUNCTION } from '../../base/validation.ts';
+import type { CallContext } from '../../codec/rpc/methods.ts';
 import {
   ADMIN_OPTIONS,
   type AdminMethod,
@@ -26,7 +27,6 @@ import {
   withForwarded,
 } from '../../codec/rpc/methods.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
-import { leaderUpdate } from '../../features/operations/status-stream.ts';
 import { drain } from '../handover.ts';
 import { isCoreLeader, retryOnLeader, waitUntil } from '../leadership.ts';
 import { acceptClockJump, acceptLogLoss } from '../membership/accept-risk.ts';
@@ -34,9 +34,9 @@ import { Members } from '../membership/members.ts';
 import type { Raft } from '../raft.ts';
 import type { ReadOptions } from '../reader.ts';
 import type { Runtime } from '../runtime/runtime.ts';
-import { clusterStatus } from '../telemetry/cluster-status.ts';
+import { clusterStatus, leaderUpdate } from '../telemetry/cluster-status.ts';
 import { ReadinessGuard } from './readiness-guard.ts';
-import type { CallContext, Handlers, Service } from './server.ts';
+import type { Handlers, Service } from './server.ts';
 
 /**
  * Handles `ConsensusClient.call` and `ConsensusNode.call`, and returns the response or a promise of it. The handler may

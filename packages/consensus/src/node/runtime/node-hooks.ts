@@ -5,15 +5,16 @@ import type { Caller } from '../../base/ports/access.ts';
 import type { InboundRequestOptions, PeerRequest } from '../../base/ports/network.ts';
 import type { AppliedState, StateSnapshot } from '../../base/ports/state-machine.ts';
 import type { AppStatus, GroupMetrics } from '../../base/telemetry/metrics.ts';
+import type { SampledResults } from '../../cluster/reporter.ts';
 import type { NodeId } from '../../core/ids.ts';
-import type { ResultSamples } from '../../features/determinism/result-samples.ts';
+import type { HibernationHooks } from '../../engine/hibernation.ts';
 
 /** A view of the whole state, in a format that the state machine's `restore` accepts. */
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
 }
 
-export interface NodeHooks {
+export interface NodeHooks extends HibernationHooks {
   /** Converts the decoded request of a client into the one that is appended, or rejects with a `ConsensusError`. */
   prepareRequest?: (request: unknown) => Promise<unknown>;
   /** Answers queries, unless the node has an `onQuery` handler. It validates `options`, which are `ReadOptions`. */
@@ -32,12 +33,5 @@ export interface NodeHooks {
   /** Set on the node of a host. Resolves with false if none of its replicas may have lost entries. @internal */
   acceptLossOfReplicas?: (options: CallOptions) => Promise<boolean>;
   /** This node's sampled results, which it reports to the leader. */
-  results?: Pick<ResultSamples, 'latest' | 'compare'>;
-  /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
-  canHibernate?: () => boolean;
-  /**
-   * Awaited when a hibernating replica has applied its whole log, before it drops its promise not to vote. The
-   * hibernation may still be abandoned afterwards. A rejection is fatal for the replica.
-   */
-  beforeHibernate?: () => Promise<void>;
+  results?: SampledResults;
 }

@@ -27,6 +27,7 @@ import { HealthChecks } from '../../cluster/health-checks.ts';
 import { LeaderWork } from '../../cluster/leader-work.ts';
 import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
+import { StateCheck, type StateCheckDeps } from '../../cluster/state-check.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { Applier } from '../../engine/apply/applier.ts';
 import { BatchSender } from '../../engine/calls/forward-batch.ts';
@@ -78,11 +79,11 @@ export function createComponents(context: NodeContext, found: FoundSnapshot, onH
   const peers = createPeers(context, movedMembers);
   const connection = (peer: NodeId): PeerConnection | null => peers.connection(peer);
   const applier = createApplier(context, () => snapshots);
-  const snapshots: Snapshots = createSnapshots(
-    context,
-    { applier, connection, onChecksumChange: () => reporter.flush() },
-    found,
-  );
+  const stateCheck = createStateCheck(context, {
+    sendState: (to) => snapshots.sender.sendState(to, context.group.status.term),
+    onChange: () => reporter.flush(),
+  });
+  const snapshots: Snapshots = createSnapshots(context, { applier, connection, stateCheck }, found);
   const persister = createPersister(context, snapshots, () => router);
   const forwarder = createForwarder(context, movedMembers, connection, () => router.syncPeers());
   const healthChecks = createHealthChecks(context, { peers, persister });
@@ -90,7 +91,7 @@ export function createComponents(context: NodeContext, found: FoundSnapshot, onH
   const routed = { peers, persister, applier, snapshots, forwarder, hibernation };
   const router: EffectRouter = createRouter(context, healthChecks, routed);
   const copiedStore = createCopiedStore(context);
-  const { diskSpace, reporter, coordinator, activity, leaderWork } = createReporting(context, snapshots, connection);
+  const { diskSpace, reporter, coordinator, activity, leaderWork } = createReporting(context, stateCheck, connection);
   const server = createServer(context, { movedMembers, snapshots, coordinator, forwarder, activity });
   const inbound = createInbound(context, { movedMembers, copiedStore, server });
   const ticked = [healthChecks, forwarder, movedMembers, copiedStore, diskSpace, reporter, coordinator, activity];
@@ -246,9 +247,16 @@ function createApplier(context: NodeContext, snapshots: () => Snapshots): Applie
   );
 }
 
+function createStateCheck(
+  { nodeId, events, health, group, stateMachine, snapshotStore }: NodeContext,
+  { sendState, onChange }: Pick<StateCheckDeps, 'sendState' | 'onChange'>,
+): StateCheck {
+  return new StateCheck({ nodeId, events, health, group, stateMachine, snapshotStore, sendState, onChange });
+}
+
 function createSnapshots(
   context: NodeContext,
-  { applier, connection, onChecksumChange }: Pick<SnapshotsDeps, 'applier' | 'connection' | 'onChecksumChange'>,
+  { applier, connection, stateCheck }: Pick<SnapshotsDeps, 'applier' | 'connection' | 'stateCheck'>,
   found: FoundSnapshot,
 ): Snapshots {
   const { nodeId, config, clock, timers, random, events, health, fail } = context;
@@ -270,7 +278,7 @@ function createSnapshots(
       cache,
       applier,
       connection,
-      onChecksumChange,
+      stateCheck,
     },
     found,
   );
@@ -439,7 +447,7 @@ function createHealthChecks(
 
 function createReporting(
   context: NodeContext,
-  { stateCheck }: Snapshots,
+  stateCheck: StateCheck,
   connection: ConnectionLookup,
 ): Pick<Components, 'diskSpace' | 'reporter' | 'coordinator' | 'activity' | 'leaderWork'> {
   const { nodeId, config, clock, timers, logger, observer, logStore, events, health, stopSignal } = context;

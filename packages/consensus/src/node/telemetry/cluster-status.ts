@@ -3,13 +3,16 @@
 import type { NodeHealth } from '../../base/telemetry/health-reason.ts';
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
+import type { ActivitySample } from '../../cluster/activity.ts';
 import type { ClusterView, MemberHealth } from '../../cluster/cluster-view.ts';
 import { canStop, faultTolerance } from '../../cluster/policies.ts';
+import type { RequestOf } from '../../codec/rpc/methods.ts';
 import type { NodeReport } from '../../codec/rpc/node-report.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import { type LeaderInfo, leaderInfo } from '../leadership.ts';
 import type { Raft } from '../raft.ts';
+import type { HistoryLine } from './metrics-registry.ts';
 
 /**
  * `joining` and `leaving` occur during joint consensus: the member is a voter only in the new, or only in the old,
@@ -176,4 +179,36 @@ function roleOf({ configs }: Membership, id: NodeId): MemberRole {
     return 'voter';
   }
   return configs.at(-1)?.includes(id) === true ? 'joining' : 'leaving';
+}
+
+/** The status of one node, and what it has recorded since the previous line. The first line has all that is retained. */
+export interface NodeUpdate {
+  readonly status: ClusterStatus;
+  /** The new events. */
+  readonly history: readonly HistoryLine[];
+  /** The new samples of the write rate and latency. */
+  readonly samples: readonly ActivitySample[];
+}
+
+/** How much of the events and samples a reader has received. */
+export type Cursor = RequestOf<'watch'>;
+
+export const FIRST_CURSOR: Cursor = { term: 0, eventNumber: 0, sampleNumber: 0 };
+
+/**
+ * Handles `watch` on the leader. A term has one leader, so a cursor from another term may refer to another process.
+ * @internal
+ */
+export function leaderUpdate(raft: Raft<unknown, unknown>, cursor: Cursor): NodeUpdate {
+  return updateAfter(raft, cursor.term === raft.runtime.status.term ? cursor : FIRST_CURSOR);
+}
+
+/** @internal */
+export function updateAfter(raft: Raft<unknown, unknown>, { eventNumber, sampleNumber }: Cursor): NodeUpdate {
+  const { context, activity } = raft.runtime;
+  return {
+    status: clusterStatus(raft),
+    history: context.observer.history.filter(({ number }) => number > eventNumber),
+    samples: activity.samples.filter(({ number }) => number > sampleNumber),
+  };
 }

@@ -1,11 +1,10 @@
 /** Reads entries from the segments of an open log. */
 import { join } from 'node:path';
-import { CorruptionError } from '../../../base/errors.ts';
+import { CORRUPTION_HINT, CorruptionError } from '../../../base/errors.ts';
 import type { FileSystem, OpenFile } from '../../../base/ports/file-system.ts';
 import { decodeEntries, decodeRecord } from '../../../codec/record.ts';
 import type { Entry } from '../../../core/entry.ts';
 import type { LogIndex } from '../../../core/ids.ts';
-import { CORRUPTION_HINT } from '../../system/file-io.ts';
 import { FrameCursor, segmentName } from './log-format.ts';
 import type { EntryPosition, LogPositions } from './log-image.ts';
 

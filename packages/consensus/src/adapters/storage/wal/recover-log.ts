@@ -1,13 +1,13 @@
 /** Log recovery: reads the segment files, rebuilds the log's metadata, and finds the end of the log. */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { CorruptionError } from '../../../base/errors.ts';
+import { CORRUPTION_HINT, CorruptionError } from '../../../base/errors.ts';
 import type { FileSystem } from '../../../base/ports/file-system.ts';
 import type { StoreIdentity } from '../../../base/ports/log-store.ts';
 import { storeName } from '../../../base/storage/store-identity.ts';
 import { withLossMark } from '../../../core/hard-state.ts';
 import { compareLogIds } from '../../../core/ids.ts';
-import { CORRUPTION_HINT, isMissing } from '../../system/file-io.ts';
+import { isMissing } from '../../system/file-io.ts';
 import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
 import {
   BATCH_HEADER_BYTES,

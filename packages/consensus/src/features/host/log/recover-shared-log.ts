@@ -1,7 +1,6 @@
 /** Opens the stores under a shared log, checks that they belong together, and rebuilds the index from the journal. */
 
-import { CORRUPTION_HINT } from '../../../adapters/system/file-io.ts';
-import { CorruptionError, IdentityError } from '../../../base/errors.ts';
+import { CORRUPTION_HINT, CorruptionError, IdentityError } from '../../../base/errors.ts';
 import type { Clock, Timers } from '../../../base/ports/clock.ts';
 import type { LogStore, LogStoreState, StoreOptions } from '../../../base/ports/log-store.ts';
 import type { NodeId } from '../../../core/ids.ts';
