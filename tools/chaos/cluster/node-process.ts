@@ -4,7 +4,6 @@ import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
-import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import { notifyParent, serveRpc } from '../../shared/rpc.ts';
 import { tokenOf } from '../cleanup/run-id.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
@@ -31,7 +30,7 @@ async function start(setup: NodeSetup): Promise<NodeCommands['start']['result']>
   const builder = new ConsensusNodeBuilder(setup.nodeId, setup.peerAddress)
     .withConfig(setup.config)
     .withLogger(logger(setup.nodeId));
-  const network = new HttpNetwork(withTuning({ authToken: tokenOf(setup.run), rejectedRetryMs: 1000 }));
+  const network = new HttpNetwork({ authToken: tokenOf(setup.run) });
   const replica = await startReplica({ setup, builder, storage, network });
   const { node } = replica;
   void watch(node);
