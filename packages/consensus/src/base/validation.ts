@@ -68,7 +68,7 @@ const REMOVED_OPTIONS: ReadonlyMap<string, string> = new Map([
   ['keepOlder', 'only the newest snapshot is retained'],
   ['olderSnapshots', 'only the newest snapshot is retained'],
   ['snapshotOnDemand', 'the log is always compacted with snapshots'],
-  ['stopOnSignals', 'call stopOnSignals(() => node.shutdown()) instead'],
+  ['stopOnSignals', 'call stopOnSignals(stop) instead, with a function that shuts everything down'],
 ]);
 
 /**

@@ -24,6 +24,18 @@ test('stopOnSignals ends the process despite an endless response, and reports a 
   await assert.rejects(service.nextLine(), /SIGTERM[\s\S]*the graceful shutdown failed: Error: cannot stop/);
 });
 
+test('stopOnSignals waits for every stop function if it was called twice', async (t) => {
+  const program = `
+    import { stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
+    stopOnSignals(async () => {});
+    stopOnSignals(() => new Promise(setImmediate).then(() => console.log('stopped')));
+    setInterval(() => {}, 1000);
+    process.kill(process.pid, 'SIGTERM');`;
+  const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
+  assert.equal(await service.nextLine(), 'stopped');
+  await assert.rejects(service.nextLine(), /SIGTERM/);
+});
+
 test('stopOnSignals rejects invalid options', () => {
   const stop = async (): Promise<void> => undefined;
   // @ts-expect-error A framework's application is not a server.

@@ -68,6 +68,9 @@ export function stopOnSignals(stop: () => Promise<unknown>, options: StopOnSigna
   return stopping.signal;
 }
 
+/** The number of `handle` calls in progress. The last one to finish ends the process. */
+let runningCount = 0;
+
 /** Runs `handle`, and then raises the signal again unless the application listens for it. */
 function onFirstSignal(handle: () => Promise<void>): void {
   const removers = SIGNALS.map((signal) => {
@@ -75,8 +78,10 @@ function onFirstSignal(handle: () => Promise<void>): void {
       for (const remove of removers) {
         remove();
       }
+      runningCount += 1;
       void handle().finally(() => {
-        if (process.listenerCount(signal) === 0) {
+        runningCount -= 1;
+        if (runningCount === 0 && process.listenerCount(signal) === 0) {
           process.kill(process.pid, signal);
         }
       });
