@@ -151,6 +151,15 @@ describe('backup and restore', () => {
     await assertFails(follower.connection, /not ready: its state differs/);
   });
 
+  test('fail on a leader that has lost its quorum and is still ready', async (t) => {
+    const { workspace, withState } = await startServing(t, 2);
+    const { directory, connection } = withState('leader');
+    await withState('follower').node.raft.shutdown();
+    const { code } = await runCommand(['backup', directory, '--to', workspace.at('backup'), ...connection]);
+    assert.equal(code, 1);
+    await assert.rejects(readFile(workspace.at('backup')), { code: 'ENOENT' });
+  });
+
   test('print a report', async (t) => {
     const { workspace, withState } = await startServing(t, 1);
     const { directory, connection } = withState('leader');

@@ -135,7 +135,8 @@ interface Signatures {
     acceptClockJump: [Forwarded, Empty];
     acceptLogLoss: [Empty, Empty];
     drain: [Empty, Empty];
-    buildSnapshot: [Empty, Empty];
+    /** With `linearizable`, a quorum first confirms that the node has applied every acknowledged write. */
+    buildSnapshot: [{ readonly linearizable?: boolean | undefined }, Empty];
   };
 }
 
@@ -299,7 +300,7 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
   acceptClockJump: { ...CLUSTER_ADMIN, request: is.object(forwarded), response: empty },
   acceptLogLoss: { ...NODE_ADMIN, request: empty, response: empty },
   drain: { ...NODE_ADMIN, request: empty, response: empty },
-  buildSnapshot: { ...NODE_ADMIN, request: empty, response: empty },
+  buildSnapshot: { ...NODE_ADMIN, request: is.object({ linearizable: flag }), response: empty },
 };
 
 export function isMethodName(name: string): name is MethodName {

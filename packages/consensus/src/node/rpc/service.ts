@@ -70,6 +70,7 @@ export interface OnCallOptions<Argument = unknown> {
 export interface NodeServiceDeps {
   readonly raft: Raft<unknown, unknown>;
   readonly query: (query: unknown, options: ReadOptions) => Promise<unknown>;
+  readonly ensureLinearizable: (options: CallOptions) => Promise<unknown>;
   readonly assertAvailable: () => void;
 }
 
@@ -89,11 +90,11 @@ export class NodeService implements Service {
     throw new ProtocolError('this node has no call handler; register one with onCall on every node');
   };
 
-  constructor({ raft, query, assertAvailable }: NodeServiceDeps) {
+  constructor({ raft, query, ensureLinearizable, assertAvailable }: NodeServiceDeps) {
     this.assertAvailable = assertAvailable;
     this.#runtime = raft.runtime;
     this.#guard = new ReadinessGuard(raft);
-    this.#admin = adminHandlers(raft);
+    this.#admin = adminHandlers(raft, ensureLinearizable);
     this.handlers = {
       ...this.#admin,
       call: (request, context) => this.#handleCall(request, context),
@@ -223,7 +224,10 @@ export class NodeService implements Service {
   }
 }
 
-function adminHandlers(raft: Raft<unknown, unknown>): Handlers<AdminMethod, CallOptions> {
+function adminHandlers(
+  raft: Raft<unknown, unknown>,
+  ensureLinearizable: NodeServiceDeps['ensureLinearizable'],
+): Handlers<AdminMethod, CallOptions> {
   const { runtime } = raft;
   const { clock, config } = runtime.context;
   const members = new Members(runtime);
@@ -246,6 +250,11 @@ function adminHandlers(raft: Raft<unknown, unknown>): Handlers<AdminMethod, Call
     acceptLogLoss: (rest, call) => done(acceptLogLoss(runtime, { ...rest, ...limits(call) })),
     drain: (rest, call) =>
       done(drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs))),
-    buildSnapshot: () => done(raft.trigger().snapshot()),
+    buildSnapshot: async ({ linearizable }, call) => {
+      if (linearizable === true) {
+        await ensureLinearizable(limits(call));
+      }
+      return await done(raft.trigger().snapshot());
+    },
   };
 }
