@@ -22,7 +22,8 @@ test('groups hibernate and move under faults, and a seed repeats exactly', async
 });
 
 test('a host is rolled back, and its groups lose nothing', async () => {
+  // The simulator skips a rollback that the hosts need not detect, so not every seed injects one.
   const schedule = [{ id: 1, atMs: 100, action: { type: 'rollback', target: 2, forMs: 200 } }] as const;
-  const { outcome, message, events } = await runSeed({ workload: 'groups', seed: 1, durationMs: 600, schedule });
+  const { outcome, message, events } = await runSeed({ workload: 'groups', seed: 4, durationMs: 600, schedule });
   assert.deepEqual([outcome, message, events?.['rollbacks']], ['ok', null, 1]);
 });
