@@ -12,7 +12,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     origin: 'thesis §6.4.1: a lease relies on voters withholding their votes',
     patches: [{ file: HIBERNATE, search: 'role.leader;\n  enterHibernation(core);', replace: 'role.leader;' }],
     options,
-    pinned: [1],
+    pinned: [3],
   },
   {
     name: 'hibernate-from-earlier-term',
@@ -37,7 +37,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { ...options, faults: ['duplicate'], intensity: 8 },
-    pinned: [1],
+    pinned: [5],
   },
   {
     name: 'promise-dropped-without-hibernation',
@@ -63,7 +63,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [6],
+    pinned: [38],
   },
   {
     name: 'group-id-reused',
@@ -107,7 +107,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [4],
+    pinned: [19],
   },
   {
     name: 'deleted-without-seal',
@@ -121,7 +121,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [41],
+    pinned: [105],
   },
   {
     name: 'rollback-not-detected',
@@ -138,6 +138,6 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
         { id: 3, atMs: 600, action: { type: 'partition', side: [1], isOneWay: false, forMs: 900 } },
       ],
     },
-    pinned: [1],
+    pinned: [3],
   },
 ];

@@ -194,7 +194,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [231],
+    pinned: [57],
   },
   {
     name: 'instance-id-ignored',

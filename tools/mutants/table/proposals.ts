@@ -65,7 +65,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'batch.term > core.term',
       },
     ],
-    pinned: [7],
+    pinned: [95],
   },
   {
     name: 'apply-error-stops-cluster',

@@ -104,7 +104,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         replace: 'lift();',
       },
     ],
-    pinned: [18],
+    pinned: [13],
   },
   {
     name: 'snapshot-ahead-of-log',
