@@ -9,7 +9,7 @@ import { sql } from '../../src/index.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
 import { pause } from '../../src/system/pause.ts';
 import type { TestOptions } from '../support/databases.ts';
-import { codesOf, ENDLESS, pipeline, post, serveAlone, textsIn } from './support.ts';
+import { codesOf, countTo, pipeline, post, SLOW_ROWS, serveAlone, textsIn } from './support.ts';
 
 const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
 const CLOSE = { type: 'close' };
@@ -246,20 +246,20 @@ describe('limits', () => {
     let startCount = 0;
     const limits = { statementLimitMs: 20 };
     const { url, database } = await serveAlone(t, limits, { ...options, functions: { start: () => ++startCount } });
-    const endlessWrite = `INSERT INTO item (text) SELECT start() UNION ALL SELECT * FROM (${ENDLESS})`;
+    const slowWrite = `INSERT INTO item (text) SELECT start() UNION ALL SELECT * FROM (${countTo(SLOW_ROWS)})`;
     const blocker = await database.begin({ limitMs: 600_000 });
     const before = database.run(sql`INSERT INTO item (text) VALUES ('a')`);
-    const stopped = pipeline(url, [endlessWrite], { token });
+    const stopped = pipeline(url, [slowWrite], { token });
     await isWaiting;
     const behind = database.run(sql`INSERT INTO item (text) VALUES ('b')`);
     blocker.rollBack();
     await Promise.all([before, behind]);
     assert.deepEqual(codesOf(await stopped), ['STATEMENT_TIMEOUT']);
     assert.ok(startCount <= 1);
-    const reply = await pipeline(url, [ENDLESS, 'BEGIN', endlessWrite, insert('lost'), 'ROLLBACK'], { token });
+    const reply = await pipeline(url, [countTo(SLOW_ROWS), 'BEGIN', slowWrite, insert('lost'), 'ROLLBACK'], { token });
     assert.deepEqual(codesOf(reply), ['STATEMENT_TIMEOUT', 'OK', 'STATEMENT_TIMEOUT', 'TRANSACTION_ABORTED', 'OK']);
     // The application's own statements have no limit, although the last one has expired.
-    const long = database.prepare(ENDLESS.replace('FROM n)', 'FROM n LIMIT 1000)')).pluck();
+    const long = database.prepare(countTo(1000)).pluck();
     assert.deepEqual([long.get(), await textsIn(database)], [1000, ['a', 'b']]);
   });
 
@@ -278,7 +278,7 @@ describe('limits', () => {
 
   test('a result that is too large fails its statement, and a write with it', async (t) => {
     const { url, client, database } = await serveAlone(t, { responseBytesMax: 10_000 });
-    await assert.rejects(client.execute(ENDLESS.replace('count(*)', 'i')), { code: 'RESPONSE_TOO_LARGE' });
+    await assert.rejects(client.execute(countTo(10_000).replace('count(*)', 'i')), { code: 'RESPONSE_TOO_LARGE' });
     await assert.rejects(client.execute('SELECT length(randomblob(20000))'), { code: 'SQLITE_TOOBIG' });
     const write = "INSERT INTO item (text) VALUES ('a'), ('b') RETURNING zeroblob(6000)";
     const reply = await pipeline(url, [write, 'BEGIN', write, 'COMMIT']);

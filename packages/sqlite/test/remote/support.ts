@@ -6,8 +6,12 @@ import type { Database, RemoteOptions } from '../../src/index.ts';
 import type { WireError, WireResult } from '../../src/remote/protocol.ts';
 import { CONFIG, openAlone, type TestOptions } from '../support/databases.ts';
 
-/** A query that runs until it is stopped. */
-export const ENDLESS = 'WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n';
+/** Returns a query that counts `rows` generated rows. Without a limit, it takes about a second for `SLOW_ROWS`. */
+export function countTo(rows: number): string {
+  return `WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ${rows}) SELECT count(*) FROM n`;
+}
+
+export const SLOW_ROWS = 10_000_000;
 
 /** No pause of a busy machine reaches these limits. A test of a limit lowers that one. */
 export const GENEROUS = { statementLimitMs: 60_000, idleLimitMs: 600_000, transactionLimitMs: 600_000 } as const;
