@@ -1,76 +1,56 @@
+/** Compares every small case with the naive implementation. The other files of this folder sample larger ones. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { test } from 'node:test';
+import type { NodeId } from '../../../src/core/ids.ts';
 import { majorityValue, majorityVote, quorumValue, quorumVote } from '../../../src/core/quorum.ts';
-import table from './quorum-cases.json' with { type: 'json' };
+import { naiveMajorityValue, naiveMajorityVote, naiveQuorumValue, naiveQuorumVote, subsets } from './naive-quorum.ts';
 
-/** A case from the table. A commit case has `acked`, a vote case has `votes`, and a joint case has `votersOutgoing`. */
-interface QuorumCase {
-  readonly id: string;
-  readonly kind: string;
-  readonly voters: readonly number[];
-  readonly votersOutgoing?: readonly number[];
-  readonly acked?: Readonly<Record<string, number | undefined>>;
-  readonly votes?: Readonly<Record<string, string | undefined>>;
-  readonly expected: number | string;
-}
-
-const cases: readonly QuorumCase[] = table.cases;
-
-function ackedBy({ acked }: QuorumCase): (id: number) => number {
-  assert.ok(acked !== undefined);
-  return (id) => acked[String(id)] ?? 0;
-}
-
-function votesOf({ votes }: QuorumCase): Map<number, boolean> {
-  assert.ok(votes !== undefined);
-  return new Map(Object.entries(votes).map(([id, vote]) => [Number(id), vote === 'grant']));
-}
-
-function configsOf({ voters, votersOutgoing }: QuorumCase): (readonly number[])[] {
-  assert.ok(votersOutgoing !== undefined);
-  return [voters, votersOutgoing];
-}
-
-function resultOf(quorumCase: QuorumCase): number | string {
-  switch (quorumCase.kind) {
-    case 'majority-commit':
-      return majorityValue(quorumCase.voters, ackedBy(quorumCase));
-    case 'majority-vote':
-      return majorityVote(quorumCase.voters, votesOf(quorumCase));
-    case 'joint-commit':
-      return quorumValue(configsOf(quorumCase), ackedBy(quorumCase));
-    case 'joint-vote':
-      return quorumVote(configsOf(quorumCase), votesOf(quorumCase));
-    default:
-      throw new Error(`unknown kind of case: ${quorumCase.kind}`);
+/** Returns every way to give each node one of the values, or none. */
+function assignments<T>(ids: readonly NodeId[], values: readonly T[]): Map<NodeId, T>[] {
+  let all = [new Map<NodeId, T>()];
+  for (const id of ids) {
+    all = all.flatMap((partial) => [partial, ...values.map((value) => new Map(partial).set(id, value))]);
   }
+  return all;
 }
 
-describe('the table of quorum cases', () => {
-  for (const quorumCase of cases) {
-    const { id, kind, expected } = quorumCase;
-    const isVoteless = kind === 'joint-vote' && configsOf(quorumCase).flat().length === 0;
-    if (isVoteless) {
-      test(`${id}: each empty half is ${expected}, but a configuration without voters elects no leader`, () => {
-        for (const half of configsOf(quorumCase)) {
-          assert.equal(majorityVote(half, votesOf(quorumCase)), expected);
-        }
-        assert.equal(resultOf(quorumCase), 'pending');
-      });
-    } else {
-      test(`${id}: ${kind} gives ${expected}`, () => {
-        assert.equal(resultOf(quorumCase), expected === 'infinity' ? Number.POSITIVE_INFINITY : expected);
-      });
+const FIVE = [1, 2, 3, 4, 5];
+const FOUR = [1, 2, 3, 4];
+const VOTER_SETS = [0, ...FIVE].map((size) => FIVE.slice(0, size));
+/** Up to the names of the nodes, these are all joint configs of at most four nodes, including those with empty halves. */
+const JOINT_CONFIGS = VOTER_SETS.slice(0, -1).flatMap((first) => subsets(FOUR).map((second) => [first, second]));
+
+test('majorityValue is right for up to five voters with any of four match indexes', () => {
+  for (const voters of VOTER_SETS) {
+    for (const acked of assignments(voters, [1, 2, 3])) {
+      const valueFor = (id: NodeId): number => acked.get(id) ?? 0;
+      assert.equal(majorityValue(voters, valueFor), naiveMajorityValue(voters, valueFor), JSON.stringify([...acked]));
     }
   }
+});
 
-  test('has all kinds of cases, with unique ids', () => {
-    assert.equal(new Set(cases.map(({ id }) => id)).size, 75);
-    assert.deepEqual([...new Set(cases.map(({ kind }) => kind))].sort(), [
-      'joint-commit',
-      'joint-vote',
-      'majority-commit',
-      'majority-vote',
-    ]);
-  });
+test('majorityVote is right for up to five voters with any votes, also from other nodes', () => {
+  for (const votes of assignments(FIVE, [true, false])) {
+    for (const voters of VOTER_SETS) {
+      assert.equal(majorityVote(voters, votes), naiveMajorityVote(voters, votes), JSON.stringify([voters, [...votes]]));
+    }
+  }
+});
+
+test('quorumValue is right for every joint config of four nodes with any of three match indexes', () => {
+  for (const acked of assignments(FOUR, [1, 2])) {
+    const valueFor = (id: NodeId): number => acked.get(id) ?? 0;
+    for (const configs of JOINT_CONFIGS) {
+      const name = JSON.stringify([configs, [...acked]]);
+      assert.equal(quorumValue(configs, valueFor), naiveQuorumValue(configs, valueFor), name);
+    }
+  }
+});
+
+test('quorumVote is right for every joint config of four nodes with any votes', () => {
+  for (const votes of assignments(FOUR, [true, false])) {
+    for (const configs of JOINT_CONFIGS) {
+      assert.equal(quorumVote(configs, votes), naiveQuorumVote(configs, votes), JSON.stringify([configs, [...votes]]));
+    }
+  }
 });
