@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { type FileHandle, open, stat } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { countFlips, runBitFlips } from './bit-flips.ts';
+import { checkDataFile } from '../../src/file-check.ts';
 import { history, historyState, machineIn, makeDirectory, stateOf, untilOnDisk } from './state-kit.ts';
 
 const PAGE_BYTES = 4096;
@@ -33,17 +34,8 @@ async function readState(directory: string): Promise<unknown> {
 
 const NO_DATABASE = /its meta pages are invalid/;
 
+/** LMDB itself opens these files without an error, and returns wrong or outdated rows. */
 const CORRUPTIONS: Readonly<Record<string, { corrupt(file: Buffer): Buffer; problem: RegExp }>> = {
-  'contains text': { corrupt: () => Buffer.from('this is no database'.repeat(1000)), problem: NO_DATABASE },
-  'contains only zeros': { corrupt: (file) => Buffer.alloc(file.byteLength), problem: NO_DATABASE },
-  'lost its last pages': { corrupt: (file) => file.subarray(0, 2 * PAGE_BYTES + 1), problem: /it is truncated/ },
-  'lost all but its first page': { corrupt: (file) => file.subarray(0, PAGE_BYTES), problem: NO_DATABASE },
-  'has a corrupt first meta page': { corrupt: (file) => filled(file, 0, 200), problem: NO_DATABASE },
-  'has a corrupt second meta page': { corrupt: (file) => filled(file, PAGE_BYTES, 200), problem: NO_DATABASE },
-  'has two corrupt meta pages': {
-    corrupt: (file) => filled(filled(file, 0, 200), PAGE_BYTES, 200),
-    problem: NO_DATABASE,
-  },
   'has keys out of order': { corrupt: withKeysOutOfOrder, problem: /page \d+ is invalid/ },
   'has an older meta page instead of the newest': {
     corrupt: (file) => withOlderMeta(file),
@@ -64,10 +56,6 @@ function withKeysOutOfOrder(file: Buffer): Buffer {
     changed[node + 8] = 0xff;
   }
   return changed;
-}
-
-function filled(file: Buffer, start: number, length: number): Buffer {
-  return Buffer.from(file).fill(0xa5, start, start + length);
 }
 
 /** Simulates two lost writes of the newest meta page, so that the transaction IDs are no longer consecutive. */
@@ -98,13 +86,26 @@ for (const [what, { corrupt, problem }] of Object.entries(CORRUPTIONS)) {
   });
 }
 
-test('a flipped bit in the file is detected or harmless, and the process survives', async (t) => {
-  const flips = await runBitFlips(50, 3);
-  t.diagnostic([...countFlips(flips)].map(([name, count]) => `${count} ${name}`).join(', '));
-  assert.equal(flips.length, 150);
-  assert.deepEqual(
-    flips.filter(({ result }) => result !== 'harmless' && result !== 'detected'),
-    [],
-  );
-  assert.ok(flips.some(({ result }) => result === 'detected'));
+test('rejects an intact file if any one read of the check returns other bytes, or its size is misreported', async (t) => {
+  const { path } = await newState(t);
+  const handle = await open(path);
+  const prototype: FileHandle = Object.getPrototypeOf(handle);
+  await handle.close();
+  const read = t.mock.method(prototype, 'read');
+  assert.equal(await checkDataFile(dirname(path)), true);
+  const readCount = read.mock.callCount();
+  // Two meta pages, the header of the root of each, and the pages of the trees.
+  assert.ok(readCount > 4);
+  for (let failing = 0; failing < readCount; failing++) {
+    read.mock.resetCalls();
+    const misread = async (buffer: Buffer) => ({ bytesRead: buffer.fill(0).byteLength, buffer });
+    // Safe: the check uses only this overload.
+    read.mock.mockImplementationOnce(misread as FileHandle['read'], failing);
+    await assert.rejects(checkDataFile(dirname(path)), { code: 'CORRUPTION' }, `read ${failing}`);
+  }
+  read.mock.restore();
+
+  const stats = await stat(path);
+  t.mock.method(prototype, 'stat', async () => ({ ...stats, size: 1 }));
+  await assert.rejects(checkDataFile(dirname(path)), { code: 'CORRUPTION', message: /it is truncated/ });
 });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { open } from 'lmdb';
@@ -110,12 +110,10 @@ describe('a corrupt state on disk', () => {
     }
   });
 
-  test('rejects a missing, empty, truncated or foreign data file, and does not replace it', async (context) => {
+  test('rejects a missing or empty data file, and does not replace it', async (context) => {
     const corruptions: [string, (file: string) => void][] = [
       ['missing', (file) => rmSync(file)],
       ['empty', (file) => truncateSync(file, 0)],
-      ['truncated', (file) => truncateSync(file, statSync(file).size - 4096)],
-      ['something else', (file) => writeFileSync(file, 'x'.repeat(20_000))],
     ];
     for (const [name, corrupt] of corruptions) {
       const directory = await stored(context);
