@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { ConsensusError, type ConsensusNode, type NodeEvent } from 'zlayer-consensus';
+import type { NodeApp } from 'zlayer-consensus/app';
+import { startTestCluster, type TestCluster } from 'zlayer-consensus-testing';
 
 /** Resolves with the `ConsensusError` with which `call` rejects. */
 export async function failureOf(call: Promise<unknown>): Promise<ConsensusError> {
@@ -26,6 +28,26 @@ export function eventsOf<Type extends NodeEvent['type']>(
     }
   })();
   return found;
+}
+
+/** Starts a cluster in which `deploy` kills a node and starts it with another release. */
+export async function startReleases<State, Api>(
+  first: NodeApp<State, Api>,
+  nodes = 3,
+): Promise<{
+  cluster: TestCluster<State, unknown, unknown, Api>;
+  deploy(id: number, next: NodeApp<State, unknown>): Promise<ConsensusNode<unknown, unknown, State> & Api>;
+}> {
+  let release: NodeApp<State, unknown> = first;
+  // Safe: a test calls only what the node's release defines.
+  const app = { instantiate: (host) => release.instantiate(host) } as NodeApp<State, Api>;
+  const cluster = await startTestCluster({ app, nodes });
+  const deploy = (id: number, next: NodeApp<State, unknown>) => {
+    cluster.crash(id);
+    release = next;
+    return cluster.restart(id);
+  };
+  return { cluster, deploy };
 }
 
 /** Compiles only if `A` and `B` are the same type. */

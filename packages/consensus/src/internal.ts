@@ -46,6 +46,7 @@ export {
 export { abortable, whenAborted } from './base/abort.ts';
 export { Deadline, withTimeout } from './base/deadline.ts';
 export { CORRUPTION_HINT, describeValue } from './base/errors.ts';
+export { checkMigrations, MigrationRequest, migrationsWithin } from './base/migrations.ts';
 export type { Caller, Identity } from './base/ports/access.ts';
 export { checkAccess, checkRole, limitRole, PendingDecision, requestAccess } from './base/ports/access.ts';
 export { assertSynchronous, entryFailure } from './base/ports/apply-function.ts';

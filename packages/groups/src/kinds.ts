@@ -2,7 +2,7 @@
 
 import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
 import type { AppHost, AppInstance } from 'zlayer-consensus/app';
-import { checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/internal';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import type { ReplicaContext } from './local-replica.ts';
 
@@ -103,8 +103,10 @@ export function memoryKind<State, Request, Response, Query = never, Result = nev
     apply: required(SYNC_FUNCTION),
     validate: SYNC_FUNCTION,
     versions: true,
+    migrations: true,
     query: SYNC_FUNCTION,
   });
+  checkMigrations(options.migrations, options.versions);
   const { query = rejectQuery, ...state } = options;
   return {
     instantiate: ({ guard, clock, timers }) => ({

@@ -10,7 +10,10 @@ import type { StateReadTransaction, StateTransaction } from './state-transaction
 
 /** The options of `lmdbApp`: those of `LmdbStateMachine` that the application does not define. */
 export interface LmdbAppOptions
-  extends Omit<LmdbStateMachineOptions<unknown, unknown>, 'apply' | 'validate' | 'versions' | 'fatalApplyErrors'> {}
+  extends Omit<
+    LmdbStateMachineOptions<unknown, unknown>,
+    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors'
+  > {}
 
 /**
  * Returns an application that keeps its state, timers and effects in LMDB, for the option `app` of `startNode`. A
@@ -24,14 +27,22 @@ export function lmdbApp<Commands, Queries>(
   app: App<StateReadTransaction, Commands, Queries>,
   options: LmdbAppOptions,
 ): NodeApp<StateReadTransaction, AppApi<Commands, Queries>> {
-  const { apply: _a, validate: _b, versions: _c, fatalApplyErrors: _d, ...rules } = LMDB_STATE_MACHINE_OPTIONS;
+  const {
+    apply: _a,
+    validate: _b,
+    versions: _c,
+    migrations: _d,
+    fatalApplyErrors: _e,
+    ...rules
+  } = LMDB_STATE_MACHINE_OPTIONS;
   checkOptions('lmdbApp', options, rules);
-  return app.storedIn(({ apply, validate, versions }) => {
+  return app.storedIn(({ apply, validate, versions, migrations }) => {
     const machine = new LmdbStateMachine<unknown, unknown>({
       ...options,
       apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
       validate,
       versions,
+      migrations,
     });
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),

@@ -1,14 +1,16 @@
 /** A state machine whose state is on disk and may be larger than memory. */
 
 import { types } from 'node:util';
-import { type ConsensusError, FailedRequest, StorageError } from 'zlayer-consensus';
+import { type ConsensusError, FailedRequest, type Migrations, StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import {
   assertSynchronous,
   BOOLEAN,
+  checkMigrations,
   checkOptions,
   entryFailure,
   LOCK_OPTIONS,
+  MigrationRequest,
   type OptionRules,
   required,
   STRING,
@@ -110,6 +112,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    */
   constructor(options: LmdbStateMachineOptions<Request, Response>) {
     checkOptions('LmdbStateMachine', options, LMDB_STATE_MACHINE_OPTIONS);
+    checkMigrations(options.migrations, options.versions);
     this.#options = options;
     this.versions = options.versions ?? { min: 1, max: 1 };
     if (options.validate !== undefined) {
@@ -176,6 +179,10 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return new Promise((resolve, reject) => {
       this.#waiting = { commands, resolve, reject };
     });
+  }
+
+  activationRequest(fromVersion: number, toVersion: number): unknown {
+    return MigrationRequest.between(this.#options.migrations, fromVersion, toVersion);
   }
 
   records(): Iterable<StateRecord> {
@@ -306,10 +313,14 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
    * thrown stops the node.
    */
   #execute(store: StateRows, changes: ChangeLayer, { request, context }: Command<Request>): Response | FailedRequest {
-    const { apply, fatalApplyErrors = false } = this.#options;
+    const { apply, migrations, fatalApplyErrors = false } = this.#options;
     try {
       return changes.atomically(() => {
-        const response = runWrite(store, changes, (transaction) => apply(transaction, request, context));
+        const response = runWrite(store, changes, (transaction) =>
+          request instanceof MigrationRequest
+            ? request.run(migrations, transaction, context)
+            : apply(transaction, request, context),
+        );
         assertSynchronous(response, 'the request was not applied, and its transaction is closed');
         // Safe: promises were excluded above.
         return response as Response;
@@ -442,6 +453,8 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
    * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
    */
   readonly versions?: RequestVersions | undefined;
+  /** Changes the shape of the state when a version is activated. See `Migrations`. Default: none. */
+  readonly migrations?: Migrations<StateTransaction> | undefined;
   /**
    * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
    * request, so this stops the entire cluster. It must be the same on all nodes. Default `false`.
@@ -457,6 +470,7 @@ export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unk
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
   versions: true,
+  migrations: true,
   fatalApplyErrors: BOOLEAN,
   onWrite: SYNC_FUNCTION,
 };

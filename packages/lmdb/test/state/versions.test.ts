@@ -1,19 +1,21 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { test } from 'node:test';
-import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
+import { type TestContext, test } from 'node:test';
+import { ConsensusNodeBuilder, type Migrations, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
-import { LmdbStateMachine } from '../../src/index.ts';
+import { LmdbStateMachine, type StateTransaction } from '../../src/index.ts';
 
-test('remembers the active request version across a restart', async (t) => {
+async function starter(t: TestContext) {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-versions-'));
   t.after(() => rm(directory, { recursive: true }));
-  const start = async (max: number) => {
+  return async (max: number, migrations: Migrations<StateTransaction> = {}) => {
     const stateMachine = new LmdbStateMachine<string, string>({
       directory: join(directory, 'state'),
       versions: { min: 1, max },
+      migrations,
       apply: (transaction, request, { version }) => {
         transaction.table('requests').put(request, version);
         return `${request} ${version}`;
@@ -24,6 +26,10 @@ test('remembers the active request version across a restart', async (t) => {
       .withConfig({ heartbeatIntervalMs: 20, electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200 })
       .buildWith(storage, stateMachine, new MemHub().network('a:1'));
   };
+}
+
+test('remembers the active request version across a restart', async (t) => {
+  const start = await starter(t);
   const first = await start(1);
   await first.bootstrap();
   assert.equal(await first.propose('a'), 'a 1');
@@ -36,4 +42,26 @@ test('remembers the active request version across a restart', async (t) => {
   const third = await start(3);
   assert.ok(third.requestVersion() >= 2);
   await third.shutdown();
+});
+
+test('runs a migration once, and stores nothing of one that fails', async (t) => {
+  const start = await starter(t);
+  const first = await start(1);
+  await first.bootstrap();
+  await first.propose('a');
+  await first.shutdown();
+  const count = (transaction: StateTransaction): void => {
+    const runs = transaction.table<string, number>('runs');
+    runs.put('count', (runs.get('count') ?? 0) + transaction.table('requests').count());
+  };
+  const broken = await start(2, { 2: (transaction) => assert.ok(count(transaction)) });
+  await once(broken.signal, 'abort');
+  assert.match(broken.signal.reason.message, /the migration to version 2 failed at entry/);
+  await broken.shutdown();
+  for (const _ of ['migrates', 'has migrated']) {
+    const node = await start(2, { 2: count });
+    assert.equal(await node.propose('b'), 'b 2');
+    assert.equal(await node.read((transaction) => transaction.table('runs').get('count')), 1);
+    await node.shutdown();
+  }
 });

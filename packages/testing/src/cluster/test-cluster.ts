@@ -3,7 +3,7 @@
  * simulated disks and a virtual clock.
  */
 
-import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
+import type { ConsensusConfig, ConsensusNode, MemoryStateOptions, NodeId } from 'zlayer-consensus';
 import type { AppOptions } from 'zlayer-consensus/app';
 import {
   BOOLEAN,
@@ -15,19 +15,15 @@ import {
   required,
   SYNC_FUNCTION,
 } from 'zlayer-consensus/internal';
-import type { MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
 import { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { TestMachine } from './test-machine.ts';
 import { VirtualTime } from './virtual-time.ts';
 
-/** Options of {@link startTestCluster}: an `app`, or `initialState`, `apply` and `validate`, as for `startNode`. */
+/** Options of {@link startTestCluster}: an `app`, or `initialState`, `apply` and the rest, as for `startNode`. */
 export type TestClusterOptions<State, Request, Response, Api = unknown> = TestClusterSettings &
-  (
-    | Pick<MemStateMachineOptions<State, Request, Response>, 'initialState' | 'apply' | 'validate'>
-    | AppOptions<State, Api>
-  );
+  (MemoryStateOptions<State, Request, Response> | AppOptions<State, Api>);
 
 /** The options of {@link startTestCluster} that do not depend on the kind of state. */
 export interface TestClusterSettings {
@@ -44,8 +40,10 @@ const OPTIONS = {
   initialState: required(SYNC_FUNCTION),
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
+  versions: true,
+  migrations: true,
   ...SETTINGS,
-};
+} as const;
 const APP_OPTIONS = { app: true, ...SETTINGS } as const;
 
 /** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */

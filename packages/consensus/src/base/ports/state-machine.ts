@@ -163,6 +163,11 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   recoveryRequest?(bumpIndex: LogIndex): unknown;
   /**
+   * Implement this to migrate the state when the request version rises, possibly by several at once. The returned request
+   * is applied at the entry that activates `toVersion`, and must not fail. Return `undefined` if there is nothing to do.
+   */
+  activationRequest?(fromVersion: number, toVersion: number): unknown;
+  /**
    * Executes commands, and answers each one that it takes. It must call `commands.next` at least once, and is called
    * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the previous
    * state and the commands.

@@ -55,7 +55,7 @@ export interface EntryPart {
 export type Capture = (response: unknown) => unknown;
 
 export interface CursorDeps {
-  readonly machine: Pick<StateMachine<unknown, unknown>, 'recoveryRequest'>;
+  readonly machine: Pick<StateMachine<unknown, unknown>, 'recoveryRequest' | 'activationRequest'>;
   readonly codec: CheckedCodec;
   readonly table: SessionTable;
   /** False if the state survives a restart but the session table does not. The table then records no failures. */
@@ -296,9 +296,13 @@ export class CommandCursor implements Commands<unknown, unknown> {
     if (wrapped.type === 'close') {
       table.close(wrapped.sessionId, wrapped.owner);
     }
-    if (wrapped.type === 'activation') {
-      table.activate(wrapped.version);
+    // An activation may be in the log twice, and an older version may not understand what a newer one wrote.
+    if (wrapped.type === 'activation' && wrapped.version > table.version.value) {
+      const previous = table.version.value;
+      table.version.set(wrapped.version);
       onActivated();
+      this.#request = machine.activationRequest?.(previous, wrapped.version);
+      return this.#request !== undefined;
     }
     if (wrapped.type === 'recovery' && machine.recoveryRequest !== undefined) {
       this.#request = machine.recoveryRequest(wrapped.bumpIndex);

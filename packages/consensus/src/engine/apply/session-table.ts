@@ -135,11 +135,6 @@ export class SessionTable {
     return changes;
   }
 
-  /** The version never decreases, because an older version may not understand what a newer one wrote. */
-  activate(version: number): void {
-    this.version.set(Math.max(this.version.value, version));
-  }
-
   addFailure(index: LogIndex): void {
     this.#failures.set(crcOf([new Uint8Array(Float64Array.of(index).buffer)], this.#failures.value));
   }

@@ -148,6 +148,7 @@ function instantiate(
     apply: (transaction, request, context) => executor.apply(transaction, request, context),
     validate: (request) => executor.validate(request),
     versions: registry.versions,
+    migrations: registry.migrations,
   });
   return {
     stateMachine: store.stateMachine,

@@ -45,6 +45,7 @@ export class Context implements CommandContext {
   readonly timer: CommandContext['timer'];
   readonly #registry: Registry;
   #writes: Write[] | null = null;
+  #emitted = 0;
   #random: DeterministicRandom | null = null;
   #isClosed = false;
 
@@ -101,15 +102,18 @@ export class Context implements CommandContext {
     }
     const dueMs = atMs ?? this.timeMs;
     const row = { key, dueMs, id: this.logId.index, command, input: packInput(input), atMs, repeat, error: null };
-    this.#add({ table: TIMERS, key, row });
+    if (this.#registry.activeNameOf(handler, this.version) !== null) {
+      this.#add({ table: TIMERS, key, row });
+    }
   }
 
   #emit(handler: EffectTaking<never>, input: unknown): string {
     const table = effectTable('pending', this.#registry.nameOf('effect', handler));
     const id = this.logId.index;
     // The time distinguishes clusters. The padding makes effects with the same time start in the order of emission.
-    const key = `${this.timeMs.toString(16)}-${hex(id, 14)}-${hex(this.#writes?.length ?? 0, 6)}`;
+    const key = `${this.timeMs.toString(16)}-${hex(id, 14)}-${hex(this.#emitted, 6)}`;
     this.#add({ table, key, row: { key, dueMs: this.timeMs, id, input: packInput(input), failures: 0, error: null } });
+    this.#emitted += 1;
     return key;
   }
 

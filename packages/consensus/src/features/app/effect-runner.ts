@@ -141,7 +141,7 @@ export class EffectRunner {
 
   async #succeed(job: Job, returned: unknown): Promise<void> {
     const { name: effect, row } = job;
-    const command = this.#replica.registry.nameOrNull(job.effect.onResult);
+    const command = this.#activeNameOf(job.effect.onResult);
     const result = command === null ? undefined : returned;
     try {
       await this.#record({ system: 'succeed', effect, key: row.key, id: row.id, command, result });
@@ -164,10 +164,15 @@ export class EffectRunner {
       effect: name,
       key,
       id,
-      command: isDead ? this.#replica.registry.nameOrNull(effect.onDead) : null,
+      command: isDead ? this.#activeNameOf(effect.onDead) : null,
       error: thrownOf(error).message.slice(0, ERROR_LENGTH_MAX).toWellFormed(),
       retryAfterMs: isDead ? null : Math.ceil(pauseMs * (1 - random.next() / 2)),
     });
+  }
+
+  #activeNameOf(command: unknown): string | null {
+    const { registry, runtime } = this.#replica;
+    return registry.activeNameOf(command, runtime.context.stateMachine.version);
   }
 
   /** Proposes an outcome until it is applied, through the next leader if necessary. */

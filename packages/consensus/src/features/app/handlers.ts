@@ -18,7 +18,10 @@ export interface CommandOptions<State, Given, Input, Returned> {
    * or in ms since 1970, or nothing to end the timer. Only the leader calls it, so it need not be deterministic.
    */
   readonly nextTime?: ((input: Input, afterMs: number) => Date | number | null | undefined) | undefined;
-  /** Calls fail with `BUSY` until the cluster has reached this request version; see `versions`. Default 1. */
+  /**
+   * The request version that introduces the command; see `versions`. Until that is active, calls fail with `BUSY`, the
+   * command does not run as `onResult` or `onDead`, and `schedule` sets no timer for it. Default 1.
+   */
   readonly sinceVersion?: number | undefined;
 }
 

@@ -7,6 +7,7 @@ import { types } from 'node:util';
 import { MemStateMachine } from '../../adapters/storage/memory/mem-state-machine.ts';
 import { runGuarded } from '../../adapters/storage/memory/query-guard.ts';
 import { SnapshotError } from '../../base/errors.ts';
+import { migrationsWithin } from '../../base/migrations.ts';
 import type { StateMachine } from '../../base/ports/state-machine.ts';
 import { Slices } from '../../base/slices.ts';
 import { systemClock, systemTimers } from '../../base/system/system-ports.ts';
@@ -28,6 +29,7 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
     initialState: () => ({ state: initialState(), tables: new Map() }),
     apply: (_root, request, context) => logic.apply(current, request, context),
     versions: logic.versions,
+    migrations: migrationsWithin(logic.migrations, ({ state }: Root<State>) => state),
     clock,
     timers,
   });
@@ -43,6 +45,7 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
       current = new MemoryTables(machine.state);
     },
     apply: (commands) => machine.apply(commands),
+    activationRequest: (fromVersion, toVersion) => machine.activationRequest(fromVersion, toVersion),
     read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
     snapshot: (applied) => machine.snapshot(applied),
     restore: async (meta, codecId, chunks) => {

@@ -1,6 +1,7 @@
 /** A validated definition of an application: its handlers by name, and its limits. */
 
 import { describeValue } from '../../base/errors.ts';
+import { checkMigrations, type Migrations } from '../../base/migrations.ts';
 import type { RequestVersions } from '../../base/ports/state-machine.ts';
 import { checkOptions, type OptionRules, POSITIVE } from '../../base/validation.ts';
 import { isReservedName } from './calls.ts';
@@ -28,6 +29,8 @@ export interface AppDefinition<State, Commands, Queries> extends AppLimits {
   readonly effects?: Readonly<Record<string, EffectTaking<never>>> | undefined;
   /** The range of request versions that this release supports, as for `startNode`. Default: version 1 only. */
   readonly versions?: RequestVersions | undefined;
+  /** Changes the shape of the state when a version is activated. See `Migrations`. Default: none. */
+  readonly migrations?: Migrations<State> | undefined;
 }
 
 export type AnyCommand = Command<unknown, unknown, unknown, unknown>;
@@ -41,6 +44,7 @@ const DEFINITION: OptionRules<AnyDefinition> = {
   queries: true,
   effects: true,
   versions: true,
+  migrations: true,
   maxTimers: POSITIVE,
   maxEffects: POSITIVE,
   keyRetentionMs: POSITIVE,
@@ -54,6 +58,7 @@ export class Registry {
   readonly queries: ReadonlyMap<string, AnyQuery>;
   readonly effects: ReadonlyMap<string, AnyEffect>;
   readonly versions: RequestVersions | undefined;
+  readonly migrations: Migrations<unknown> | undefined;
   readonly limits: { readonly [Name in keyof AppLimits]-?: number };
   readonly #names = new Map<unknown, string>();
 
@@ -68,6 +73,9 @@ export class Registry {
     } = definition;
     this.limits = { maxTimers, maxEffects, keyRetentionMs, maxKeys };
     this.versions = definition.versions;
+    checkMigrations(definition.migrations, definition.versions);
+    // Safe: the store passes them the state for which the application was defined.
+    this.migrations = definition.migrations as Migrations<unknown> | undefined;
     this.commands = this.#register('command', definition.commands);
     this.queries = this.#register('query', definition.queries);
     this.effects = this.#register('effect', definition.effects);
@@ -78,7 +86,7 @@ export class Registry {
     }
     this.allCommands = new Map([...this.commands, ...internal]);
     for (const command of [...this.effects.values()].flatMap(({ onResult, onDead }) => [onResult, onDead])) {
-      this.nameOrNull(command);
+      this.activeNameOf(command, 1);
     }
     for (const [name, { sinceVersion = 1 }] of this.allCommands) {
       if (sinceVersion > (this.versions?.max ?? 1)) {
@@ -97,9 +105,16 @@ export class Registry {
     return name;
   }
 
-  /** Returns the name of an optional command. */
-  nameOrNull(command: unknown): string | null {
-    return command === undefined ? null : this.nameOf('command', command);
+  /**
+   * Returns the name of an optional command, or `null` until its `sinceVersion` is active: members that still run the
+   * previous release lack the command, so neither the log nor the state may name it.
+   */
+  activeNameOf(command: unknown, version: number): string | null {
+    if (command === undefined) {
+      return null;
+    }
+    const name = this.nameOf('command', command);
+    return (this.allCommands.get(name)?.sinceVersion ?? 1) <= version ? name : null;
   }
 
   #register<Handler>(kind: string, handlers: object = {}): ReadonlyMap<string, Handler> {

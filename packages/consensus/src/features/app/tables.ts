@@ -5,6 +5,7 @@
  */
 
 import { describeValue } from '../../base/errors.ts';
+import type { Migrations } from '../../base/migrations.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import type { RequestVersions, StateMachine } from '../../base/ports/state-machine.ts';
 import { ValueCodec } from '../../codec/value/msgpack-codec.ts';
@@ -52,6 +53,8 @@ export interface AppLogic {
   readonly apply: (transaction: AppTransaction, request: unknown, context: ApplyContext) => unknown;
   readonly validate: (request: unknown) => void;
   readonly versions: RequestVersions | undefined;
+  /** They receive the same `state` as the commands. */
+  readonly migrations: Migrations<unknown> | undefined;
 }
 
 /** The storage of one replica of an application. */

@@ -1,6 +1,7 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
 import { ConsensusError, SnapshotError, StorageError } from '../../../base/errors.ts';
+import { checkMigrations, MigrationRequest, type Migrations } from '../../../base/migrations.ts';
 import {
   type ApplyContext,
   assertSynchronous,
@@ -70,6 +71,8 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * cluster switches to a newer version as soon as all members support it. Default: version 1 only.
    */
   readonly versions?: RequestVersions | undefined;
+  /** Changes the shape of the state when a version is activated. See `Migrations`. Default: none. */
+  readonly migrations?: Migrations<NoInfer<State>> | undefined;
   /**
    * If true, an exception from `apply` stops the node instead of failing the request. Every node applies the same
    * request, so this stops the entire cluster. Use it if that is preferable to a partially modified state. It must be
@@ -146,7 +149,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     },
   };
   readonly #options: MemStateMachineOptions<State, Request, Response>;
-  readonly #apply: MemStateMachineOptions<State, Request, Response>['apply'];
+  readonly #apply: (state: State, request: Request, context: ApplyContext) => unknown;
   readonly #guardsQueries: boolean;
   readonly #clock: Clock;
   readonly #timers: Timers;
@@ -166,7 +169,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     const { clock = systemClock, timers = systemTimers } = options;
     const copyOnWrite = new CopyOnWrite();
     this.#options = options;
-    this.#apply = copyOnWrite.guard(options.apply.bind(options));
+    this.#apply = copyOnWrite.guard((state, request, context) =>
+      request instanceof MigrationRequest
+        ? request.run(options.migrations, state, context)
+        : options.apply(state, request, context),
+    );
     this.#guardsQueries = options.guardsQueries ?? process.env['NODE_ENV'] !== 'production';
     this.versions = options.versions ?? FIRST_VERSION;
     if (validate !== undefined) {
@@ -217,6 +224,10 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return this.#applies.isHeld ? this.#applies.wait(() => this.#applyAll(commands)) : this.#applyAll(commands);
   }
 
+  activationRequest(fromVersion: number, toVersion: number): unknown {
+    return MigrationRequest.between(this.#options.migrations, fromVersion, toVersion);
+  }
+
   /** Captures the current state. If it cannot be preserved by copy-on-write, applies are paused until it is encoded. */
   async snapshot({ lastApplied }: AppliedState): Promise<StateSnapshot> {
     this.#checkUsable('snapshot');
@@ -261,7 +272,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   }
 
   #execute({ request, context }: Command<Request>): Response | FailedRequest {
-    let response: Synchronous<Response>;
+    let response: unknown;
     try {
       response = this.#apply(this.#state, request, context);
     } catch (error) {
@@ -309,6 +320,7 @@ const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
   versions: true,
+  migrations: true,
   fatalApplyErrors: BOOLEAN,
   guardsQueries: BOOLEAN,
   snapshot: FUNCTION,
@@ -321,7 +333,8 @@ const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown
 function checkStateMachineOptions<State, Request, Response>(
   options: MemStateMachineOptions<State, Request, Response>,
 ): void {
-  checkOptions('MemStateMachine', options, OPTION_NAMES);
+  checkOptions<object>('MemStateMachine', options, OPTION_NAMES);
+  checkMigrations(options.migrations, options.versions);
   const { snapshot, restore, isSnapshotDetached } = options;
   if ((snapshot === undefined) !== (restore === undefined)) {
     throw new TypeError("pass both 'snapshot' and 'restore', or neither");

@@ -1,0 +1,79 @@
+/** Migrations: changes to the shape of a state, which run at the entry that activates a request version. */
+
+import { StorageError } from './errors.ts';
+import { type ApplyContext, assertSynchronous, thrownOf } from './ports/apply-function.ts';
+import { FIRST_VERSION, type RequestVersions } from './ports/state-machine.ts';
+import { checkObject, SYNC_FUNCTION } from './validation.ts';
+
+/**
+ * Functions that change the state in place, by request version: `{ 2: (state) => { state.refunds = 0; } }`. Each runs
+ * once on every node, at the entry that activates its version, and lower versions run first. A new cluster begins at
+ * version 1 and runs all of them, so keep them in later releases.
+ *
+ * Like `apply`, a migration must be synchronous and deterministic. If it throws, every node stops until it is started
+ * with a release in which the migration succeeds. See docs/guide/deploying.md.
+ */
+export type Migrations<State> = {
+  // biome-ignore lint/suspicious/noConfusingVoidType: unlike `void`, this rejects a function that returns a new state
+  readonly [version: number]: (state: State, context: ApplyContext) => undefined | void;
+};
+
+/** @throws TypeError unless each member is a function for a version from 2 to `versions.max` */
+export function checkMigrations(migrations: unknown = {}, { max }: RequestVersions = FIRST_VERSION): void {
+  checkObject('migrations', migrations);
+  if (Symbol.iterator in migrations) {
+    throw new TypeError('migrations must be a plain object with a function for each version');
+  }
+  for (const [name, migrate] of Object.entries(migrations)) {
+    if (!(/^[1-9]\d*$/.test(name) && Number(name) >= 2 && Number(name) <= max)) {
+      throw new TypeError(`the migration '${name}' must be named by a version from 2 to versions.max, which is ${max}`);
+    }
+    if (!SYNC_FUNCTION.accepts(migrate)) {
+      throw new TypeError(`the migration to version ${name} must be ${SYNC_FUNCTION.expected}`);
+    }
+  }
+}
+
+/** Returns the migrations for a state that contains the one which they change. */
+export function migrationsWithin<Outer, State>(
+  migrations: Migrations<State> | undefined,
+  stateOf: (outer: Outer) => State,
+): Migrations<Outer> {
+  return Object.fromEntries(
+    Object.entries(migrations ?? {}).map(([version, migrate]) => [
+      version,
+      (outer: Outer, context: ApplyContext) => migrate(stateOf(outer), context),
+    ]),
+  );
+}
+
+/** The `activationRequest` of a state machine with migrations. No request in the log can decode to it. */
+export class MigrationRequest {
+  readonly #versions: readonly number[];
+
+  private constructor(versions: readonly number[]) {
+    this.#versions = versions;
+  }
+
+  /** Returns `undefined` if there is no migration after version `from`, up to and including `to`. */
+  static between(migrations: Migrations<never> | undefined, from: number, to: number): MigrationRequest | undefined {
+    // Integer keys are listed in ascending order.
+    const versions = Object.keys(migrations ?? {})
+      .map(Number)
+      .filter((version) => version > from && version <= to);
+    return versions.length === 0 ? undefined : new MigrationRequest(versions);
+  }
+
+  /** @throws StorageError, which stops the node: later requests would run on a state of the wrong shape */
+  run<State>(migrations: Migrations<State> | undefined, state: State, context: ApplyContext): undefined {
+    for (const version of this.#versions) {
+      try {
+        assertSynchronous(migrations?.[version]?.(state, { ...context, version }), 'so must a migration');
+      } catch (error) {
+        const { term, index } = context.logId;
+        const what = `the migration to version ${version} failed at entry ${term}:${index}: ${thrownOf(error).message}`;
+        throw new StorageError(`${what}; correct the migration and start the node again`, error);
+      }
+    }
+  }
+}
